@@ -1,7 +1,8 @@
-//! Three servers beside one: what it costs that every message is on three disks before it is acknowledged.
+//! Compares three servers with one. It shows the cost of storing every message on three disks before it is
+//! acknowledged.
 //!
-//! All servers share this machine and its one disk, so the ratio is of what a message costs in all, not of what three
-//! machines would give.
+//! All servers share this machine and its one disk. So the ratio compares the total work for a message, and not the
+//! speed of three separate machines.
 
 mod catch_up;
 mod failover;
@@ -19,18 +20,18 @@ use crate::publish::{Pace, STREAM, publish_from_all};
 use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
 
-/// Publishers that each wait for `ALL`, each with a connection of its own.
+/// The number of publishers. Each one has its own connection and waits for an ack under `ALL`.
 const PUBLISHERS: usize = 256;
-/// The longest that is waited for all replicas to be in sync.
+/// The longest time until all replicas are in sync.
 const IN_SYNC_TIME_MAX: Duration = Duration::from_secs(120);
-/// A stream that nobody uses.
+/// A stream without clients.
 const IDLE_STREAM: &str = "idle";
 const IDLE_PARTITIONS: u32 = 1000;
 
-/// Measures 256 publishers of 1 KiB with one replica and with three.
+/// Measures 256 publishers of 1 KiB messages, with one replica and with three.
 ///
 /// # Errors
-/// When servers do not become a cluster or refuse a message.
+/// If the servers do not form a cluster, or refuse a message.
 pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let directory = directory::scratch()?;
     let runtime = Runtime::new()?;
@@ -64,14 +65,14 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     Ok(rows)
 }
 
-/// The server with this id, among these; by its port, which nobody else has.
+/// The index of the server with this id. It is found by its port, which no other server has.
 fn number_of(id: &str, metadata: &ClusterMetadata, servers: &[ServerProcess]) -> Result<usize, Failure> {
     let port = metadata.brokers.iter().find(|broker| broker.id == id).map(|broker| broker.port);
     let number = servers.iter().position(|server| Some(server.address().port()) == port);
     Ok(number.ok_or_else(|| format!("no server is `{id}`"))?)
 }
 
-/// What the busiest of the servers takes of the processors in ten seconds, while nobody uses them.
+/// The processor time that the busiest server uses in ten seconds while there are no clients.
 fn busy_while_idle(servers: &[ServerProcess], time: Duration) -> Result<f64, Failure> {
     let before = servers.iter().map(ServerProcess::processor_time).collect::<Result<Vec<_>, _>>()?;
     std::thread::sleep(time);
@@ -100,7 +101,7 @@ async fn connect(servers: &[String], replicas: u32) -> Result<Vec<Client>, Failu
     Ok(clients)
 }
 
-/// Creates a stream with all its replicas in sync.
+/// Creates a stream and waits until all its replicas are in sync.
 async fn create(client: &Client, name: &str, partitions: u32, replicas: u32) -> Result<(), Failure> {
     let stream = NewStream::new(name).partitions(partitions);
     client.create_stream(stream.replication_factor(ReplicationFactor::Count(replicas))).await?;
@@ -108,7 +109,7 @@ async fn create(client: &Client, name: &str, partitions: u32, replicas: u32) -> 
     in_sync(client, name, wanted).await
 }
 
-/// Waits until every partition of a stream has so many replicas in sync.
+/// Waits until every partition of a stream has `wanted` in-sync replicas.
 async fn in_sync(client: &Client, name: &str, wanted: usize) -> Result<(), Failure> {
     let in_sync = async {
         let mut looks = tokio::time::interval(Duration::from_millis(20));

@@ -1,8 +1,10 @@
-//! Compaction of a log that is cached, a million keys in a gigabyte: how fast it is beside a bare copy of the same bytes, what memory a
-//! server takes for it, and what its publishers notice.
+//! Measures the compaction of a log in the page cache, with a million keys in a gigabyte. It measures the speed
+//! compared with a plain copy of the same bytes, the memory that a server needs for it, and the effect on
+//! publishers.
 //!
-//! How fast is measured on the log alone: a server rests for as long as it works. The bare copy reads the same files in large pieces,
-//! checksums and writes all of them, and syncs once. Publishers are those of `publish`, on another stream of the same disk.
+//! The speed is measured on the log alone, because a server pauses for as long as it compacts. The plain copy reads
+//! the same files in large pieces, checksums and writes all of them, and syncs once. The publishers are those of
+//! `publish`, and use another stream on the same disk.
 
 use std::fs::File;
 use std::hint::black_box;
@@ -29,21 +31,22 @@ const STREAM: &str = "readings";
 const VALUE: [u8; 256] = [7; 256];
 const RECORDS_PER_BATCH: usize = 100;
 const SEGMENTS: u64 = 8;
-/// Each key has so many records.
+/// The number of records for each key.
 const RECORDS_PER_KEY: u64 = 4;
-/// Each takes a gigabyte to write, to copy and to compact; more show nothing more.
+/// The most rounds. In each one, a gigabyte is written, copied and compacted, and more rounds do not change the
+/// result.
 const ROUNDS_MAX: usize = 3;
 const COPY_BYTES: usize = 1024 * 1024;
-/// Soon, and the least a stream can have.
+/// The shortest interval that a stream can have, so that compaction begins soon.
 const CLEANER_INTERVAL: Duration = Duration::from_secs(1);
-/// How often is looked whether a server is done, and how long that may take.
+/// How often the benchmark checks whether a server has finished, and how long that may take.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 const COMPACTED_AFTER_MAX: Duration = Duration::from_secs(120);
 
-/// Measures compacting.
+/// Measures compaction.
 ///
 /// # Errors
-/// When the disk fails, or a server does not compact.
+/// If the disk fails, or a server does not compact.
 pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let [ours, copy] = medians(scale.rounds.min(ROUNDS_MAX), || compact_and_copy(scale.compacted_bytes))?;
     let Noticed { extra_mib, idle_p99_ms, p99_ms } = beside_publishers(scale)?;
@@ -58,7 +61,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     ])
 }
 
-/// Speeds of both over a log of its own.
+/// The speeds of the compaction and of the plain copy, for a new log.
 fn compact_and_copy(bytes: u64) -> Result<[f64; 2], Failure> {
     let directory = directory::scratch()?;
     let path = directory.path().join("log");
@@ -80,7 +83,7 @@ fn compact_and_copy(bytes: u64) -> Result<[f64; 2], Failure> {
     Ok([speed(begun), copied])
 }
 
-/// Appends so many bytes to the log in a directory, each key as often as the others.
+/// Appends `bytes` bytes to the log in a directory. All keys occur equally often.
 fn fill(path: &Path, bytes: u64) -> Result<CommitLog, Failure> {
     let options = LogOptions {
         sync: SyncPolicy::Never,
@@ -121,7 +124,7 @@ fn copy(log: &Path, target: &Path) -> Result<(), Failure> {
     Ok(target.sync_data()?)
 }
 
-/// What others notice of a server that compacts.
+/// The effects of a compacting server on other work.
 struct Noticed {
     extra_mib: f64,
     idle_p99_ms: f64,
@@ -133,7 +136,7 @@ fn beside_publishers(scale: &Scale) -> Result<Noticed, Failure> {
     let server = ServerProcess::liftbridged(directory.path())?;
     runtime.block_on(begin_stream(&server))?;
     server.terminate()?;
-    // What a server would take minutes to be sent.
+    // Writes the log directly, because publishing as much to a server would take minutes.
     let log = partition(directory.path(), STREAM)?;
     let mut filled = fill(&log, scale.compacted_bytes)?;
     filled.park(filled.log_end())?;
@@ -167,7 +170,7 @@ async fn begin_stream(server: &ServerProcess) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Ready when little more is left in a log than what stays.
+/// Returns when the log is hardly larger than the messages that remain.
 async fn compacted(log: &Path, bytes: u64) -> Result<(), Failure> {
     let begun = Instant::now();
     while log_bytes(log) > bytes / RECORDS_PER_KEY + bytes / SEGMENTS {

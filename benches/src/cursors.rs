@@ -1,9 +1,12 @@
-//! Cursors beside what else a server does: being set beside plain publishes, being looked up beside questions about a partition.
+//! Measures cursors. Setting a cursor is compared with a plain publish, and reading one with a request about a
+//! partition.
 //!
-//! Everything runs in one round over as many connections, from as many consumers as publishers. A cursor is set by a call of its own,
-//! and so its reference is the publish that is one, too: what is pipelined saves the calls, which cost more than what they ask for.
+//! Every round uses the same number of connections, and as many consumers as publishers. Each cursor is set by a
+//! separate call, so its reference is a publish that is a separate call as well. Pipelined publishes need no such
+//! calls, which cost more than the work they request.
 //!
-//! The promised rate has a row of its own. A machine that does not store twice as many pipelined publishes is held to half of what it stores.
+//! The promised rate has a row of its own. A machine that cannot store twice as many pipelined publishes as that
+//! rate only has to reach half of what it can store.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,23 +27,24 @@ use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
 
 const STREAM: &str = "consumed";
-/// As many as cursors are kept in.
+/// The number of partitions in which cursors are stored.
 const PARTITIONS: u32 = 8;
 const CONSUMERS: u32 = 1000;
-/// Who asks for something and measures how long that takes, without having to wait for all the others.
+/// The number of consumers that read at the same time. They are few, so that the measured time does not include a long
+/// wait for the others.
 const ASKERS: usize = 16;
 const CONNECTIONS: u32 = 16;
-/// Cursors that are set in a second.
+/// The promised number of cursors that are set per second.
 const RATE_PROMISED: f64 = 10_000.0;
-/// How long a publisher waits for its ack. Without a limit this call does not wait at all.
+/// How long a publisher waits for its ack. Without a limit, this call would not wait at all.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// About what a cursor takes.
+/// About the size of a stored cursor.
 const VALUE: Bytes = Bytes::from_static(&[7; 17]);
 
-/// Measures setting cursors and looking them up.
+/// Measures setting and reading cursors.
 ///
 /// # Errors
-/// When the server does not start, or refuses anything.
+/// If the server does not start, or refuses a request.
 pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let directory = directory::scratch()?;
     let server = ServerProcess::liftbridged(directory.path())?;
@@ -88,7 +92,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     ])
 }
 
-/// What is asked of the server.
+/// The requests that are measured.
 #[derive(Clone, Copy, Debug)]
 enum Call {
     Commit,
@@ -98,7 +102,7 @@ enum Call {
     Ask,
 }
 
-/// Somebody with a cursor of its own.
+/// A consumer with its own cursor.
 #[derive(Clone)]
 struct Consumer {
     client: Client,

@@ -1,5 +1,5 @@
-//! Where measurements keep their files: below the build's target directory, which is on a disk, where the system's
-//! temporary directory may be memory. Owns that place and that nothing stays there.
+//! The directory for the files of measurements. It is in the build's target directory, which is on a disk. The
+//! system's temporary directory may be in memory. The files are deleted afterwards.
 
 use std::path::PathBuf;
 
@@ -7,14 +7,14 @@ use tempfile::TempDir;
 
 use crate::Failure;
 
-/// An empty directory that goes away when dropped.
+/// An empty directory that is deleted when this value is dropped.
 pub(crate) fn scratch() -> Result<TempDir, Failure> {
     let parent = binaries()?.join("../tmp");
     std::fs::create_dir_all(&parent)?;
     Ok(tempfile::Builder::new().prefix("bench-").tempdir_in(parent.canonicalize()?)?)
 }
 
-/// The directory this program and the servers it measures were built into.
+/// The directory with this program and the servers that it measures.
 pub(crate) fn binaries() -> Result<PathBuf, Failure> {
     let program = std::env::current_exe()?;
     Ok(program.parent().ok_or("this program lies in no directory")?.to_path_buf())

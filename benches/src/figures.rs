@@ -1,10 +1,11 @@
-//! From many measured values to the one that is shown. Owns medians and rates; never where the values come from.
+//! Computes medians and rates from measured values.
 
 use std::time::Duration;
 
 use crate::Failure;
 
-/// Measures `N` things in turn, `rounds` times, and returns the median of each. What disturbs a round disturbs all of them.
+/// Measures `N` things in turn, `rounds` times, and returns the median of each. A disturbance in one round affects
+/// all of them alike.
 pub(crate) fn medians<const N: usize>(
     rounds: usize,
     mut round: impl FnMut() -> Result<[f64; N], Failure>,
@@ -13,18 +14,18 @@ pub(crate) fn medians<const N: usize>(
     Ok(std::array::from_fn(|column| median(measured.iter().map(|row| row[column]).collect())))
 }
 
-/// The middle value, the upper one of the two in the middle of an even number; 0 of none.
+/// The middle value. For an even number of values, the upper one of the two in the middle. 0 if there are no values.
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_unstable_by(f64::total_cmp);
     values.get(values.len() / 2).copied().unwrap_or_default()
 }
 
-/// How many a second.
+/// The rate per second.
 pub(crate) fn per_second(count: u64, elapsed: Duration) -> f64 {
     to_f64(count) / elapsed.as_secs_f64()
 }
 
-/// A count as a figure.
+/// A count as a floating-point number.
 #[expect(clippy::cast_precision_loss, reason = "figures are shown with four digits")]
 pub(crate) fn to_f64(count: u64) -> f64 {
     count as f64

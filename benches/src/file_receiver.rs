@@ -1,5 +1,6 @@
-//! The least a follower could do: what comes over the same call, from a process like its leader's, goes into a file and is
-//! synced now and then. Bounds of the connection are those between servers.
+//! Does the least work that a follower could do. It receives data over the same call as a follower, from a process
+//! that stands in for the leader, writes it to a file and syncs from time to time. The limits of the connection are
+//! those between servers.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -19,18 +20,19 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::Failure;
 
-/// What may be received and not synced: a leader sends no more to a follower before it hears that it has it.
+/// The most bytes that may be received but not synced. A leader does not send more to a follower before the follower
+/// has confirmed them.
 const UNSYNCED_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 const FRAME_BYTES_MAX: u32 = 64 * 1024;
-/// More than any message is.
+/// Larger than any message.
 const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Serves until killed, and says where in one line.
+/// Serves until the process is killed. Prints the address in one line.
 ///
 /// # Errors
-/// When it cannot listen.
+/// If it cannot listen.
 pub fn run(file: &Path) -> Result<(), Failure> {
     let receiver = Receiver(Arc::new(File::create(file)?));
     tokio::runtime::Runtime::new()?.block_on(async {
@@ -51,7 +53,7 @@ struct Receiver(Arc<File>);
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// Writes everything that comes, and syncs it as often as a follower has to and at the end.
+/// Writes everything that arrives. Syncs as often as a follower has to, and at the end.
 async fn receive(file: &File, mut messages: Streaming<v1::LinkMessage>) -> Result<v1::LinkEnd, Status> {
     let mut unsynced = 0;
     while let Some(message) = messages.message().await? {
@@ -102,6 +104,17 @@ impl Peer for Receiver {
         &self,
         _: Request<v1::CorrectPositionRequest>,
     ) -> Result<Response<v1::CorrectPositionAnswer>, Status> {
+        not_served()
+    }
+
+    async fn set_cursor(&self, _: Request<v1::ForwardedSetCursor>) -> Result<Response<v1::SetCursorAnswer>, Status> {
+        not_served()
+    }
+
+    async fn fetch_cursor(
+        &self,
+        _: Request<v1::ForwardedFetchCursor>,
+    ) -> Result<Response<v1::FetchCursorAnswer>, Status> {
         not_served()
     }
 

@@ -1,5 +1,5 @@
-//! One more consumer among many: how soon a group is at rest again, how many partitions change hands for it, and what it costs the
-//! server that coordinates the group.
+//! Measures what happens if one more consumer joins a large group: how long the group needs to settle, how many
+//! partitions move to another consumer, and how much work the coordinating server has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,21 +20,21 @@ const GROUP: &str = "crowd";
 const STREAM: &str = "shared";
 const MEMBERS: u32 = 100;
 const PARTITIONS: u32 = 1000;
-/// How often a member of the client asks what to read, with the server's default timeout of 15 s.
+/// How often a member asks for its partitions if the server's timeout is the default of 15 s.
 const HEARTBEAT: Duration = Duration::from_secs(5);
-/// How long a group may take to come to rest before that counts as never.
+/// How long a group may take to settle. After that the measurement fails.
 const REST_MAX: Duration = Duration::from_secs(60);
 
-/// Each round takes some heartbeats.
+/// The most rounds. Each round takes several heartbeats.
 const ROUNDS_MAX: usize = 3;
 
-/// Who reads which partitions, as the members say.
+/// The partitions that each member reads, as the members report them.
 type Reading = BTreeMap<u32, BTreeSet<PartitionId>>;
 
-/// Measures one more joining a hundred who share a thousand partitions.
+/// Measures one more consumer that joins a hundred others, which share a thousand partitions.
 ///
 /// # Errors
-/// When the server does not start or refuses anything, and when a group does not come to rest.
+/// If the server does not start or refuses a request, or if the group does not settle.
 pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let directory = directory::scratch()?;
     let server = ServerProcess::liftbridged(directory.path())?;
@@ -60,13 +60,13 @@ struct Crowd {
 }
 
 struct Member {
-    /// Dropped when it is to leave.
+    /// Dropping this value makes the member leave.
     stays: oneshot::Sender<()>,
     work: JoinHandle<Result<(), ConsumerError>>,
 }
 
 impl Crowd {
-    /// A hundred members that share everything.
+    /// Creates a hundred members that share all partitions.
     async fn gather(server: &ServerProcess) -> Result<Self, Failure> {
         let client = Client::builder([server.address().to_string()]).connect().await?;
         client.create_stream(NewStream::new(STREAM).partitions(PARTITIONS)).await?;
@@ -80,7 +80,8 @@ impl Crowd {
         Ok(crowd)
     }
 
-    /// What one more costs in milliseconds, how many seconds later everything has one reader again, and how much has another one.
+    /// Lets one more consumer join. Returns the processor time of the server for the join in milliseconds, the
+    /// seconds until every partition has exactly one reader again, and the number of partitions that moved.
     async fn take_one_more_in(&mut self, server: &ServerProcess) -> Result<[f64; 3], Failure> {
         let before = self.reading.borrow().clone();
         let (begun, busy) = (Instant::now(), server.processor_time()?);
@@ -93,7 +94,7 @@ impl Crowd {
             before.get(member).map_or(read.len(), |known| read.difference(known).count())
         };
         let moved: usize = self.reading.borrow().iter().map(is_new).sum();
-        // Another one makes room, so that each round finds as many.
+        // Another member leaves, so that each round begins with the same number.
         if let Some(Member { stays, work }) = self.members.pop() {
             drop(stays);
             work.await??;
@@ -111,7 +112,7 @@ impl Crowd {
         self.joined += 1;
     }
 
-    /// Waits until everybody reads something, and everything has one reader.
+    /// Waits until every member reads some partitions, and every partition has exactly one reader.
     async fn rest(&self) -> Result<(), Failure> {
         let mut reading = self.reading.subscribe();
         let is_shared = |reading: &Reading| {
@@ -127,7 +128,7 @@ impl Crowd {
     }
 }
 
-/// Is a member until `leaves` ends, and tells what it reads.
+/// Works as a member until `leaves` ends, and reports the partitions that it reads.
 async fn work(
     number: u32,
     mut consumer: Consumer,

@@ -1,7 +1,9 @@
-//! Publishing and subscribing through gRPC, beside a server that answers the same messages without doing anything.
+//! Measures publishing and subscribing through gRPC. The reference is a server that answers the same messages
+//! without doing any work.
 //!
-//! Both servers are processes of their own, and the client, which shares the machine with them, does as little as it can
-//! and the same for both. So the ratio is one of whole systems: what a user gets of what the transport would give.
+//! Each server is a separate process. The client shares the machine with them, does very little, and does the same
+//! for both. So the ratio compares whole systems: the speed for a user, and the speed that the transport would
+//! allow.
 
 mod connection;
 mod publish;
@@ -18,14 +20,14 @@ use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
 use connection::Connection;
 
-/// Most connections at once; each has a partition to itself.
+/// The most connections at once. Each one has its own partition.
 const CONNECTIONS_MAX: i32 = 4;
 const BOUND: Bound = Bound::AtLeast(0.6);
 
 /// Measures one connection and four.
 ///
 /// # Errors
-/// When a server does not start or refuses anything.
+/// If a server does not start, or refuses a request.
 pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let directory = directory::scratch()?;
     let runtime = Runtime::new()?;
@@ -50,7 +52,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     Ok(rows)
 }
 
-/// What is asked of a server.
+/// The requests that are measured.
 #[derive(Clone, Copy, Debug)]
 enum Call {
     PublishAsync,
@@ -58,7 +60,7 @@ enum Call {
 }
 
 impl Call {
-    /// Messages acknowledged or received each second, over all connections.
+    /// The number of messages that are acknowledged or received per second, over all connections.
     async fn round(self, connections: &[[Connection; 2]], server: usize, messages: u64) -> Result<f64, Failure> {
         let start = Instant::now();
         let tasks = connections.iter().map(|pair| {
@@ -76,7 +78,8 @@ impl Call {
         Ok(per_second(messages * connections.len() as u64, start.elapsed()))
     }
 
-    /// The rates, and below them what a message takes of the server's processors, which says where a ratio comes from.
+    /// Two rows: the messages per second, and below them the processor time of the server for each message. The
+    /// second row helps to explain the first.
     fn rows(self, count: usize, [ours, reference, our_busy, reference_busy]: [f64; 4]) -> [Row; 2] {
         let plural = if count == 1 { "" } else { "s" };
         let name = format!("grpc: {self:?}, 256 B, {count} connection{plural}");
@@ -86,7 +89,7 @@ impl Call {
     }
 }
 
-/// Connections to both servers, one pair for each partition, and what will be read from it.
+/// Connections to both servers, one pair for each partition. Also publishes the messages that will be read.
 async fn prepare(servers: &[ServerProcess; 2], messages: u64) -> Result<Vec<[Connection; 2]>, Failure> {
     let mut connections = Vec::new();
     for partition in 0..CONNECTIONS_MAX {

@@ -1,6 +1,6 @@
-//! What streams cost that nobody uses: memory, open files, processor time, and time to start again.
+//! Measures what unused streams cost: memory, open files, processor time, and time to restart the server.
 //!
-//! Every stream gets a message first, so that none is cheap because it never had a log.
+//! Every stream first gets a message, so that all of them have a log.
 
 use std::time::{Duration, Instant};
 
@@ -14,21 +14,21 @@ use crate::process::ServerProcess;
 use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
 
-/// Streams that are made at the same time.
+/// The number of streams that are created at the same time.
 const CONCURRENCY: usize = 64;
-/// Open files, over all idle streams together, that count as none for each.
+/// If all idle streams together have at most this many open files, that counts as none.
 const OPEN_FILES_MAX: u64 = 8;
-/// How long the files of streams that are not used any more may stay open before the measurement goes on anyway.
+/// How long the measurement waits until the files of unused streams are closed. Then it continues anyway.
 const PARKED_AFTER_MAX: Duration = Duration::from_secs(60);
-/// How long a restart may take, in seconds.
+/// The longest allowed time for a restart, in seconds.
 const RESTART_BOUND: Bound = Bound::AtMost(5.0);
-/// How often it is looked whether they still are.
+/// How often the measurement checks whether the files are still open.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// Measures a server with no stream, then one with many.
+/// Measures a server without streams, and then one with many.
 ///
 /// # Errors
-/// When a server does not start or stop, or refuses a stream.
+/// If a server does not start or stop, or refuses a stream.
 pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let directory = directory::scratch()?;
     let server = ServerProcess::liftbridged(directory.path())?;
@@ -43,7 +43,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     server.terminate()?;
     let server = ServerProcess::liftbridged(directory.path())?;
     let stopped_ready = server.ready_after();
-    // Not idle at all any more: with every log open and written to since.
+    // Now the streams are no longer idle: each log is open and has been written to since the start.
     runtime.block_on(use_streams(&server, scale.idle_streams))?;
     server.kill()?;
     let used_ready = ServerProcess::liftbridged(directory.path())?.ready_after();
@@ -53,7 +53,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let files = |weight: &Weight| to_f64(weight.open_files.saturating_sub(empty.open_files));
     let idle = |what: &str| format!("idle: {} streams, {what}", scale.idle_streams);
     let (memory_bound, file_bound) = (Bound::AtMost(10.0), Bound::AtMost(to_f64(OPEN_FILES_MAX)));
-    // One part in a hundred of one processor is what can be told from none.
+    // One percent of one processor is the smallest load that can be measured reliably.
     let processor_bound = Bound::AtMost(scale.idle_time.as_secs_f64() * 1e3 / 100.0);
     let seconds = |name, time: Duration| Row::new(name, time.as_secs_f64(), Unit::Seconds);
     Ok(vec![
@@ -76,7 +76,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     ])
 }
 
-/// What a server that has nothing to do takes.
+/// The resources that an idle server uses.
 struct Weight {
     resident_kib: u64,
     open_files: u64,
@@ -126,7 +126,7 @@ async fn for_each_stream(
     Ok(())
 }
 
-/// Waits until no stream's files are open any more, or for so long that it can only be said that they are.
+/// Waits until the files of all streams are closed, or until the time limit is over.
 fn wait_until_parked(server: &ServerProcess, open_files: u64) -> Result<(), Failure> {
     let begun = Instant::now();
     while server.open_files()? > open_files + OPEN_FILES_MAX && begun.elapsed() < PARKED_AFTER_MAX {

@@ -1,8 +1,9 @@
-//! Measurements of the log, the broker and the whole server, as ratios to something measured in the same run.
+//! Measurements of the log, the broker and the whole server. Most results are ratios to a reference from the same
+//! run.
 //!
-//! Owns what is measured against what, and the bounds. An absolute figure says more about a machine than about the code,
-//! so nearly every measurement has a reference: the least that could have been done with the same bytes, on the same
-//! disk, a moment earlier or later. It never knows how the things it measures work.
+//! An absolute number says more about the machine than about the code. So nearly every measurement has a reference:
+//! the least work that is possible with the same bytes, on the same disk, at almost the same time. This crate also
+//! defines the bounds that the results have to keep.
 
 mod cluster;
 mod compaction;
@@ -23,6 +24,7 @@ mod scale;
 mod stored_forms;
 mod subjects;
 mod table;
+mod versus;
 
 pub use cluster::measure as measure_cluster;
 pub use compaction::measure as measure_compaction;
@@ -37,6 +39,7 @@ pub use scale::Scale;
 pub use stored_forms::measure as measure_stored_forms;
 pub use subjects::measure as measure_subjects;
 pub use table::Table;
+pub use versus::{Report as VersusReport, VersusArguments, measure as measure_versus};
 
-/// Why a measurement could not be made. There is nothing to do about it but to tell.
+/// The reason why a measurement failed. The program can only report it.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;

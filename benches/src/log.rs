@@ -1,5 +1,5 @@
-//! What the log costs beside the least it could: a loop that checksums the same bytes and hands them to, or gets them
-//! from, the file system. Nothing here syncs; what a sync costs is the device's.
+//! Measures the speed of the log. The reference is a loop that only checksums the same bytes and writes or reads
+//! them. Nothing here syncs, because the duration of a sync depends on the disk alone.
 
 mod verifying;
 
@@ -22,13 +22,13 @@ use crate::{Failure, Scale, directory};
 const VALUE: [u8; 256] = [7; 256];
 const RECORDS_PER_BATCH: usize = 1_000;
 const READ_BYTES_MAX: usize = 1024 * 1024;
-/// Any time will do: nothing here looks at it.
+/// The time of every record. Nothing here reads it.
 const NOW: Timestamp = Timestamp::from_nanos(1_700_000_000_000_000_000);
 
 /// Measures appending and reading.
 ///
 /// # Errors
-/// When the disk fails.
+/// If the disk fails.
 pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let [append, bare_append] = medians(scale.rounds, || append_round(scale.log_bytes))?;
     let mut filled = Scratch::new()?;
@@ -54,7 +54,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     ])
 }
 
-/// A log in a directory of its own.
+/// A log in its own directory.
 struct Scratch {
     log: CommitLog,
     directory: TempDir,
@@ -64,13 +64,13 @@ impl Scratch {
     fn new() -> Result<Self, Failure> {
         let directory = directory::scratch()?;
         let storage = DiskVolume::new(directory.path()).directory("log");
-        // One segment: beginning the next one syncs.
+        // The log has a single segment, because starting another one would sync.
         let options = LogOptions { segment_bytes_max: u64::MAX, ..LogOptions::default() };
         let (log, _) = CommitLog::open(storage, options)?;
         Ok(Self { log, directory })
     }
 
-    /// Appends batches until there are so many bytes.
+    /// Appends batches until the log has `bytes` bytes.
     fn fill(&mut self, bytes: u64) -> Result<(), Failure> {
         let mut builder = BatchBuilder::new();
         while self.log.size_bytes() < bytes {
@@ -82,7 +82,7 @@ impl Scratch {
         Ok(())
     }
 
-    /// The file the batches are in.
+    /// The file with the batches.
     fn log_file(&self) -> Result<File, Failure> {
         Ok(File::open(self.log_path()?)?)
     }
@@ -100,7 +100,7 @@ fn files_with_extension(directory: &Path, extension: &str) -> Result<Vec<PathBuf
     Ok(paths.into_iter().filter(|path| path.extension().is_some_and(|found| found == extension)).collect())
 }
 
-/// The log's and the bare loop's speed.
+/// The speeds of the log and of the bare loop.
 fn append_round(bytes: u64) -> Result<[f64; 2], Failure> {
     let mut scratch = Scratch::new()?;
     let start = Instant::now();
@@ -129,7 +129,7 @@ fn append_bare(batch: &[u8], bytes: u64) -> Result<f64, Failure> {
     Ok(mebibytes_per_second(written, start.elapsed()))
 }
 
-/// The log's speed in batches and in records, and the bare loop's, over the same file.
+/// Three speeds for the same file: the log by batches, the log by records, and the bare loop.
 fn read_round(view: &LogView, file: &File) -> Result<[f64; 3], Failure> {
     let bytes = file.metadata()?.len();
     let timed = |read: &dyn Fn() -> Result<(), Failure>| -> Result<f64, Failure> {
@@ -144,7 +144,7 @@ fn read_round(view: &LogView, file: &File) -> Result<[f64; 3], Failure> {
     ])
 }
 
-/// Reads a log from end to end and makes sure that all of it was there.
+/// Reads a log from start to end, and checks that nothing is missing.
 fn read_log(view: &LogView, decode: bool) -> Result<(), Failure> {
     let (mut reader, end) = (view.reader(Offset::ZERO), view.log_end());
     let mut count = 0;

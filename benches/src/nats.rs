@@ -1,7 +1,8 @@
-//! NATS clients of the embedded endpoint, beside those of nats-server, and beside streams that take in what they publish.
+//! Measures NATS clients of the embedded endpoint. It compares them with clients of nats-server, and with streams
+//! that store what the clients publish.
 //!
-//! The client is the same for all and does as little as it can: it writes messages that are encoded already, and counts the
-//! bytes that come back. So a ratio is one of servers.
+//! The client is the same in all cases and does very little: it sends messages that are already encoded, and counts
+//! the bytes that arrive. So the ratio compares the servers.
 
 mod client;
 
@@ -22,19 +23,19 @@ use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
 use client::{PAYLOAD, Publisher, Subscriber};
 
-/// A subject that somebody subscribes to.
+/// A subject with a subscriber.
 const HEARD: &str = "bench.heard";
-/// One that a stream is on.
+/// A subject with a stream.
 const STORED: &str = "bench.stored";
-/// What is written at once where a file is the measure: a mebibyte.
+/// The number of payloads in one write when the reference is a file. Together they are one mebibyte.
 const PAYLOADS_PER_WRITE: usize = 8192;
-/// How long a stream may take for its first messages before it is said that there are none.
+/// How long a stream may take to store its first messages. After that it counts as storing none.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Measures publish-subscribe and storing.
 ///
 /// # Errors
-/// When a server does not start or cuts a client off.
+/// If a server does not start, or disconnects a client.
 pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let directory = directory::scratch()?;
     let server = ServerProcess::with_nats(directory.path())?;
@@ -43,7 +44,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let client = runtime.block_on(Client::builder([server.address().to_string()]).connect())?;
     runtime.block_on(client.create_stream(NewStream::new("stored").subject(STORED)))?;
     let ours = server.nats_address()?;
-    // One round ahead of the figures says whether there is anything to measure.
+    // A first round shows whether the stream stores the messages at all.
     let is_stored = runtime.block_on(store(&client, ours, 1))?.is_some();
 
     let measured = medians(scale.rounds, || {
@@ -62,7 +63,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let [heard, reference_heard, stored, written] = measured;
     let beside_nats_server = "nats: publish-subscribe, 128 B, beside nats-server";
     let into_stream = "nats: into a synced stream, 128 B, beside a plain subscriber";
-    // Where the disk takes no more, nothing that keeps every byte can be faster.
+    // A server that stores every byte cannot be faster than the disk.
     let beside_disk = "nats: the same, beside a file with nothing but the payloads";
     Ok(vec![
         match reference {
@@ -79,7 +80,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     ])
 }
 
-/// Payloads a second that the disk takes in one file, synced in the end.
+/// The number of payloads per second that the disk accepts in one file, with a sync at the end.
 fn write(directory: &Path, messages: u64) -> Result<f64, Failure> {
     let path = directory.join("payloads");
     let mut file = File::create(&path)?;
@@ -94,7 +95,7 @@ fn write(directory: &Path, messages: u64) -> Result<f64, Failure> {
     Ok(rate)
 }
 
-/// Messages a second from one publisher to one subscriber.
+/// Messages per second from one publisher to one subscriber.
 fn deliver(address: SocketAddr, messages: u64) -> Result<f64, Failure> {
     let mut subscriber = Subscriber::connect(address, HEARD)?;
     let mut publisher = Publisher::connect(address, HEARD)?;
@@ -106,7 +107,8 @@ fn deliver(address: SocketAddr, messages: u64) -> Result<f64, Failure> {
     Ok(rate)
 }
 
-/// Messages a second from one publisher into a stream, until they are committed; `None` when none of them gets there.
+/// Messages per second from one publisher into a stream, until they are committed. `None` if the stream stores none
+/// of them.
 async fn store(client: &Client, address: SocketAddr, messages: u64) -> Result<Option<f64>, Failure> {
     let partition = PartitionId::new(0).ok_or("there is a partition 0")?;
     let end =

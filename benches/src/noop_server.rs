@@ -1,7 +1,7 @@
-//! A server of the same API that answers the same messages without doing anything: what the transport alone can do.
+//! A server with the same API that does no work. It shows how fast the transport alone is.
 //!
-//! Publishes are acknowledged with what they brought along, subscribers get one and the same message again and again.
-//! Threads, windows and socket options are those of the real server, as far as the transport lets them be set.
+//! It acknowledges every publish at once, and sends subscribers the same message again and again. Its threads,
+//! windows and socket options are those of the real server, as far as the transport allows.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -18,18 +18,18 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::Failure;
 
-/// Bytes of every message's value.
+/// The value of every message.
 pub(crate) const VALUE: Bytes = Bytes::from_static(&[7; 256]);
-/// Any time will do.
+/// The time of every message. No client reads it.
 const TIME: i64 = 1_700_000_000_000_000_000;
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const FRAME_BYTES_MAX: u32 = 64 * 1024;
 
-/// Serves until killed, and says where in one line.
+/// Serves until the process is killed. Prints the address in one line.
 ///
 /// # Errors
-/// When it cannot listen.
+/// If it cannot listen.
 pub fn run() -> Result<(), Failure> {
     runtime()?.block_on(async {
         let listener = TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await?;
@@ -59,7 +59,7 @@ struct Noop;
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// The ack a real server would give.
+/// The ack that a real server would send.
 fn ack(request: api::PublishRequest) -> api::PublishResponse {
     let ack = api::Ack {
         stream: request.stream.clone(),
@@ -75,7 +75,7 @@ fn ack(request: api::PublishRequest) -> api::PublishResponse {
     api::PublishResponse { ack: Some(ack), async_error: None, correlation_id: request.correlation_id }
 }
 
-/// The message a real server would send, but for its offset.
+/// The message that a real server would send, except for the offset.
 fn message(request: &api::SubscribeRequest) -> api::Message {
     let headers = [("subject", Bytes::from(request.stream.clone())), ("reply", Bytes::new())];
     api::Message {

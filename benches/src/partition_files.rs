@@ -1,11 +1,11 @@
-//! Where a server keeps a partition's log, and how much of it there is. Owns names of folders and files; never what is in them.
+//! Finds the log files of a partition in a server's data directory, and their size.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::Failure;
 
-/// The folder of a stream's one partition.
+/// The directory of a stream's only partition.
 pub(crate) fn partition(data: &Path, stream: &str) -> Result<PathBuf, Failure> {
     for entry in fs::read_dir(data.join("streams"))? {
         let entry = entry?;
@@ -18,7 +18,7 @@ pub(crate) fn partition(data: &Path, stream: &str) -> Result<PathBuf, Failure> {
 
 /// The log files of a partition, oldest first.
 pub(crate) fn log_files(partition: &Path) -> Vec<PathBuf> {
-    // One that is not there yet has none.
+    // A partition whose directory does not exist yet has no files.
     let entries = fs::read_dir(partition).into_iter().flatten().flatten();
     let mut files: Vec<PathBuf> =
         entries.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|found| found == "log")).collect();
@@ -26,7 +26,7 @@ pub(crate) fn log_files(partition: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// What these take together.
+/// The total size of the log files.
 pub(crate) fn log_bytes(partition: &Path) -> u64 {
     log_files(partition).iter().filter_map(|file| Some(fs::metadata(file).ok()?.len())).sum()
 }

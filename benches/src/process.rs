@@ -1,5 +1,4 @@
-//! Servers in processes of their own, and what the system says of them. Owns starting, ending and weighing them; knows
-//! nothing of what they serve.
+//! Starts and stops servers as separate processes, and measures the resources that they use.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -12,38 +11,38 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{Failure, directory};
 
-/// A running server. It is killed when dropped.
+/// A running server. It is killed when this value is dropped.
 pub(crate) struct ServerProcess {
     child: Child,
     address: SocketAddr,
     peer_address: Option<SocketAddr>,
     nats_address: Option<SocketAddr>,
     ready_after: Duration,
-    /// What it says there would end it if nobody was there to read it.
+    /// The server's standard error. It must stay open, because the server would end if it wrote to a closed pipe.
     _stderr: Option<BufReader<ChildStderr>>,
 }
 
 impl ServerProcess {
-    /// Starts the server that is measured, with every setting at its default, on this data directory.
+    /// Starts the server that is measured on this data directory, with default settings.
     pub(crate) fn liftbridged(data: &Path) -> Result<Self, Failure> {
         Self::start(liftbridged(data)?)
     }
 
-    /// The same, with an endpoint for NATS clients.
+    /// Starts it with an endpoint for NATS clients.
     pub(crate) fn with_nats(data: &Path) -> Result<Self, Failure> {
         let mut command = liftbridged(data)?;
         command.arg("--embedded-nats").env("LIFTBRIDGE_NATS_LISTEN", "127.0.0.1:0");
         Self::start(command)
     }
 
-    /// The same, with a master key to encrypt with.
+    /// Starts it with a master key for encryption.
     pub(crate) fn with_master_key(data: &Path) -> Result<Self, Failure> {
         let mut command = liftbridged(data)?;
         command.env("LIFTBRIDGE_ENCRYPTION_KEY", "a key of 32 bytes, no secret one");
         Self::start(command)
     }
 
-    /// Starts the NATS server that others made; `None` where it is not installed.
+    /// Starts `nats-server`, the original NATS server. `None` if it is not installed.
     pub(crate) fn nats_server() -> Result<Option<Self>, Failure> {
         const LISTENS: &str = "Listening for client connections on ";
         let mut command = Command::new("nats-server");
@@ -74,7 +73,7 @@ impl ServerProcess {
         Self { child, address: unknown, peer_address: None, nats_address: None, ready_after, _stderr: None }
     }
 
-    /// Starts one as a member of a cluster: that of the server that others find at `seed`, or a new one.
+    /// Starts a member of a cluster. It joins the cluster of the server at `seed`, or creates a new one.
     pub(crate) fn member(data: &Path, seed: Option<SocketAddr>) -> Result<Self, Failure> {
         let mut command = liftbridged(data)?;
         command.args(["--cluster-listen", "127.0.0.1:0"]);
@@ -84,21 +83,21 @@ impl ServerProcess {
         Self::start(command)
     }
 
-    /// Starts a member again on its data, where the others look for it.
+    /// Restarts a member on its data, with the same address for the other servers.
     pub(crate) fn member_again(data: &Path, peer_address: SocketAddr) -> Result<Self, Failure> {
         let mut command = liftbridged(data)?;
         command.arg("--cluster-listen").arg(peer_address.to_string());
         Self::start(command)
     }
 
-    /// Starts the receiver of a bare copy.
+    /// Starts the program that receives a plain copy of files.
     pub(crate) fn file_receiver(file: &Path) -> Result<Self, Failure> {
         let mut command = Command::new(directory::binaries()?.join("file-receiver"));
         command.arg(file);
         Self::start(command)
     }
 
-    /// Starts the server that does nothing.
+    /// Starts the server that does no work.
     pub(crate) fn noop() -> Result<Self, Failure> {
         Self::start(Command::new(directory::binaries()?.join("noop-server")))
     }
@@ -109,7 +108,7 @@ impl ServerProcess {
         }
         let begun = Instant::now();
         let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
-        // From here on it is killed when anything fails.
+        // From here on, an error kills the process.
         let mut process = Self::of(child);
         let line = process.ready_line()?;
         let address = |name| line.split_whitespace().find_map(|word| word.strip_prefix(name)).map(str::parse);
@@ -121,34 +120,34 @@ impl ServerProcess {
         Ok(process)
     }
 
-    /// Waits for the line that says where it serves.
+    /// Waits for the line with the server's addresses.
     fn ready_line(&mut self) -> Result<String, Failure> {
         let mut line = String::new();
         BufReader::new(self.child.stdout.take().ok_or("its output is piped")?).read_line(&mut line)?;
         Ok(line)
     }
 
-    /// Where it serves.
+    /// The address for clients.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where other servers find it.
+    /// The address for other servers.
     pub(crate) fn peer_address(&self) -> Result<SocketAddr, Failure> {
         Ok(self.peer_address.ok_or("the server listens to no other servers")?)
     }
 
-    /// Where NATS clients find it.
+    /// The address for NATS clients.
     pub(crate) fn nats_address(&self) -> Result<SocketAddr, Failure> {
         Ok(self.nats_address.ok_or("the server serves no NATS clients")?)
     }
 
-    /// How long it took from its start until it served.
+    /// The time from the start of the process until it was ready.
     pub(crate) fn ready_after(&self) -> Duration {
         self.ready_after
     }
 
-    /// Asks it to stop and waits until it has.
+    /// Asks the server to stop, and waits until it has.
     pub(crate) fn terminate(mut self) -> Result<(), Failure> {
         let id = Pid::from_raw(i32::try_from(self.child.id())?).ok_or("a process id is not 0")?;
         kill_process(id, Signal::TERM)?;
@@ -160,24 +159,24 @@ impl ServerProcess {
         }
     }
 
-    /// Ends it as `kill -9` does.
+    /// Kills the server like `kill -9`.
     pub(crate) fn kill(mut self) -> Result<(), Failure> {
         self.child.kill()?;
         self.child.wait()?;
         Ok(())
     }
 
-    /// Its resident memory.
+    /// The resident memory of the server.
     pub(crate) fn resident_kib(&self) -> Result<u64, Failure> {
         self.status_kib("VmRSS:")
     }
 
-    /// The most it had resident since [`ServerProcess::forget_peak`].
+    /// The peak of the resident memory since [`ServerProcess::forget_peak`].
     pub(crate) fn peak_resident_kib(&self) -> Result<u64, Failure> {
         self.status_kib("VmHWM:")
     }
 
-    /// Has the peak counted from now on.
+    /// Resets the peak of the resident memory.
     pub(crate) fn forget_peak(&self) -> Result<(), Failure> {
         Ok(fs::write(format!("/proc/{}/clear_refs", self.child.id()), "5")?)
     }
@@ -188,16 +187,16 @@ impl ServerProcess {
         Ok(line.trim().trim_end_matches("kB").trim_end().parse()?)
     }
 
-    /// Its open files, sockets and the like.
+    /// The number of open file descriptors, including sockets.
     pub(crate) fn open_files(&self) -> Result<u64, Failure> {
         Ok(fs::read_dir(format!("/proc/{}/fd", self.child.id()))?.count() as u64)
     }
 
-    /// How long its threads have run on a processor, the threads that are gone left out.
+    /// The processor time of the server's threads, without threads that have ended.
     pub(crate) fn processor_time(&self) -> Result<Duration, Failure> {
         let mut nanos = 0;
         for thread in fs::read_dir(format!("/proc/{}/task", self.child.id()))? {
-            // A thread may end meanwhile.
+            // A thread may end while its file is read.
             let Ok(text) = fs::read_to_string(thread?.path().join("schedstat")) else { continue };
             nanos += text.split(' ').next().unwrap_or_default().parse::<u64>()?;
         }
@@ -207,7 +206,7 @@ impl ServerProcess {
 
 impl Drop for ServerProcess {
     fn drop(&mut self) {
-        // It may be gone already; nobody could do anything about another error.
+        // The process may have ended already. Other errors could not be handled here.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -1,7 +1,9 @@
-//! Publishers that each wait until their message is synced, beside a loop that syncs every message on its own.
+//! Measures publishers that each wait until their message is synced. The reference is a loop that syncs every
+//! message separately.
 //!
-//! The broker shares one sync among all that wait; how much that gains, and what it costs in latency, is in units of the
-//! device's own syncs, measured in the same directory: of one message, and of as much as all of them wait for at once.
+//! The broker shares one sync among all waiting publishers. The benchmark shows how much this gains, and how much
+//! latency it costs. Its unit is a sync of the same disk, once with a single message and once with as many as all
+//! publishers wait for at the same time.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -32,7 +34,7 @@ const VALUE: Bytes = Bytes::from_static(&[7; VALUE_BYTES]);
 /// Measures publishing in this process and over gRPC.
 ///
 /// # Errors
-/// When the disk fails or a message is refused.
+/// If the disk fails, or a message is refused.
 pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let directory = directory::scratch()?;
     let runtime = Runtime::new()?;
@@ -65,7 +67,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     ])
 }
 
-/// How fast one side was.
+/// The speed of one side of the comparison.
 pub(crate) struct Pace {
     pub(crate) rate: f64,
     pub(crate) p50_ms: f64,
@@ -82,12 +84,12 @@ impl Pace {
     }
 }
 
-/// Stores one message and returns when it is safe.
+/// Stores one message and returns when it is safely stored.
 pub(crate) trait Publisher: Clone + Send + Sync + 'static {
     fn publish(&self) -> BoxFuture<'_, Result<(), Failure>>;
 }
 
-/// A publisher in the broker's own process.
+/// A publisher in the same process as the broker.
 #[derive(Clone)]
 struct InProcess(Broker);
 
@@ -112,7 +114,7 @@ impl Publisher for InProcess {
     }
 }
 
-/// A publisher with a connection of its own.
+/// A publisher with its own connection.
 impl Publisher for Client {
     fn publish(&self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async {
@@ -122,7 +124,7 @@ impl Publisher for Client {
     }
 }
 
-/// Lets all publishers publish one message after the other for so long.
+/// All publishers publish one message after another for this time.
 pub(crate) async fn publish_from_all(publishers: &[impl Publisher], time: Duration) -> Result<Pace, Failure> {
     publish_during(publishers, async {
         tokio::time::sleep(time).await;
@@ -131,7 +133,7 @@ pub(crate) async fn publish_from_all(publishers: &[impl Publisher], time: Durati
     .await
 }
 
-/// The same until something has happened.
+/// All publishers publish one message after another until a future is ready.
 pub(crate) async fn publish_during(
     publishers: &[impl Publisher],
     happens: impl Future<Output = Result<(), Failure>>,
@@ -159,7 +161,7 @@ async fn publish_until(publisher: impl Publisher, is_over: Arc<AtomicBool>) -> R
     Ok(times)
 }
 
-/// The least that makes each write safe by itself.
+/// The least work with which every write is synced separately.
 fn sync_each(file: &mut File, bytes: &[u8], time: Duration) -> Result<Pace, Failure> {
     let start = Instant::now();
     let mut times = Vec::new();

@@ -1,34 +1,35 @@
-//! How long a run is. Owns the sizes of both kinds of run; never what is measured with them.
+//! The sizes of a full run and of a quick run.
 
 use std::time::Duration;
 
 /// The size of every measurement.
 #[derive(Clone, Copy, Debug)]
 pub struct Scale {
-    /// How often each side of a ratio is measured; the median counts.
+    /// How often each side of a ratio is measured. The median counts.
     pub rounds: usize,
-    /// Bytes of batches that are appended in a round, and of the log that is read. They fit the page cache.
+    /// Bytes of batches that are appended in a round, and the size of the log that is read. They fit into the page
+    /// cache.
     pub log_bytes: u64,
-    /// Bytes of a log that is compacted; a quarter of its messages stays.
+    /// Size of the log that is compacted. A quarter of its messages remains.
     pub compacted_bytes: u64,
-    /// Bytes of messages that a follower has to catch up with.
+    /// Bytes of messages that a follower has to fetch after an outage.
     pub catch_up_bytes: u64,
-    /// Partitions each of three servers leads when one of them is killed.
+    /// Partitions that each of three servers leads when one of them is killed.
     pub led_partitions: u32,
-    /// How long synced publishes go on in a round.
+    /// How long a round of synced publishes takes.
     pub publish_time: Duration,
-    /// Messages of each connection in a round.
+    /// Messages per connection in a round.
     pub grpc_messages: u64,
-    /// Messages of each NATS client in a round.
+    /// Messages per NATS client in a round.
     pub nats_messages: u64,
-    /// Streams that do nothing.
+    /// Number of unused streams.
     pub idle_streams: u32,
-    /// How long they are watched doing it.
+    /// How long the server with unused streams is observed.
     pub idle_time: Duration,
 }
 
 impl Scale {
-    /// What figures are taken from: a few minutes.
+    /// A full run, whose results can be published. It takes a few minutes.
     pub fn full() -> Self {
         Self {
             rounds: 7,
@@ -44,7 +45,7 @@ impl Scale {
         }
     }
 
-    /// Shows that the measurements work, not what the figures are.
+    /// A quick run. It shows that the measurements work, but its results are not reliable.
     pub fn quick() -> Self {
         Self {
             rounds: 3,

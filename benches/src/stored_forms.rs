@@ -1,7 +1,8 @@
-//! Weather readings, published line by line, as they are stored compressed and encrypted: how many there are a second and how many
-//! bytes each takes, beside the same as they are.
+//! Publishes weather readings line by line into streams that compress or encrypt them. It measures the messages per
+//! second and the bytes per message, and compares them with a plain stream.
 //!
-//! Publishers send on without waiting, each on a connection of its own, so the server decides what is compressed together.
+//! Each publisher has its own connection and sends without waiting for acks. So the server decides which messages it
+//! compresses together.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,16 +22,16 @@ use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
 
 const PUBLISHERS: usize = 4;
-/// Where other readings are, as text; without, those of the project.
+/// The environment variable with a text file of other readings. Without it, those of the project are used.
 const READINGS: &str = "LIFTBRIDGE_WEATHER_CSV";
 
-/// A way to store messages, and what is promised of it beside the plain one.
+/// A way to store messages, with its promised results compared to the plain one.
 struct Form {
     name: &'static str,
     compression: &'static str,
     encryption: bool,
     rate_min: f64,
-    /// How many times smaller it is.
+    /// How many times smaller the messages become.
     shrinks: Option<f64>,
 }
 
@@ -41,7 +42,7 @@ const FORMS: [Form; 3] = [
     Form { name: "encrypted", encryption: true, rate_min: 0.85, ..PLAIN },
 ];
 
-/// What a round came to.
+/// The results of a round.
 #[derive(Clone, Copy)]
 struct Stored {
     publish_rate: f64,
@@ -49,10 +50,10 @@ struct Stored {
     message_bytes: f64,
 }
 
-/// Measures storing in each form.
+/// Measures each way to store messages.
 ///
 /// # Errors
-/// When a server fails, or the readings cannot be read.
+/// If a server fails, or the readings cannot be read.
 pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let readings = readings()?;
     let (directory, runtime) = (directory::scratch()?, Runtime::new()?);
@@ -60,7 +61,8 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let mut rounds: [Vec<Stored>; 4] = Default::default();
     for number in 0..scale.rounds {
         let mut forms: Vec<(&Form, &mut Vec<Stored>)> = [&PLAIN].into_iter().chain(&FORMS).zip(&mut rounds).collect();
-        // Whoever comes first finds the machine otherwise than whoever comes last.
+        // The first measurement of a round finds the machine in another state than the last one, so the order
+        // changes.
         let first = number % forms.len();
         forms.rotate_left(first);
         for (form, stored) in forms {
@@ -135,7 +137,8 @@ async fn store(
     Ok(Stored { publish_rate, read_rate, message_bytes })
 }
 
-/// Publishes readings one after the other, from another one on than the others do; how many were acknowledged.
+/// Publishes readings one after another for this time. Each publisher begins at another reading. Returns the number
+/// of messages sent.
 async fn publish_for(
     producer: Producer,
     stream: String,

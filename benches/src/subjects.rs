@@ -1,7 +1,9 @@
-//! Messages that one connection publishes on a subject, beside the same messages published to the partition by its name.
+//! Compares messages that a connection publishes on a subject with the same messages published directly to the
+//! partition.
 //!
-//! Both go into a synced stream, in bursts as they are read from a socket. Finding out who listens and telling plain messages from
-//! enveloped ones must cost next to nothing.
+//! Both ways lead into a synced stream, in bursts like those that a server reads from a socket. The subject must add
+//! almost no cost, although the server has to find its streams, and has to tell plain messages from ones with an
+//! envelope.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,19 +21,19 @@ use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
 
 const VALUE: Bytes = Bytes::from_static(&[7; 128]);
-/// Messages that one read from a socket finds.
+/// The number of messages in one read from a socket.
 const BURST: usize = 200;
 
 /// Measures both ways into a stream.
 ///
 /// # Errors
-/// When the disk fails or a message is refused.
+/// If the disk fails, or a message is refused.
 pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let directory = directory::scratch()?;
     let runtime = Runtime::new()?;
     let broker = runtime.block_on(start_broker(&directory.path().join("broker")))?;
     let time = scale.publish_time;
-    // In tasks, as connections are served.
+    // The publishers run in tasks, like the connections of a server.
     let [by_subject, by_name] = medians(scale.rounds, || {
         let by_subject = runtime.block_on(runtime.spawn(by_subject(broker.clone(), time)))??;
         let by_name = runtime.block_on(runtime.spawn(by_name(broker.clone(), time)))??;
@@ -46,8 +48,9 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
 }
 
 async fn by_subject(broker: Broker, time: Duration) -> Result<f64, Failure> {
-    let attached_servers = Arc::new(AttachedServers::new(&broker, Arc::new(Nobody), "bench", None));
-    let mut intake = SubjectIntake::new(broker.clone(), Arc::new(Nobody), Authorizer::allow_all(), attached_servers);
+    let attached_servers = Arc::new(AttachedServers::new(&broker, Arc::new(NullNetwork), "bench", None));
+    let mut intake =
+        SubjectIntake::new(broker.clone(), Arc::new(NullNetwork), Authorizer::allow_all(), attached_servers);
     let sender = Sender::default();
     let (start, mut count) = (Instant::now(), 0);
     while start.elapsed() < time {
@@ -73,7 +76,7 @@ async fn by_name(broker: Broker, time: Duration) -> Result<f64, Failure> {
     while start.elapsed() < time {
         for _ in 0..BURST {
             let request = Authorized::internal(request(Arc::clone(&stream), AckPolicy::Leader));
-            if let Some(waiting) = publisher.publish(request, PublishReply::nobody()) {
+            if let Some(waiting) = publisher.publish(request, PublishReply::unheard()) {
                 waiting.await;
             }
         }
@@ -86,7 +89,7 @@ async fn by_name(broker: Broker, time: Duration) -> Result<f64, Failure> {
     Ok(per_second(count, start.elapsed()))
 }
 
-/// Waits until everything that was handed over is synced: what comes last is stored last.
+/// Waits until all earlier messages are synced. Messages are stored in order, so it is enough to wait for one more.
 async fn stored(broker: &Broker) -> Result<(), Failure> {
     let (reply, outcome) = PublishReply::one();
     broker.publish(Authorized::internal(request(STREAM.into(), AckPolicy::All)), reply).await;
@@ -107,11 +110,11 @@ fn request(stream: Arc<str>, ack_policy: AckPolicy) -> Publish {
     }
 }
 
-/// Subscribers that there are none of.
+/// A network without subscribers.
 #[derive(Debug)]
-struct Nobody;
+struct NullNetwork;
 
-impl Network for Nobody {
+impl Network for NullNetwork {
     fn has_interest(&self, _subject: &str) -> bool {
         false
     }

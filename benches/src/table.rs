@@ -1,8 +1,8 @@
-//! What is shown in the end: one row per measurement. Owns the bounds' meaning and the layout; never a measurement.
+//! The table of results, with one row per measurement, and the bounds that results have to keep.
 
 use std::fmt;
 
-/// What a figure counts.
+/// The unit of a result.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Unit {
     MebibytesPerSecond,
@@ -30,7 +30,7 @@ impl Unit {
     }
 }
 
-/// What is promised of a ratio, or of a figure that has no reference.
+/// The promised bound of a ratio, or of a result without a reference.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Bound {
     AtLeast(f64),
@@ -55,7 +55,7 @@ impl fmt::Display for Bound {
     }
 }
 
-/// One measurement. Made with what was measured, completed with what it is compared to.
+/// The result of one measurement. The reference and the bound are added after the measured value.
 #[derive(Clone, Debug)]
 pub struct Row {
     name: String,
@@ -63,7 +63,7 @@ pub struct Row {
     reference: Option<f64>,
     unit: Unit,
     bound: Option<Bound>,
-    /// Why it was not measured.
+    /// The reason why it was not measured.
     left_out: Option<&'static str>,
 }
 
@@ -72,12 +72,13 @@ impl Row {
         Self { name: name.into(), ours, reference: None, unit, bound: None, left_out: None }
     }
 
-    /// One that could not be made here, and why: nobody is to think that it was.
+    /// A measurement that is not possible on this machine, with the reason. The table shows it, so that a reader
+    /// does not think that it was measured.
     pub(crate) fn left_out(name: impl Into<String>, reason: &'static str) -> Self {
         Self { left_out: Some(reason), ..Self::new(name, f64::NAN, Unit::Count) }
     }
 
-    /// Compares it: from here on the bound is one of the ratio.
+    /// Adds the reference. From then on, the bound applies to the ratio.
     pub(crate) fn beside(mut self, reference: f64) -> Self {
         self.reference = Some(reference);
         self
@@ -92,7 +93,7 @@ impl Row {
         self.reference.map(|reference| self.ours / reference)
     }
 
-    /// Whether it keeps its bound; `None` when it has none. What is not a number keeps none.
+    /// Whether the result keeps its bound. `None` if it has no bound. `NaN` never keeps one.
     fn passes(&self) -> Option<bool> {
         self.bound.map(|bound| bound.is_met_by(self.ratio().unwrap_or(self.ours)))
     }
@@ -114,7 +115,7 @@ impl Row {
     }
 }
 
-/// Few digits after the point, fewer the larger the value.
+/// The value with few decimals. The larger the value, the fewer decimals.
 fn rounded(value: f64) -> String {
     let decimals = match value.abs() {
         large if large >= 1000.0 => 0,
@@ -131,7 +132,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// Whether every bound was kept.
+    /// Whether every result keeps its bound.
     pub fn passes(&self) -> bool {
         self.rows.iter().all(|row| row.passes() != Some(false))
     }

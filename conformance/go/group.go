@@ -7,11 +7,15 @@ import (
 	"time"
 
 	lift "github.com/liftbridge-io/go-liftbridge/v2"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const (
 	group            = "readers"
 	sharedPartitions = 4
+	// leaving is how long a consumer may take to close.
+	leaving = 5 * time.Second
 )
 
 func cursors(ctx context.Context, client lift.Client) error {
@@ -32,8 +36,8 @@ func cursors(ctx context.Context, client lift.Client) error {
 	return nil
 }
 
-// shareStreams has members of one group come and go while messages are published to the streams they read: somebody gets
-// each of them, and who comes last begins where the others have stopped.
+// shareStreams lets members join and leave a group while messages are published to their streams. Each message must
+// reach a member. The last member must begin where the others stopped.
 func shareStreams(ctx context.Context, client lift.Client) error {
 	if err := client.CreateStream(ctx, "shared", "shared", lift.Partitions(sharedPartitions)); err != nil {
 		return err
@@ -56,13 +60,13 @@ func shareStreams(ctx context.Context, client lift.Client) error {
 	if err := work.publishUntil(ctx, func() bool { return work.count("second") > 0 }); err != nil {
 		return fmt.Errorf("sharing: %w", err)
 	}
-	if err := first.Close(); err != nil {
+	if err := leave(client, group, "first", first); err != nil {
 		return err
 	}
 	if err := work.settle(ctx, second); err != nil {
 		return fmt.Errorf("after one has left: %w", err)
 	}
-	if err := second.Close(); err != nil {
+	if err := leave(client, group, "second", second); err != nil {
 		return err
 	}
 	published := work.published
@@ -78,10 +82,33 @@ func shareStreams(ctx context.Context, client lift.Client) error {
 			return fmt.Errorf("message %d was committed by others and read again", number)
 		}
 	}
-	return third.Close()
+	return leave(client, group, "third", third)
 }
 
-// work is what was published, and who has read what of it.
+// leave closes a consumer. Close leaves the group and then waits for the consumer's own loop, which goes on forever if
+// it was fetching its assignments, or waiting to try again after the group had changed. Then it is enough that the
+// consumer has left.
+func leave(client lift.Client, group, id string, consumer *lift.Consumer) error {
+	closed := make(chan error, 1)
+	go func() { closed <- consumer.Close() }()
+	select {
+	case err := <-closed:
+		return err
+	case <-time.After(leaving):
+	}
+	// Another consumer of this id has no loop. Closing it only leaves the group, which is refused to a consumer that
+	// has left.
+	again, err := client.CreateConsumer(group, lift.ConsumerID(id))
+	if err != nil {
+		return err
+	}
+	if err := again.Close(); status.Code(err) != codes.FailedPrecondition && status.Code(err) != codes.NotFound {
+		return fmt.Errorf("consumer %s was still in its group %v after it was closed: %v", id, leaving, err)
+	}
+	return nil
+}
+
+// work tracks the published messages, and which consumer read which message.
 type work struct {
 	client    lift.Client
 	published int
@@ -96,7 +123,7 @@ func (w *work) consume(ctx context.Context, name string) (*lift.Consumer, error)
 		return nil, err
 	}
 	handler := func(message *lift.Message, err error) {
-		// Errors come while partitions change hands; that nothing is missed is what counts.
+		// Errors are expected while partitions are reassigned. The test only requires that no message is missed.
 		if err == nil {
 			w.mu.Lock()
 			defer w.mu.Unlock()
@@ -110,7 +137,7 @@ func (w *work) consume(ctx context.Context, name string) (*lift.Consumer, error)
 	return consumer, consumer.Subscribe(ctx, []string{"shared", "extra"}, handler)
 }
 
-// publishRound stores one message in each partition and returns where they are.
+// publishRound stores one message in each partition and returns their offsets.
 func (w *work) publishRound(ctx context.Context) (map[string]int64, error) {
 	offsets := map[string]int64{}
 	for partition := range int32(sharedPartitions + 1) {
@@ -129,7 +156,7 @@ func (w *work) publishRound(ctx context.Context) (map[string]int64, error) {
 	return offsets, nil
 }
 
-// publishUntil publishes until it is so and everything was read by somebody.
+// publishUntil publishes until the condition holds and each message was read by a consumer.
 func (w *work) publishUntil(ctx context.Context, isSo func() bool) error {
 	for {
 		if _, err := w.publishRound(ctx); err != nil {
@@ -149,7 +176,7 @@ func (w *work) waitForAll(ctx context.Context) error {
 		for !w.sawIt("", number) {
 			select {
 			case <-ctx.Done():
-				return fmt.Errorf("nobody has read message %d of %d", number, w.published)
+				return fmt.Errorf("no consumer has read message %d of %d", number, w.published)
 			case <-time.After(5 * time.Millisecond):
 			}
 		}
@@ -188,7 +215,7 @@ func (w *work) settle(ctx context.Context, consumer *lift.Consumer) error {
 	}
 }
 
-// sawIt says whether the consumer has read the message; any consumer when it has no name.
+// sawIt says whether the consumer has read the message. An empty name means any consumer.
 func (w *work) sawIt(consumer string, number int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -15,7 +15,8 @@ import (
 // subscribers is how many subscriptions are begun at the same time.
 const subscribers = 32
 
-// subscribeToTheLimit opens as many subscriptions as the server allows, all over the client's one connection, and one more.
+// subscribeToTheLimit opens as many subscriptions as the server allows, all over the client's one connection, and one
+// more.
 func subscribeToTheLimit(ctx context.Context, client lift.Client) error {
 	limit, err := strconv.Atoi(os.Getenv("LIFTBRIDGE_LIMITS_SUBSCRIPTIONS"))
 	if err != nil {

@@ -8,6 +8,8 @@ import (
 	"os"
 	"time"
 
+	"conformance/steps"
+
 	lift "github.com/liftbridge-io/go-liftbridge/v2"
 )
 
@@ -19,7 +21,7 @@ type step struct {
 	run  func(ctx context.Context, client lift.Client) error
 }
 
-var steps = []step{
+var all = []step{
 	{"create, refuse a second one, describe", createStreams},
 	{"publish and wait for each ack", publishOneByOne},
 	{"publish pipelined, every message acked once", publishPipelined},
@@ -32,35 +34,25 @@ var steps = []step{
 	{"pause and resume", pause},
 	{"partition metadata and its times", partitionMetadata},
 	{"set cursors and find them", cursors},
+	{"subscribe until the server has enough", subscribeToTheLimit},
+	{"delete, and the errors after it", deleteStreams},
+	// Consumers come last: some that have ended keep a processor busy until the program ends (see `leave`).
 	{"share streams in a consumer group", shareStreams},
 	{"read on in a group behind a pause", readOnBehindPause},
 	{"read a stream made anew, whatever is committed late", readStreamMadeAnew},
 	{"take over before the first commit", takeOverBeforeFirstCommit},
-	{"subscribe until the server has enough", subscribeToTheLimit},
-	{"delete, and the errors after it", deleteStreams},
 }
 
 func main() {
 	address := os.Getenv("LIFTBRIDGE_ADDRESS")
-	client, err := lift.Connect([]string{address})
-	if err != nil {
-		fail("connect to "+address, err)
+	var client lift.Client
+	steps.Run("connect to "+address, patience, func(context.Context) (err error) {
+		client, err = lift.Connect([]string{address})
+		return err
+	})
+	for _, step := range all {
+		steps.Run(step.name, patience, func(ctx context.Context) error { return step.run(ctx, client) })
 	}
-	for _, step := range steps {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
-		if err := step.run(ctx, client); err != nil {
-			fail(step.name, err)
-		}
-		cancel()
-		fmt.Println("ok   ", step.name)
-	}
-	if err := client.Close(); err != nil {
-		fail("close", err)
-	}
+	steps.Run("close", patience, func(context.Context) error { return client.Close() })
 	fmt.Println("the Go client", "v2.4.0", "finds what it expects")
-}
-
-func fail(step string, err error) {
-	fmt.Println("FAIL ", step+":", err)
-	os.Exit(1)
 }

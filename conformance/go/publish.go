@@ -24,7 +24,7 @@ func createStreams(ctx context.Context, client lift.Client) error {
 	if err := client.CreateStream(ctx, "spread", "spread", options...); err != nil {
 		return err
 	}
-	// The Go server takes a minimum that one replica does not reach, and -1 for no limit.
+	// The Go server accepts an in-sync minimum above the single replica, and -1 for no limit.
 	if err := client.CreateStream(ctx, "careless", "careless", lift.MinISR(2), lift.RetentionMaxBytes(-1)); err != nil {
 		return err
 	}

@@ -27,7 +27,8 @@ func subscribe(ctx context.Context, client lift.Client, stream string, options .
 	return events, err
 }
 
-// read subscribes and returns the offsets delivered until the subscription ends, and its end. Refusals count as ends.
+// read subscribes and returns the offsets delivered until the subscription ends, and the error that ended or refused
+// it.
 func read(ctx context.Context, client lift.Client, stream string, options ...lift.SubscriptionOption) ([]int64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -8,7 +8,7 @@ import (
 	lift "github.com/liftbridge-io/go-liftbridge/v2"
 )
 
-// subscribeFromEverywhere reads the ten numbers from every start and to every stop there is.
+// subscribeFromEverywhere reads the ten numbers with every kind of start and stop position.
 func subscribeFromEverywhere(ctx context.Context, client lift.Client) error {
 	times, err := receptionTimes(ctx, client)
 	if err != nil {
@@ -60,7 +60,7 @@ func receptionTimes(ctx context.Context, client lift.Client) ([]time.Time, error
 	return times, nil
 }
 
-// follow subscribes before anything is published and gets exactly what comes then.
+// follow subscribes before anything is published and gets exactly the messages published afterwards.
 func follow(ctx context.Context, client lift.Client) error {
 	if err := client.CreateStream(ctx, "later", "later"); err != nil {
 		return err

@@ -8,18 +8,18 @@ import (
 	lift "github.com/liftbridge-io/go-liftbridge/v2"
 )
 
-// followAs has a new member of the group read one stream with one partition, and passes on what it gets.
-func followAs(ctx context.Context, client lift.Client, group, stream string, options ...lift.ConsumerOption) (
+// followAs has a new member of the group read one stream with one partition, and passes on the values.
+func followAs(ctx context.Context, client lift.Client, group, id, stream string, options ...lift.ConsumerOption) (
 	*lift.Consumer, <-chan string, error) {
 
 	often := lift.FetchAssignmentsInterval(func(time.Duration) time.Duration { return 200 * time.Millisecond })
-	consumer, err := client.CreateConsumer(group, append(options, often)...)
+	consumer, err := client.CreateConsumer(group, append(options, often, lift.ConsumerID(id))...)
 	if err != nil {
 		return nil, nil, err
 	}
 	values := make(chan string, 100)
 	handler := func(message *lift.Message, err error) {
-		// Errors come when a stream is paused or deleted; what counts is what is read then.
+		// Errors are expected when a stream is paused or deleted. The test only checks the messages read afterwards.
 		if err == nil {
 			values <- string(message.Value())
 		}
@@ -51,12 +51,13 @@ func publishAll(ctx context.Context, client lift.Client, stream string, values .
 	return nil
 }
 
-// readOnBehindPause has a stream paused under a consumer, and woken by the next message. The client ends its subscription then.
+// readOnBehindPause pauses a stream while a consumer reads it. The client ends its subscription then. The next message
+// resumes the stream.
 func readOnBehindPause(ctx context.Context, client lift.Client) error {
 	if err := client.CreateStream(ctx, "dozing", "dozing"); err != nil {
 		return err
 	}
-	consumer, values, err := followAs(ctx, client, "dozers", "dozing", lift.AutoOffsetEarliest())
+	consumer, values, err := followAs(ctx, client, "dozers", "dozer", "dozing", lift.AutoOffsetEarliest())
 	if err != nil {
 		return err
 	}
@@ -78,16 +79,16 @@ func readOnBehindPause(ctx context.Context, client lift.Client) error {
 	if err := expect(ctx, values, "after"); err != nil {
 		return err
 	}
-	return consumer.Close()
+	return leave(client, "dozers", "dozer", consumer)
 }
 
-// readStreamMadeAnew has a consumer commit late how far it was in a stream that is gone, when there is another one of that name.
+// readStreamMadeAnew lets a consumer commit its position in a deleted stream after a new stream has taken the name.
 func readStreamMadeAnew(ctx context.Context, client lift.Client) error {
 	if err := client.CreateStream(ctx, "anew", "anew"); err != nil {
 		return err
 	}
 	rarely := lift.AutoCheckpoint(time.Hour)
-	consumer, values, err := followAs(ctx, client, "renewers", "anew", lift.AutoOffsetEarliest(), rarely)
+	consumer, values, err := followAs(ctx, client, "renewers", "renewer", "anew", lift.AutoOffsetEarliest(), rarely)
 	if err != nil {
 		return err
 	}
@@ -113,10 +114,10 @@ func readStreamMadeAnew(ctx context.Context, client lift.Client) error {
 	if err := expect(ctx, values, others...); err != nil {
 		return err
 	}
-	return consumer.Close()
+	return leave(client, "renewers", "renewer", consumer)
 }
 
-// takeOverBeforeFirstCommit has a consumer die that began with what was new and has not committed anything yet.
+// takeOverBeforeFirstCommit kills a consumer that started at new messages and has not committed yet.
 func takeOverBeforeFirstCommit(ctx context.Context, client lift.Client) error {
 	if err := client.CreateStream(ctx, "young", "young"); err != nil {
 		return err
@@ -126,11 +127,11 @@ func takeOverBeforeFirstCommit(ctx context.Context, client lift.Client) error {
 	}
 	life, die := context.WithCancel(ctx)
 	defer die()
-	_, values, err := followAs(life, client, "heirs", "young", lift.AutoCheckpoint(0))
+	_, values, err := followAs(life, client, "heirs", "parent", "young", lift.AutoCheckpoint(0))
 	if err != nil {
 		return err
 	}
-	// Its subscription begins some time: then it has a position.
+	// Wait until the subscription has begun. The group has a position from then on.
 	for position := int64(-1); position == -1; {
 		if position, err = client.FetchCursor(ctx, "__group:heirs", "young", 0); err != nil {
 			return err
@@ -146,12 +147,12 @@ func takeOverBeforeFirstCommit(ctx context.Context, client lift.Client) error {
 	if err := publishAll(ctx, client, "young", "second"); err != nil {
 		return err
 	}
-	heir, values, err := followAs(ctx, client, "heirs", "young")
+	heir, values, err := followAs(ctx, client, "heirs", "heir", "young")
 	if err != nil {
 		return err
 	}
 	if err := expect(ctx, values, "first", "second"); err != nil {
 		return err
 	}
-	return heir.Close()
+	return leave(client, "heirs", "heir", heir)
 }

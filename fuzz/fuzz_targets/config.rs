@@ -6,7 +6,7 @@ use std::path::Path;
 
 use libfuzzer_sys::fuzz_target;
 
-use server::config::{Config, Settings};
+use server::config::{self, Config, Settings};
 
 /// The server is a program and no library, so its source is compiled in.
 #[path = "../../bins/liftbridged/src"]

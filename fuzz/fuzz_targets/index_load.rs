@@ -1,5 +1,5 @@
-//! A log whose derived files (index, checkpoint, table of leader epochs) hold anything at all. It has to open; and where
-//! the checksums tell that the file is not what was written, every record has to be there.
+//! A log whose derived files (index, checkpoint, table of leader epochs) hold anything at all. It has to open; and
+//! where the checksums tell that the file is not what was written, every record has to be there.
 
 #![no_main]
 

@@ -1,4 +1,5 @@
-//! Any bytes as what a NATS client says: however they are cut, the same operations come out, and none is larger than allowed.
+//! Any bytes as what a NATS client says: however they are cut, the same operations come out, and none is larger than
+//! allowed.
 
 #![no_main]
 
@@ -8,6 +9,7 @@ use endpoint::operation::{Next, Operation, OperationBounds, next};
 
 /// The reader is private to the endpoint, so its source is compiled in.
 #[path = "../../crates/nats/src/endpoint"]
+#[allow(dead_code, reason = "only a part of it is fuzzed")]
 mod endpoint {
     pub(crate) mod message;
     pub(crate) mod operation;
@@ -15,6 +17,7 @@ mod endpoint {
 
 /// What it reads lines with.
 #[path = "../../crates/nats/src/words.rs"]
+#[allow(dead_code, reason = "only a part of it is fuzzed")]
 mod words;
 
 const BOUNDS: OperationBounds = OperationBounds { line_bytes_max: 64, payload_bytes_max: 32 };

@@ -1,62 +1,82 @@
-//! The wire: generated code of the Liftbridge API (package `proto`, service `API`) and of this project's own messages
-//! (package `liftbridge.v1`).
+//! Generated code for the messages on the network and on disk: the Liftbridge API (package `proto`, service `API`),
+//! and this project's own messages (package `liftbridge.v1`).
 //!
-//! Owns message layouts and nothing else: no rule of the domain lives here, and these types stop where they are converted
-//! (`server-api`, `client`; for the metadata log the codec of `metadata-raft`). Field numbers are a contract: with every
-//! existing client, or with every data directory.
+//! `cargo test -p liftbridge-proto` generates `src/generated` from the `.proto` files. The result is in the
+//! repository, so that a build of the server needs no protobuf compiler.
+//!
+//! The crate contains only message layouts, constants and no logic. `server-api` and `client` convert these types to
+//! and from those of the other crates. For the metadata log, the codec of `metadata-raft` does so. Never change a
+//! field number: existing clients and data directories depend on them.
 
-/// A trailer of a `PublishAsync` call that the server ended: how many of the call's messages it took in, as a decimal number. They are
-/// answered. The others were never looked at. With the status `UNAVAILABLE` the server stops, and they can be sent to another server. With
-/// `INVALID_ARGUMENT` the first of them is larger than a request may be.
+/// A trailer of a `PublishAsync` call that the server ended. It is the number of messages that the server accepted
+/// from the call, as a decimal number. These messages are answered; the server has not processed the others. The
+/// status `UNAVAILABLE` means that the server is stopping, and the client can send the other messages to another
+/// server. `INVALID_ARGUMENT` means that the first of them exceeds the maximum size of a request.
 pub const MESSAGES_TAKEN: &str = "liftbridge-messages-taken";
 
-/// How the text of a refused publish ends if the message may have been stored all the same. No code of the API says so.
+/// The end of the error text of a refused publish whose message may have been stored nevertheless. The API has no
+/// status code for this case.
 pub const MAY_BE_STORED: &str = ": it may have been stored";
 
-/// A header of a `PublishAsync` call: how long its client waits for the answer to each message, in milliseconds, as a decimal number.
-/// A message that nobody can store by then is refused shortly before, with the reason.
+/// A header of a `PublishAsync` call. It is the time for which the client waits for the answer to each message, in
+/// milliseconds, as a decimal number. If a message cannot be stored in that time, the server refuses it shortly
+/// before the time is over and gives the reason.
 pub const ANSWER_WITHIN: &str = "liftbridge-answer-within";
 
-/// A header of a `Publish` or `PublishAsync` call: how the messages are stored in streams that leave their compression to publishers,
-/// such as `lz4` or `zstd:1`.
+/// A header of a `Publish` or `PublishAsync` call. It is the compression of the messages, such as `lz4` or `zstd:1`,
+/// for streams that leave the compression to publishers.
 pub const COMPRESSION: &str = "liftbridge-compression";
 
-/// A header of the answer to a `Subscribe` call for a consumer group: the offset from which it is really read, as a decimal number,
-/// where the group had come further than the partition goes. What the consumer remembers of that partition is void.
+/// A header of the answer to a `Subscribe` call for a consumer group. The server sends it if the group's position
+/// lies after the end of the partition. It is the offset at which the subscription really begins, as a decimal
+/// number. The consumer must then discard what it remembers about the partition.
 pub const STARTS_AT: &str = "liftbridge-starts-at";
 
-/// A header of a `FetchMetadata` or `FetchPartitionMetadata` call. With the value [`METADATA_COMPLETE`] the answer is complete. Without
-/// it, the answer names only brokers that it lists, and the answer about all streams leaves out what does not fit into 4 MiB.
+/// A header of a `FetchMetadata` or `FetchPartitionMetadata` call. With the value [`METADATA_COMPLETE`], the answer
+/// is complete. Without it, the answer names only brokers that it also lists, and an answer about all streams leaves
+/// out whatever exceeds 4 MiB.
 pub const METADATA: &str = "liftbridge-metadata";
-/// The caller takes an answer of any size, and brokers that are not listed.
+/// The client accepts an answer of any size, and ids of brokers that the answer does not list.
 pub const METADATA_COMPLETE: &str = "complete";
 
-/// A trailer of a call that was refused or has ended, where its status code may mean several things: [`PAUSED`] or
-/// [`NOTHING_TO_READ`] of a `Subscribe`, [`NOT_IN_GROUP`] of a `FetchConsumerGroupAssignments` or a `SetCursor`.
+/// A trailer of a call that was refused or has ended, if its status code has several meanings. The reasons are
+/// [`PAUSED`] and [`NOTHING_TO_READ`] for a `Subscribe` call, and [`NOT_IN_GROUP`] for a
+/// `FetchConsumerGroupAssignments` or `SetCursor` call.
 pub const REASON: &str = "liftbridge-reason";
 /// The partition is paused.
 pub const PAUSED: &str = "paused";
-/// There is nothing between the start and the stop position.
+/// There are no messages between the start and the stop position.
 pub const NOTHING_TO_READ: &str = "nothing-to-read";
-/// The consumer is not in its group: it was silent for too long, or has left. It can join again.
+/// The consumer is not a member of its group. It was silent for too long, or has left. It can join again.
 pub const NOT_IN_GROUP: &str = "not-in-group";
 
-/// A trailer of a call that was refused with a text that clients know: what a person may want to know besides, as UTF-8.
+/// A trailer of a refused call whose error text is one that existing clients look for. It is an additional
+/// explanation for people, as UTF-8.
 pub const DETAIL: &str = "liftbridge-detail-bin";
 
-/// A trailer of a `Subscribe` call that ended at damaged messages: the offset from which to subscribe again, in the same direction, to
-/// go on behind them, as a decimal number. Absent: nothing is left there.
+/// A trailer of a `Subscribe` call that ended at damaged messages. It is the offset at which a new subscription in
+/// the same direction continues after them, as a decimal number. If the trailer is missing, there are no messages
+/// after them.
 pub const GO_ON_AT: &str = "liftbridge-go-on-at";
 
-/// The Liftbridge API as every existing client speaks it.
+/// A trailer of an `Append` call that ended with an error. It says that the batches without an answer were certainly
+/// not stored. The values are [`NOT_STORED_YET`] and [`NOT_STORED_REFUSED`]. Without this trailer they may have been
+/// stored.
+pub const NOT_STORED: &str = "liftbridge-not-stored";
+/// All of them can be sent again, perhaps to another server.
+pub const NOT_STORED_YET: &str = "yet";
+/// The first one was refused for good. The others can be sent again.
+pub const NOT_STORED_REFUSED: &str = "refused";
+
+/// The Liftbridge API, as every existing client uses it.
 #[allow(missing_docs, clippy::all, clippy::pedantic, unreachable_pub, reason = "generated code")]
 pub mod api {
-    tonic::include_proto!("proto");
+    include!("generated/proto.rs");
 }
 
-/// This project's own messages: commands and snapshots of the metadata, what servers say to each other, and what people who
-/// run a cluster ask of it.
+/// This project's own messages: commands and snapshots of the metadata, messages between servers, and the API for
+/// operators of a cluster.
 #[allow(missing_docs, clippy::all, clippy::pedantic, unreachable_pub, reason = "generated code")]
 pub mod v1 {
-    tonic::include_proto!("liftbridge.v1");
+    include!("generated/liftbridge.v1.rs");
 }

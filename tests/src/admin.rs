@@ -1,4 +1,4 @@
-//! The command line, run as a user runs it. Owns starting it and taking its output; knows no command's meaning.
+//! Runs the command-line programs as a user does, and returns their output.
 
 use std::process::{Output, Stdio};
 
@@ -6,7 +6,7 @@ use tokio::process::Command;
 
 use crate::server::{Server, binary, within};
 
-/// What a command printed and how it ended.
+/// The output of a command and its exit code.
 #[derive(Debug)]
 pub struct Ran {
     /// Its exit code.
@@ -18,7 +18,7 @@ pub struct Ran {
 }
 
 impl Ran {
-    /// Its standard output, after making sure that it succeeded.
+    /// The standard output. Panics if the command failed.
     #[track_caller]
     pub fn succeeded(self) -> String {
         assert_eq!(self.code, 0, "liftbridge-admin failed: {}", self.stderr);

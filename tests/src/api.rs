@@ -1,5 +1,4 @@
-//! The API as the generated code gives it, with short ways to ask for what tests ask often. Owns no expectation but the
-//! handshake, which every subscription begins with.
+//! A client of the gRPC API from the generated code, with short functions for requests that many tests need.
 
 mod pipeline;
 mod requests;
@@ -17,17 +16,17 @@ pub use subscription::{Subscription, open, read_committed, values};
 
 use crate::server::{Server, within};
 
-/// A client as the generated code makes it.
+/// A client from the generated code.
 pub type Client = ApiClient<Channel>;
 
-/// A client on a connection of its own.
+/// Connects a new client, on a connection of its own.
 pub async fn connect(server: &Server) -> Client {
     let endpoint = Endpoint::from_shared(format!("http://{}", server.grpc)).expect("an address is a URI");
     let channel = within("a connection", endpoint.connect()).await.expect("a ready server accepts connections");
     ApiClient::new(channel)
 }
 
-/// Everything the server tells about its cluster.
+/// The server's answer to a metadata request.
 pub async fn metadata(client: &mut Client) -> Result<wire::FetchMetadataResponse, Status> {
     let answer = within("metadata", client.fetch_metadata(wire::FetchMetadataRequest::default())).await?;
     Ok(answer.into_inner())
@@ -39,7 +38,7 @@ pub async fn create(client: &mut Client, name: &str, partitions: i32) {
     client.create_stream(request).await.expect("the stream can be created");
 }
 
-/// Publishes these values one after the other, each acknowledged under `ALL`; their acks.
+/// Publishes these values one after the other, each under `ALL`, and returns their acks.
 pub async fn publish_values(client: &mut Client, name: &str, partition: i32, texts: &[&str]) -> Vec<wire::Ack> {
     let mut pipeline = Pipeline::open(client).await;
     let mut acks = Vec::new();
@@ -49,7 +48,7 @@ pub async fn publish_values(client: &mut Client, name: &str, partition: i32, tex
     acks
 }
 
-/// Asserts that an answer is this refusal.
+/// Asserts that an answer is a refusal with this code and text.
 #[track_caller]
 pub fn assert_refused<T: std::fmt::Debug>(answer: Result<T, Status>, code: Code, text: &str) {
     let status = answer.expect_err("a refusal");

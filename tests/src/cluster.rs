@@ -1,5 +1,5 @@
-//! Several real servers that are one cluster. Owns how they find each other and stay at their addresses; knows nothing of
-//! what they keep.
+//! Several real servers that form a cluster. They find each other through the first one, and keep their addresses
+//! when they restart.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -10,9 +10,9 @@ use tokio::task::JoinSet;
 
 use crate::api::{Client, connect, metadata, wire};
 use crate::damage;
-use crate::server::{Options, Refusal, Server, command, within};
+use crate::server::{Options, Refusal, Server, command, next_check, within};
 
-/// One server of a cluster, running or not.
+/// One server of a cluster, running or stopped.
 #[derive(Debug)]
 pub struct Member {
     /// Its id.
@@ -20,20 +20,20 @@ pub struct Member {
     data: PathBuf,
     options: Options,
     server: Option<Server>,
-    /// Where the others find it, since it ran first.
+    /// The address at which the other servers reach it. It is chosen at the first start.
     peer: SocketAddr,
 }
 
 /// A cluster of servers that keep their data in one temporary directory.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Its servers; the first founded it.
+    /// The servers. The first one founded the cluster.
     pub members: Vec<Member>,
     directory: TempDir,
 }
 
 impl Cluster {
-    /// Starts as many servers as one cluster, each with these options besides.
+    /// Starts a cluster of `count` servers. Each gets these options in addition to its own.
     pub async fn start(count: usize, options: &Options) -> Self {
         let directory = TempDir::new().expect("a temporary directory");
         let mut members = vec![Member::start(&directory, 0, options, None).await];
@@ -48,7 +48,7 @@ impl Cluster {
         Self { members, directory }
     }
 
-    /// Starts one server more, which joins by the founder.
+    /// Starts one more server, which joins through the founder.
     pub async fn grow(&mut self, options: &Options) {
         let (number, seed) = (self.members.len(), self.members[0].peer);
         self.members.push(Member::start(&self.directory, number, options, Some(seed)).await);
@@ -59,12 +59,13 @@ impl Cluster {
         self.members.iter_mut().find(|member| member.id == id).expect("a member of this id")
     }
 
-    /// Starts all servers that do not run, at once.
+    /// Starts all stopped servers at the same time.
     pub async fn restart_all(&mut self) {
         self.restart_all_behind(None).await;
     }
 
-    /// Starts all servers that do not run, the others when this one can be reached. Alone it does not serve yet.
+    /// Starts all stopped servers, but the others only after this one can be reached. It cannot serve before they
+    /// are there.
     pub async fn restart_all_after(&mut self, first: &str) {
         let first = self.member(first).peer;
         self.restart_all_behind(Some(first)).await;
@@ -88,8 +89,8 @@ impl Cluster {
         self.members.sort_by(|a, b| a.id.cmp(&b.id));
     }
 
-    /// Has every server listen to the others at another address of this machine from its next start on, and ask the founder there;
-    /// the founder asks nobody.
+    /// Moves the listener for other servers to another address of this machine, for all servers. They use it from
+    /// their next start on, and ask the founder there. The founder itself asks no other server.
     pub fn move_all(&mut self) {
         for member in &mut self.members {
             assert!(member.server.is_none(), "a running server stays where it is");
@@ -103,13 +104,14 @@ impl Cluster {
         }
     }
 
-    /// Any server that runs, but for the one with this id.
+    /// Any running server but the one with this id.
     pub fn other_than(&self, id: &str) -> &Server {
         let other = self.members.iter().filter(|member| member.id != id).find_map(|member| member.server.as_ref());
         other.expect("another server runs")
     }
 
-    /// Asks a running server until the partition is as wanted, and its leader knows that it leads; how it is then.
+    /// Asks the server `asked` until the partition is as `wanted` and its leader knows that it leads. Returns the
+    /// partition as it is then.
     pub async fn until(
         &self,
         what: &str,
@@ -126,14 +128,13 @@ impl Cluster {
                 {
                     return partition;
                 }
-                // Whoever is asked in a circle lets others work.
-                tokio::task::yield_now().await;
+                next_check().await;
             }
         })
         .await
     }
 
-    /// Whether the leader, where it runs, has heard of that as well.
+    /// Whether the leader knows that it leads. `true` if the leader is not running.
     async fn is_led(&self, stream: &str, partition: &wire::PartitionMetadata) -> bool {
         let leader = self.members.iter().find(|member| member.id == partition.leader);
         let Some(server) = leader.and_then(|member| member.server.as_ref()) else { return true };
@@ -144,11 +145,11 @@ impl Cluster {
 
 async fn listening(peer: SocketAddr) {
     while TcpStream::connect(peer).await.is_err() {
-        tokio::task::yield_now().await;
+        next_check().await;
     }
 }
 
-/// What a server says of partition 0 of a stream.
+/// A server's metadata about partition 0 of a stream.
 async fn partition(client: &mut Client, name: &str) -> Option<wire::PartitionMetadata> {
     let told = metadata(client).await.ok()?;
     let stream = told.stream_metadata.into_iter().find(|stream| stream.name == name)?;
@@ -175,17 +176,17 @@ impl Member {
         Self { id, data, options, server: Some(server), peer }
     }
 
-    /// The server, which runs.
+    /// The running server.
     pub fn running(&self) -> &Server {
         self.server.as_ref().expect("it runs")
     }
 
-    /// Kills it, as `kill -9` does.
+    /// Kills the server, as `kill -9` does.
     pub async fn kill(&mut self) {
         self.server.take().expect("it runs").kill().await;
     }
 
-    /// Kills it as if its machine had lost its power. What it wrote is still there, but it cannot know that.
+    /// Kills the server as if its machine had lost power. Its files are complete, but the server cannot know that.
     pub async fn lose_power(&mut self) {
         self.kill().await;
         let note = self.data.join("running");
@@ -193,12 +194,12 @@ impl Member {
         damage::replace(&note, b"another boot, unsynced\n");
     }
 
-    /// Stops it in an orderly way.
+    /// Stops the server cleanly.
     pub async fn stop(&mut self) {
         self.server.take().expect("it runs").stop().await;
     }
 
-    /// Starts it again as if its disk was lost; an error when it ends instead of serving.
+    /// Starts the server again as if it had lost its disk. Returns an error if it exits instead of serving.
     pub async fn restart_without_data(&mut self) -> Result<(), Refusal> {
         if self.data.exists() {
             std::fs::remove_dir_all(&self.data).expect("a stopped server's data can be removed");
@@ -207,19 +208,19 @@ impl Member {
         Ok(())
     }
 
-    /// Removes the files of all its partitions, and nothing else; it must not run.
+    /// Removes the files of all its partitions, and no other files. The server must be stopped.
     pub fn lose_partitions(&self) {
         assert!(self.server.is_none(), "a running server's files are its own");
         std::fs::remove_dir_all(self.data.join("streams")).expect("partitions' files can be removed");
     }
 
-    /// Starts it again while too few of the others run; returns when it says that it waits for them.
+    /// Starts the server again while too few of the others run. Returns when it reports that it waits for them.
     pub async fn restart_alone(&mut self) {
         let started = Server::spawn_until(&mut command(&self.data, &self.options), "waiting").await;
         self.server = Some(started.expect("a server that waits"));
     }
 
-    /// Starts it again, where the others look for it.
+    /// Starts the server again, at the same address.
     pub async fn restart(&mut self) {
         self.server = Some(Server::start_with(&self.data, &self.options).await);
     }

@@ -1,9 +1,10 @@
-//! Real servers as one cluster, under load, hurt on a schedule that follows from a seed; then everything acknowledged is
-//! read back from every replica.
+//! Runs real servers as one cluster under load, and causes faults on a schedule that follows from a seed. Then
+//! reads everything back from every replica.
 //!
-//! Owns the promise under test: nothing acknowledged under `ALL` is lost or changed, replicas hold the same, what a consumer has
-//! read stays, and a consumer group processes all of it. What hurts (`fault`, `network`, `disk`), what writes (`workload`), what
-//! reads (`readers`, `group`, `read_back`) and what judges (`checker`) know nothing of each other.
+//! The test checks these promises: no message acknowledged under `ALL` is lost or changed, all replicas have the
+//! same records, messages that a consumer has read stay, and a consumer group processes all messages. These parts
+//! do not depend on each other: the faults (`fault`, `network`, `disk`), the publishers (`workload`), the readers
+//! (`readers`, `group`, `read_back`) and the rules (`checker`).
 
 mod checker;
 mod disk;
@@ -35,7 +36,7 @@ pub use plan::{Plan, Scenario};
 pub use report::Report;
 pub use run::run;
 
-/// Why a run could not be carried out, in one line or with what a server said last.
+/// Why a run could not be carried out: one line, or the last lines of a server's log.
 #[derive(Debug)]
 pub struct Failure(pub String);
 

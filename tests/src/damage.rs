@@ -1,12 +1,11 @@
-//! Damage done to a stopped server's files. Owns finding the files of a partition and what is done to them; never what
-//! should follow.
+//! Damages the files of a stopped server.
 
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// The directories of partitions in a data directory: those with segments, below `streams`.
+/// The directories of the partitions in a data directory: all that have segments, below `streams`.
 pub fn partition_directories(data: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![data.join("streams")];
@@ -26,7 +25,7 @@ pub fn partition_directories(data: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Files in a partition's directory with this extension, by name: for segments, oldest first.
+/// The files with this extension in a partition's directory, by name. For segments this means oldest first.
 pub fn files(partition: &Path, extension: &str) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> =
         entries(partition).into_iter().filter(|path| has_extension(path, extension)).collect();
@@ -34,7 +33,7 @@ pub fn files(partition: &Path, extension: &str) -> Vec<PathBuf> {
     files
 }
 
-/// Copies a directory and everything below, as it is while somebody writes there: what vanishes meanwhile is left out.
+/// Copies a directory and everything below it. A server may write to it meanwhile: files that vanish are left out.
 pub fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory can be made");
     for path in entries(from) {
@@ -47,7 +46,7 @@ pub fn copy_tree(from: &Path, to: &Path) {
     }
 }
 
-/// Flips one bit.
+/// Flips one bit of the byte at `at`.
 pub fn flip_bit(file: &Path, at: u64) {
     let file = open(file);
     let mut byte = [0];
@@ -55,25 +54,25 @@ pub fn flip_bit(file: &Path, at: u64) {
     file.write_all_at(&[byte[0] ^ 0x10], at).expect("the byte can be written");
 }
 
-/// Where `needle` lies in a file.
+/// The position of `needle` in a file.
 pub fn find(file: &Path, needle: &[u8]) -> Option<u64> {
     let bytes = fs::read(file).expect("the file can be read");
     let place = bytes.windows(needle.len()).position(|window| window == needle)?;
     u64::try_from(place).ok()
 }
 
-/// Appends these bytes.
+/// Appends these bytes to a file.
 pub fn append(file: &Path, bytes: &[u8]) {
     let end = fs::metadata(file).expect("the file exists").len();
     open(file).write_all_at(bytes, end).expect("the file can be written");
 }
 
-/// Makes a file this long, cutting it or filling it up with zeros.
+/// Sets the length of a file. It is cut, or filled with zeros.
 pub fn resize(file: &Path, bytes: u64) {
     open(file).set_len(bytes).expect("the file can be resized");
 }
 
-/// Puts these bytes in place of a file's contents.
+/// Replaces the contents of a file.
 pub fn replace(file: &Path, bytes: &[u8]) {
     fs::write(file, bytes).expect("the file can be written");
 }

@@ -1,9 +1,9 @@
-//! Seeded chance. Owns one small generator, so that a seed means the same run for as long as the code around it does; a
-//! library's generator may change with its version.
+//! Random numbers that follow from a seed. The generator is our own, because that of a library may change with its
+//! version. So a seed gives the same run for as long as the test's code is the same.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// A stream of numbers that follow from a seed (SplitMix64).
+/// Random numbers that follow from a seed (SplitMix64).
 #[derive(Clone, Debug)]
 pub struct Dice {
     state: u64,
@@ -15,8 +15,8 @@ impl Dice {
         Self { state: seed }
     }
 
-    /// Dice with a fresh seed, or with the one in `LIFTBRIDGE_TEST_SEED`; the seed is printed, which the test runner shows
-    /// when the test fails.
+    /// Uses the seed in `LIFTBRIDGE_TEST_SEED`, or a new one. Prints the seed, which the test runner shows if the
+    /// test fails.
     pub fn announced() -> Self {
         let given = std::env::var("LIFTBRIDGE_TEST_SEED").ok().and_then(|seed| seed.parse().ok());
         let seed = given.unwrap_or_else(fresh_seed);
@@ -33,18 +33,18 @@ impl Dice {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `end`, which is not 0.
+    /// A number below `end`, which must not be 0.
     pub fn below(&mut self, end: u64) -> u64 {
         self.number() % end
     }
 
-    /// An index below `end`, which is not 0.
+    /// An index below `end`, which must not be 0.
     pub fn index(&mut self, end: usize) -> usize {
         let end = u64::try_from(end).expect("lengths fit 64 bits");
         usize::try_from(self.below(end)).expect("it is below a length")
     }
 
-    /// True in `percent` of all cases.
+    /// Returns `true` in `percent` of all cases.
     pub fn percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }

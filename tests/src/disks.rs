@@ -1,4 +1,4 @@
-//! What the disks of running servers hold of a partition. Owns reading it without asking a server; never what it should be.
+//! Reads a partition's batches from the disk of a running server.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use liftbridge_commitlog::scan::{ScanItem, log_files, scan_file};
 use liftbridge_commitlog::{DiskVolume, Volume as _};
 
-/// The batches in a partition's directory, each with its header; `None` when any of it cannot be read.
+/// The batches in a partition's directory, each with its header. `None` if any part cannot be read.
 pub fn sound_batches(partition: &Path) -> Option<Vec<Bytes>> {
     let storage = DiskVolume::new(partition).directory("");
     let mut batches = Vec::new();

@@ -1,6 +1,6 @@
-//! What the whole-system tests share: real server processes, a raw API client, the weather data, the simulation.
-//!
-//! Owns how a test starts, feeds, breaks and reads a server. Never an assertion about one rule: those are in the tests.
+//! Shared code of the system tests: real server processes, a client of the raw API, the weather data and the
+//! simulation. It starts servers, sends them data, damages them and reads them back. The assertions about single
+//! rules are in the tests.
 
 pub mod admin;
 pub mod api;

@@ -1,5 +1,4 @@
-//! Real NATS servers, of which there is one where the Debian package `nats-server` is installed. Owns starting and ending them; knows
-//! nothing of streams.
+//! Real NATS servers. They need the program `nats-server`, for example from the Debian package of that name.
 
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -8,27 +7,31 @@ use async_nats::{Client, ConnectOptions};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-use crate::server::{Output, within};
+use crate::server::{Output, left_out, within};
 
-/// Where a NATS server may be besides the search path, which leaves these out for ordinary users.
+/// Folders in which `nats-server` may be although they are not in the search path of ordinary users.
 const FOLDERS: [&str; 3] = ["/usr/sbin", "/usr/local/sbin", "/usr/local/bin"];
 
-/// A running `nats-server`; dropping it kills it.
+/// A running `nats-server`. Dropping it kills it.
 #[derive(Debug)]
 pub struct NatsServer {
     process: Child,
-    /// Where it listens, `host:port`.
+    /// The address at which it listens, `host:port`.
     pub address: String,
     arguments: Vec<String>,
 }
 
 impl NatsServer {
-    /// Starts one with these arguments besides; `None`, said loudly, where none is installed.
+    /// Starts a server with these additional arguments. If `nats-server` is not installed, prints that the test is
+    /// left out and returns `None`.
+    ///
+    /// # Panics
+    /// If `nats-server` is not installed and the variable `CI` is set.
     pub async fn start(arguments: &[&str]) -> Option<Self> {
         let Some(binary) = binary() else {
-            eprintln!(
-                "LEFT OUT: there is no `nats-server` here. Install it (`apt-get install nats-server`) to run this test."
-            );
+            const MISSING: &str = "this test needs `nats-server` (`apt-get install nats-server`)";
+            assert!(std::env::var_os("CI").is_none(), "{MISSING}");
+            left_out(MISSING);
             return None;
         };
         let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
@@ -49,13 +52,13 @@ impl NatsServer {
         Self { process, address, arguments }
     }
 
-    /// Has it read its configuration again.
+    /// Makes the server read its configuration again.
     pub fn reload(&self) {
         let id = self.process.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)).expect("it is running");
         kill_process(id, Signal::HUP).expect("our child can be signalled");
     }
 
-    /// Kills it and waits until it is gone; how to start it again where it was.
+    /// Kills the server and waits until it has ended. The result can start it again at the same port.
     pub async fn kill(mut self) -> Killed {
         self.process.start_kill().expect("a running process can be killed");
         within("the end of a killed NATS server", self.process.wait()).await.expect("a process can be awaited");
@@ -72,13 +75,13 @@ pub struct Killed {
 }
 
 impl Killed {
-    /// Starts it again at the same port.
+    /// Starts the server again at the same port.
     pub async fn restart(self) -> NatsServer {
         NatsServer::run(binary().expect("it was there before"), &self.port, self.arguments).await
     }
 }
 
-/// A client of the NATS server at this address, which has no timeout of its own: tests have one.
+/// A client of the NATS server at this address. It has no timeout, because the tests have one.
 pub async fn client(address: &str) -> Client {
     let connecting = ConnectOptions::new().request_timeout(None).connect(address);
     within("a connection to NATS", connecting).await.expect("a NATS server lets clients in")

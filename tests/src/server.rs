@@ -1,7 +1,8 @@
-//! Real `liftbridged` processes. Owns starting, ending and listening to them; knows nothing of the API.
+//! Real `liftbridged` processes: starting them, stopping them, and reading their output.
 //!
-//! Ports are chosen by the operating system and read from the line a server prints when it serves, so that tests run
-//! side by side. Nothing here waits for a time to pass, only for an event, with a deadline that means "it hangs".
+//! The operating system chooses the ports. They are read from the line that a server prints when it is ready, so
+//! tests can run side by side. The functions here wait for events only, never for a fixed time. Their deadline
+//! means that the server hangs.
 
 mod binaries;
 mod output;
@@ -20,10 +21,20 @@ use tokio::process::{Child, Command};
 pub use binaries::binary;
 pub use output::Output;
 
-/// How long anything may take before a test says that it hangs. Far beyond what a busy machine needs.
+/// How long any step may take before the test fails because the server hangs. This is far more than a busy machine
+/// needs.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Awaits `future`, or panics saying that `what` did not happen.
+/// The time between two checks of a condition.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Prints that a test cannot run here, and why. CI counts these lines.
+pub fn left_out(reason: &str) {
+    // The test harness hides what `eprintln!` prints in a test that passes.
+    let _ = std::io::Write::write_all(&mut std::io::stderr(), format!("LEFT OUT: {reason}\n").as_bytes());
+}
+
+/// Awaits `future`. Panics after [`PATIENCE`], with `what` in the message.
 pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     match tokio::time::timeout(PATIENCE, future).await {
         Ok(value) => value,
@@ -31,16 +42,23 @@ pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     }
 }
 
-/// How a server is started.
+/// Waits before a condition is checked again. A loop without a pause would take the processor from the servers that are
+/// tested.
+pub async fn next_check() {
+    let first = tokio::time::Instant::now() + CHECK_INTERVAL;
+    tokio::time::interval_at(first, CHECK_INTERVAL).tick().await;
+}
+
+/// The options for starting a server.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// Lines of its configuration file; none, no file.
+    /// The lines of its configuration file. Without lines there is no file.
     pub config: Vec<String>,
-    /// Further arguments.
+    /// Additional arguments.
     pub arguments: Vec<String>,
-    /// Further environment.
+    /// Additional environment variables.
     pub environment: Vec<(String, String)>,
-    /// Its working directory; the test's own when `None`.
+    /// Its working directory; `None` = that of the test.
     pub directory: Option<PathBuf>,
 }
 
@@ -60,40 +78,40 @@ impl Options {
     }
 }
 
-/// A server that did not become ready.
+/// A server that ended before it was ready.
 #[derive(Debug)]
 pub struct Refusal {
-    /// How it ended.
+    /// Its exit status.
     pub status: ExitStatus,
-    /// What it said on standard error.
+    /// Its standard error.
     pub stderr: String,
 }
 
-/// A running server; dropping it kills it.
+/// A running server. Dropping it kills it.
 #[derive(Debug)]
 pub struct Server {
     process: Child,
-    /// Where its gRPC listener is.
+    /// The address of its gRPC listener.
     pub grpc: SocketAddr,
-    /// Where its HTTP listener is.
+    /// The address of its HTTP listener.
     pub http: SocketAddr,
-    /// Where it listens to other servers, if it does.
+    /// The address of its listener for other servers, if it has one.
     pub peer: Option<SocketAddr>,
-    /// Where it serves NATS clients, if it does.
+    /// The address of its listener for NATS clients, if it has one.
     pub nats: Option<SocketAddr>,
-    /// The data directory it says it uses.
+    /// The data directory that it reports.
     pub data: PathBuf,
     stdout: Output,
     stderr: Output,
 }
 
 impl Server {
-    /// Starts a server on this data directory and waits until it serves.
+    /// Starts a server on this data directory and waits until it is ready.
     pub async fn start(data: &Path) -> Self {
         Self::start_with(data, &Options::default()).await
     }
 
-    /// Starts a server with these options and waits until it serves.
+    /// Starts a server with these options and waits until it is ready.
     pub async fn start_with(data: &Path, options: &Options) -> Self {
         match Self::try_start(data, options).await {
             Ok(server) => server,
@@ -101,18 +119,19 @@ impl Server {
         }
     }
 
-    /// Starts a server with these options; an error when it ends instead of serving.
+    /// Starts a server with these options. Returns an error if it ends before it is ready.
     pub async fn try_start(data: &Path, options: &Options) -> Result<Self, Refusal> {
         let mut command = command(data, options);
         Self::spawn(&mut command).await
     }
 
-    /// Runs a prepared command until it serves or ends.
+    /// Runs a prepared command until the server is ready or ends.
     pub async fn spawn(command: &mut Command) -> Result<Self, Refusal> {
         Self::spawn_until(command, "ready").await
     }
 
-    /// Runs a prepared command until it says that it is `ready` or `waiting` for the rest of its cluster, or ends.
+    /// Runs a prepared command until the server ends, or prints that it is `ready` or `waiting` for the rest of its
+    /// cluster.
     pub async fn spawn_until(command: &mut Command, how: &str) -> Result<Self, Refusal> {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let mut process = command.spawn().expect("liftbridged can be run");
@@ -132,49 +151,49 @@ impl Server {
         Ok(Self { process, grpc, http, peer, nats, data, stdout, stderr })
     }
 
-    /// Kills it at once, as `kill -9` does, and waits until it is gone.
+    /// Kills the server, as `kill -9` does, and waits until it has ended.
     pub async fn kill(mut self) {
         self.process.start_kill().expect("a running process can be killed");
         within("the end of a killed server", self.process.wait()).await.expect("a process can be awaited");
     }
 
-    /// Sends it a signal.
+    /// Sends a signal to the server.
     pub fn signal(&self, signal: Signal) {
         let id = self.process.id().expect("it is running");
         let id = Pid::from_raw(i32::try_from(id).expect("process ids are small")).expect("a process id is not 0");
         kill_process(id, signal).expect("our child can be signalled");
     }
 
-    /// Waits until it ends by itself.
+    /// Waits until the server ends by itself.
     pub async fn ended(mut self) -> (ExitStatus, String) {
         let status = within("the end of a server", self.process.wait()).await.expect("a process can be awaited");
         let stderr = within("the end of its output", self.stderr.all()).await;
         (status, stderr)
     }
 
-    /// Stops it with SIGTERM and expects a clean end.
+    /// Stops the server with SIGTERM, and expects a clean end.
     pub async fn stop(self) {
         self.signal(Signal::TERM);
         let (status, stderr) = self.ended().await;
         assert!(status.success(), "a stopped server ends with {status}: {stderr}");
     }
 
-    /// Its process id.
+    /// The process id.
     pub fn process_id(&self) -> u32 {
         self.process.id().expect("it is running")
     }
 
-    /// What it said so far on standard error.
+    /// The standard error so far.
     pub fn stderr(&self) -> &Output {
         &self.stderr
     }
 
-    /// What it said so far on standard output.
+    /// The standard output so far.
     pub fn stdout(&self) -> &Output {
         &self.stdout
     }
 
-    /// Asks its HTTP listener; the status code and the body.
+    /// Sends a request to the HTTP listener. Returns the status code and the body.
     pub async fn http_get(&self, path: &str) -> (u16, String) {
         let mut stream = TcpStream::connect(self.http).await.expect("the HTTP listener accepts");
         let request = format!("GET {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n\r\n", self.http);
@@ -203,7 +222,7 @@ impl Drop for Server {
     }
 }
 
-/// The command that starts a server with ports of the operating system's choice.
+/// The command that starts a server. The operating system chooses the ports.
 pub fn command(data: &Path, options: &Options) -> Command {
     let mut command = Command::new(binary("liftbridged"));
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("LIFTBRIDGE_")) {
@@ -223,7 +242,7 @@ pub fn command(data: &Path, options: &Options) -> Command {
     command
 }
 
-/// The word after `name` in a ready line.
+/// The word after `name` in the line that a server prints when it is ready.
 fn ready_part<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     line.split_whitespace().find_map(|part| part.strip_prefix(name))
 }

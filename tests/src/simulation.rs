@@ -1,11 +1,12 @@
-//! Simulations on virtual time, in one thread, on disks that fail: thousands of lives from seeds.
+//! Simulations with virtual time, in one thread, on disks that fail. Each seed gives another run, and thousands of
+//! runs are quick.
 //!
-//! There are two worlds. One holds a single partition: the commit log, over a volume that loses, tears, flips and refuses, and
-//! the replication leader that decides what is committed and who is told. The other, `cluster`, holds whole servers and a
-//! network between them. The code under test is what servers run. Owns the worlds; what must be true is not said here but in
-//! their checkers, each rule in its own file.
+//! There are two worlds. The first has a single partition: the commit log on a volume that loses writes, tears
+//! them, flips bits and refuses operations, with the replication leader that decides what is committed and how
+//! publishers are answered. The second, `cluster`, has whole servers and a network between them. Both run the code
+//! that servers run. The rules that must hold are in `checkers`, each in its own file.
 //!
-//! A run is decided by its seed alone, so a failure is replayed by `cargo xtask sim --world W --seed N --steps M`.
+//! A run depends only on its seed. To repeat a failure, run `cargo xtask sim --world W --seed N --steps M`.
 
 pub mod checkers;
 

@@ -1,4 +1,4 @@
-//! The weather readings that stand for real data. Owns where they come from and how they are split; sends nothing.
+//! Weather readings, which the tests use as real data.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -7,19 +7,20 @@ use std::path::{Path, PathBuf};
 
 use flate2::read::GzDecoder;
 
-/// The readings as lines, header first.
+/// The readings of a file, and its header line.
 #[derive(Clone, Debug)]
 pub struct Weather {
-    /// A file with them, as text.
+    /// The file with the readings as text.
     pub file: PathBuf,
     /// The header line.
     pub header: String,
-    /// The readings, in the file's order, without line ends.
+    /// The readings, in the order of the file, without line ends.
     pub readings: Vec<String>,
 }
 
 impl Weather {
-    /// The sample of the project, or the file that `LIFTBRIDGE_WEATHER_CSV` names; unpacked into `directory` if need be.
+    /// Loads the project's sample, or the file that `LIFTBRIDGE_WEATHER_CSV` names. Writes a copy as text into
+    /// `directory`.
     pub fn load(directory: &Path) -> Self {
         let source = std::env::var_os("LIFTBRIDGE_WEATHER_CSV").map_or_else(Self::sample, PathBuf::from);
         let text = text(&source).unwrap_or_else(|error| panic!("cannot read {}: {error}", source.display()));
@@ -30,15 +31,15 @@ impl Weather {
         Self { file: copy, header, readings: lines.collect() }
     }
 
-    /// The sample of the project.
+    /// The path of the project's sample.
     pub fn sample() -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("data/nyc-weather-sample.csv")
     }
 
-    /// The readings of a file, by airport, each airport's in the file's order.
+    /// The readings of a file by airport. Those of one airport are in the order of the file.
     ///
     /// # Errors
-    /// When the file cannot be read, or is not text.
+    /// If the file cannot be read, or is not text.
     pub fn by_airport(source: &Path) -> io::Result<BTreeMap<String, Vec<String>>> {
         let mut readings: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for reading in text(source)?.lines().skip(1) {
@@ -47,7 +48,7 @@ impl Weather {
         Ok(readings)
     }
 
-    /// The airport a reading comes from.
+    /// The airport of a reading.
     pub fn origin(reading: &str) -> &str {
         reading.split(',').next().unwrap_or_default()
     }

@@ -5,8 +5,8 @@ use liftbridge_tests::simulation::{run, run_cluster};
 /// Seeds that are tried on every run of the tests; `cargo xtask sim` tries any number of others.
 const SEEDS: u64 = 300;
 const STEPS: u64 = 400;
-/// Seeds that once broke a rule, with the steps it took. What they found is fixed; they stay for as long as the same rolls of
-/// the dice mean the same accidents. What was found is told for good by tests of the log alone.
+/// Seeds that once broke a rule, with the steps it took. The bugs that they found are fixed; the seeds stay for as long
+/// as the same rolls of the dice mean the same accidents. For good, tests of the log alone cover these bugs.
 const ONCE_BROKEN: &[(u64, u64)] = &[(24, 220)];
 
 /// The same for whole clusters, which take longer.
@@ -28,7 +28,7 @@ fn no_seed_breaks_a_rule() {
 }
 
 #[test]
-fn what_was_mended_stays_mended() {
+fn seeds_that_once_broke_a_rule_break_none_now() {
     for (seed, steps) in ONCE_BROKEN {
         check(*seed, *steps);
     }
@@ -37,15 +37,17 @@ fn what_was_mended_stays_mended() {
 #[test]
 fn a_seed_is_one_run_and_another_seed_another() {
     let run = |seed| run(seed, STEPS).unwrap_or_else(|failure| panic!("{failure}"));
-    assert_eq!(run(1), run(1));
-    assert_ne!(run(1).fingerprint, run(2).fingerprint);
+    let first = run(1);
+    assert_eq!(first, run(1));
+    assert_ne!(first.fingerprint, run(2).fingerprint);
 }
 
-/// The same for clusters. What was found: a snapshot that was there for one start only, and a server that was never heard again.
+/// The same for clusters. The bugs were a snapshot that was there for one start only, and a server that was never heard
+/// again.
 const CLUSTERS_ONCE_BROKEN: &[(u64, u64)] = &[(3_000_504, 293), (3_000_259, 600)];
 
 #[test]
-fn what_was_mended_in_clusters_stays_mended() {
+fn cluster_seeds_that_once_broke_a_rule_break_none_now() {
     for (seed, steps) in CLUSTERS_ONCE_BROKEN {
         check_cluster(*seed, *steps);
     }
@@ -70,6 +72,7 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
 #[test]
 fn a_seed_is_one_cluster_and_another_seed_another() {
     let run = |seed| run_cluster(seed, CLUSTER_STEPS).unwrap_or_else(|failure| panic!("{failure}"));
-    assert_eq!(run(1), run(1));
-    assert_ne!(run(1).fingerprint, run(2).fingerprint);
+    let first = run(1);
+    assert_eq!(first, run(1));
+    assert_ne!(first.fingerprint, run(2).fingerprint);
 }

@@ -1,28 +1,32 @@
-//! All tests, as `cargo test --workspace` runs them. Owns the second chance of those with real servers; never what is tested.
+//! Runs all tests, like `cargo test --workspace`, and repeats a few system tests if they fail.
 //!
-//! The system tests run dozens of servers side by side. On a machine that is busy with other things one of them may be taken for dead
-//! because it was only slow, and then a test sees a failover that it does not expect. So a few that fail get one more try, with the machine
-//! to themselves, and the output says so. Everything else has to pass at once: a property that fails once is broken.
+//! The system tests run dozens of servers at the same time. On a busy machine, a server may be so slow that the
+//! others take it for dead, and a test waits in vain. So if only a few system tests ran out of time, they run once more
+//! without any other tests, and the last line of the output names them. A wrong result is never tried again.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::thread;
 
-use crate::workspace::{Failure, cargo, shown};
+use crate::workspace::{Failure, build_programs, cargo, shown};
 
-const ALL: &[&str] = &["test", "--workspace", "--lib", "--bins", "--tests", "--benches", "--locked", "--no-fail-fast"];
+const ALL: &[&str] = &["test", "--workspace", "--locked", "--no-fail-fast"];
 const SYSTEM: &[&str] =
     &["test", "--workspace", "--test", "system", "--locked", "--", "--test-threads", "1", "--exact"];
 
-/// How cargo names the system tests when they are among what failed, and how the lines with the names begin.
+/// How cargo names the system tests in its list of failed targets, and the beginning of the lines in that list.
 const SYSTEM_TARGET: &str = "--test system`";
 const TARGET_PREFIX: &str = "    `-p ";
 
-/// The most tests that are tried again. When more fail it is not the machine.
+/// The most system tests that are repeated. If more of them fail, the machine is not the reason.
 const SECOND_CHANCES_MAX: usize = 3;
 
-pub(crate) fn run() -> Result<(), Failure> {
-    let mut command = cargo(ALL.iter().copied());
+/// The end of a panic's message if a test waited in vain, see `within` in `tests/src/server.rs`.
+const OUT_OF_TIME: &str = " did not happen within ";
+
+/// Runs the tests. Returns what the last line of CI has to say: which tests were repeated, and how many were left out.
+pub(crate) fn run() -> Result<String, Failure> {
+    let mut command = cargo_test(ALL)?;
     println!("    {}", shown(&command));
     let not_run = |error| Failure(format!("cargo cannot be run: {error}"));
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(not_run)?;
@@ -31,30 +35,43 @@ pub(crate) fn run() -> Result<(), Failure> {
     let results = stdout.map(|pipe| passed_on(pipe, std::io::stdout())).unwrap_or_default();
     let told = told.join().map_err(|_| Failure("reading what cargo says failed".to_owned()))?;
     let status = child.wait().map_err(not_run)?;
+    let left_out = match told.iter().filter(|line| line.contains("LEFT OUT: ")).count() {
+        0 => String::new(),
+        count => format!(", {count} tests LEFT OUT"),
+    };
     if status.success() {
-        return Ok(());
+        return Ok(left_out);
     }
     match worth_another_try(&results, &told) {
         Some(names) => {
             println!("    ONE MORE TRY, each alone, for: {}", names.join(", "));
-            crate::workspace::run(cargo(SYSTEM.iter().copied()).args(names))
+            crate::workspace::run(cargo_test(SYSTEM)?.args(&names))?;
+            Ok(format!("{left_out}, tried twice: {}", names.join(", ")))
         }
         None => Err(Failure(format!("{} failed ({status})", shown(&command)))),
     }
 }
 
-/// Shows what comes and returns its lines.
+fn cargo_test(arguments: &[&str]) -> Result<Command, Failure> {
+    let mut command = cargo(arguments.iter().copied());
+    // With this variable, a test fails if a program that it needs is missing.
+    command.env("CI", "true");
+    command.env("LIFTBRIDGE_BIN_DIR", build_programs(&["liftbridged", "liftbridge-admin", "liftbridge"], false)?);
+    Ok(command)
+}
+
+/// Copies the lines of `from` to `to`, and returns them.
 fn passed_on(from: impl Read, mut to: impl Write) -> Vec<String> {
     let mut lines = Vec::new();
     for line in BufReader::new(from).lines().map_while(Result::ok) {
-        // Whoever does not look any more misses nothing that counts.
+        // If the output is closed, the lines are still collected.
         let _ = writeln!(to, "{line}");
         lines.push(line);
     }
     lines
 }
 
-/// The tests that failed, if they are few and all of them are system tests.
+/// The failed tests, if they are few and all of them are system tests.
 fn worth_another_try(results: &[String], told: &[String]) -> Option<Vec<String>> {
     let mut failed_targets = told.iter().filter(|line| line.starts_with(TARGET_PREFIX)).peekable();
     failed_targets.peek()?;
@@ -63,7 +80,19 @@ fn worth_another_try(results: &[String], told: &[String]) -> Option<Vec<String>>
     }
     let failed = results.iter().filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED"));
     let names: Vec<String> = failed.map(str::to_owned).collect();
-    (1..=SECOND_CHANCES_MAX).contains(&names.len()).then_some(names)
+    let are_few = (1..=SECOND_CHANCES_MAX).contains(&names.len());
+    (are_few && names.iter().all(|name| ran_out_of_time(results, name))).then_some(names)
+}
+
+/// Whether the output of a failed test says that it waited in vain, and nothing else about its failure.
+fn ran_out_of_time(results: &[String], name: &str) -> bool {
+    let begin = format!("---- {name} stdout ----");
+    let output =
+        results.iter().skip_while(|line| **line != begin).skip(1).take_while(|line| !line.starts_with("---- "));
+    let output: Vec<&String> = output.collect();
+    // Each task of a test can panic by itself. The message is in the line after the place.
+    let mut panics = output.windows(2).filter(|lines| lines[0].contains(" panicked at ")).peekable();
+    panics.peek().is_some() && panics.all(|lines| lines[1].contains(OUT_OF_TIME))
 }
 
 #[cfg(test)]
@@ -74,15 +103,27 @@ mod tests {
         text.lines().map(str::to_owned).collect()
     }
 
+    /// The output of a test run in which one test failed with this message.
+    fn failure(message: &str) -> String {
+        format!(
+            "test cluster::a ... FAILED\ntest cluster::b ... ok\n---- cluster::a stdout ----\n\n\
+             thread 'cluster::a' panicked at tests/src/server.rs:32:19:\n{message}\nnote: run with `RUST_BACKTRACE=1`\n"
+        )
+    }
+
     #[test]
-    fn a_few_system_tests_get_another_try_and_nothing_else_does() {
+    fn a_few_system_tests_that_ran_out_of_time_get_another_try_and_nothing_else_does() {
         let system = "error: 1 target failed:\n    `-p liftbridge-tests --test system`";
         let both =
             "error: 2 targets failed:\n    `-p liftbridge-broker --lib`\n    `-p liftbridge-tests --test system`";
-        let one = "test cluster::a ... FAILED\ntest cluster::b ... ok";
-        assert_eq!(worth_another_try(&lines(one), &lines(system)), Some(vec!["cluster::a".to_owned()]));
-        assert_eq!(worth_another_try(&lines(one), &lines(both)), None);
-        assert_eq!(worth_another_try(&lines(one), &lines("error: could not compile")), None);
+        let late = failure("a new leader did not happen within 120s");
+        assert_eq!(worth_another_try(&lines(&late), &lines(system)), Some(vec!["cluster::a".to_owned()]));
+        assert_eq!(worth_another_try(&lines(&late), &lines(both)), None);
+        assert_eq!(worth_another_try(&lines(&late), &lines("error: could not compile")), None);
+        let wrong = failure("assertion `left == right` failed: every message is there");
+        assert_eq!(worth_another_try(&lines(&wrong), &lines(system)), None);
+        let late_and_wrong = format!("{late}thread 'reader' panicked at a.rs:1:1:\na message is missing\n");
+        assert_eq!(worth_another_try(&lines(&late_and_wrong), &lines(system)), None);
         let many = "test a ... FAILED\n".repeat(SECOND_CHANCES_MAX + 1);
         assert_eq!(worth_another_try(&lines(&many), &lines(system)), None);
     }

@@ -1,14 +1,11 @@
-//! Starts the measurements of the `benches` package. Owns the build; what is measured, how, and the options for that are
-//! there.
+//! Builds and starts the measurements of the `benches` package. That package defines their options.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 use std::process::Command;
 
 use clap::Args;
-use serde::Deserialize;
 
-use crate::workspace::{Failure, cargo, run as run_command, shown};
+use crate::workspace::{Failure, build_programs, run as run_command};
 
 /// What is handed on as it stands, `--help` included.
 #[derive(Args)]
@@ -19,24 +16,8 @@ pub(crate) struct BenchArguments {
     arguments: Vec<OsString>,
 }
 
-/// Builds server and measurements in release mode, then measures.
+/// Builds the server and the measurements in release mode, and then runs the measurements.
 pub(crate) fn run(arguments: &BenchArguments) -> Result<(), Failure> {
-    let packages = ["--package", "liftbridged", "--package", "liftbridge-benches"];
-    run_command(cargo(["build", "--release", "--locked"]).args(packages).arg("--bins"))?;
-    // Not through `cargo run`: that takes one package, and would compile everything again with the features of that one.
-    let mut command = Command::new(target_directory()?.join("release/ratios"));
-    run_command(command.args(&arguments.arguments))
-}
-
-#[derive(Deserialize)]
-struct Metadata {
-    target_directory: PathBuf,
-}
-
-/// Where cargo puts what it builds, whatever the environment makes of it.
-fn target_directory() -> Result<PathBuf, Failure> {
-    let mut command = cargo(["metadata", "--format-version", "1", "--no-deps", "--locked"]);
-    let output = command.output().map_err(|error| Failure(format!("cannot run {}: {error}", shown(&command))))?;
-    let metadata: Result<Metadata, _> = serde_json::from_slice(&output.stdout);
-    metadata.map(|metadata| metadata.target_directory).map_err(|error| Failure(format!("{}: {error}", shown(&command))))
+    let programs = build_programs(&["liftbridged", "ratios", "noop-server", "file-receiver"], true)?;
+    run_command(Command::new(programs.join("ratios")).args(&arguments.arguments))
 }

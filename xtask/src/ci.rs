@@ -1,52 +1,100 @@
-//! What every change has to pass, cheapest first. Owns the order; each step is a command one can run alone.
+//! Runs every check that a change has to pass. Each check can also run as a command of its own.
+//!
+//! Tests with real servers wait for timeouts about half of their time. So the lints and the simulation run beside
+//! them, at the lowest priority.
 
+use std::process::Command;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use crate::workspace::{Failure, cargo, run as run_command, shown};
-use crate::{all_tests, cluster_test, layers, packages, sim, tidy};
+use crate::workspace::{Failure, build_programs, cargo, note_programs_built, run as run_command, shown};
+use crate::{all_tests, cluster_test, conformance, layers, packages, sim, tidy};
 
-/// Which simulations are tried on every run, with how many seeds and steps of each; fresh ones each time, so that the runs add
-/// up.
+/// The simulations that every run includes, with the number of seeds and the steps for each. The seeds are new in
+/// every run, so over time the runs cover more and more of them.
 const SIMULATIONS: &[(sim::World, u64, u64)] = &[(sim::World::Node, 200, 400), (sim::World::Cluster, 10, 600)];
 
-/// How long a cluster is hurt on every run, in seconds, by a fresh schedule.
+/// The duration of the cluster test in every run, in seconds. Its schedule of faults is new each time.
 const CLUSTER_SECONDS: u64 = 30;
 
-type Step = (&'static str, fn() -> Result<(), Failure>);
+/// A check, and what the last line of the output says of it; empty = nothing.
+type Step = (&'static str, fn() -> Result<String, Failure>);
 
-/// The steps, in order. All of them use the one dev profile, so that nothing is built twice.
-const STEPS: &[Step] = &[
-    ("format", || run_cargo(&["fmt", "--all", "--", "--check"])),
-    ("tidy", tidy::run),
-    ("layers", layers::run),
-    ("clippy", || run_cargo(&["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"])),
-    ("binaries", || run_cargo(&["build", "--workspace", "--bins", "--locked"])),
-    ("tests", all_tests::run),
-    ("doc tests", || run_cargo(&["test", "--workspace", "--doc", "--locked"])),
-    ("docs", || {
-        let mut command = cargo(["doc", "--workspace", "--no-deps", "--locked"]);
-        println!("    {}", shown(&command));
-        run_command(command.env("RUSTDOCFLAGS", "-D warnings"))
-    }),
-    ("packages", packages::run),
-    ("simulation", fresh_simulation),
-    ("cluster", short_cluster_test),
-    ("dependencies", || {
-        run_cargo(&["deny", "--locked", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"])
-    }),
+/// The checks that take seconds, and the build.
+const BUILD: &[Step] = &[
+    ("format", || done(run_cargo(&["fmt", "--all", "--", "--check"]))),
+    ("tidy", || done(tidy::run())),
+    ("layers", || done(layers::run())),
+    ("build", || done(run_cargo(&["build", "--workspace", "--bins", "--tests", "--locked"]))),
 ];
 
-/// Runs the steps and stops at the first that fails, saying which and how to run it alone.
+/// The checks that may be delayed. The first ones leave cargo's lock to the tests, which need it to begin.
+const BACKGROUND: &[Step] = &[
+    ("dependencies", || {
+        done(run_cargo(&["deny", "--locked", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"]))
+    }),
+    ("packages", || done(packages::run())),
+    ("clippy", || {
+        done(run_cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]))
+    }),
+    ("docs", || {
+        let mut command = cargo(["doc", "--quiet", "--workspace", "--no-deps", "--locked"]);
+        // With `--examples`, cargo selects the same features as for clippy, and does not check the libraries again.
+        command.args(["--lib", "--examples", "--bin", "liftbridged", "--bin", "liftbridge", "--bin", "xtask"]);
+        println!("    {}", shown(&command));
+        done(run_command(command.env("RUSTDOCFLAGS", "-D warnings")))
+    }),
+    ("simulation", || done(fresh_simulation())),
+];
+
+/// The checks that depend on real time.
+const TESTS: &[Step] = &[
+    ("tests", all_tests::run),
+    ("conformance", || done(conformance::run())),
+    ("cluster", || done(short_cluster_test())),
+];
+
+/// Runs all checks. The last line names the check that failed, or the tests that were tried twice.
 pub(crate) fn run() -> Result<(), Failure> {
     let started = Instant::now();
-    for (number, (name, step)) in STEPS.iter().enumerate() {
-        println!("==> {}/{} {name}", number + 1, STEPS.len());
-        let step_started = Instant::now();
-        step().map_err(|failure| Failure(format!("ci stopped at `{name}`: {failure}")))?;
-        println!("    {name}: ok in {:.1} s", step_started.elapsed().as_secs_f64());
+    run_steps(BUILD)?;
+    note_programs_built();
+    let failed = |error| Failure(format!("cannot run the lints: {error}"));
+    let mut command = Command::new("nice");
+    command.args(["-n", "19"]).arg(build_programs(&["xtask"], false)?.join("xtask")).arg("ci-background");
+    let (tested, checked) = std::thread::scope(|scope| {
+        let background = scope.spawn(|| command.output());
+        (run_steps(TESTS), background.join())
+    });
+    let checked = checked.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map_err(failed)?;
+    print!("{}{}", String::from_utf8_lossy(&checked.stdout), String::from_utf8_lossy(&checked.stderr));
+    let remarks = tested?;
+    if !checked.status.success() {
+        return Err(Failure("ci stopped at `cargo xtask ci-background`".to_owned()));
     }
-    println!("ci passed in {:.0} s", started.elapsed().as_secs_f64());
+    println!("ci passed in {:.0} s{remarks}", started.elapsed().as_secs_f64());
     Ok(())
+}
+
+/// Runs only the lints and the simulation.
+pub(crate) fn background() -> Result<(), Failure> {
+    run_steps(BACKGROUND).map(drop)
+}
+
+/// Runs the steps and stops at the first one that fails. Returns their remarks for the last line.
+fn run_steps(steps: &[Step]) -> Result<String, Failure> {
+    let mut remarks = String::new();
+    for (name, step) in steps {
+        println!("==> {name}");
+        let started = Instant::now();
+        remarks += &step().map_err(|failure| Failure(format!("ci stopped at `{name}`: {failure}")))?;
+        println!("    {name}: ok in {:.1} s", started.elapsed().as_secs_f64());
+    }
+    Ok(remarks)
+}
+
+/// The result of a check that the last line does not mention.
+fn done(result: Result<(), Failure>) -> Result<String, Failure> {
+    result.map(|()| String::new())
 }
 
 fn run_cargo(arguments: &[&str]) -> Result<(), Failure> {

@@ -1,11 +1,11 @@
-//! Starts the cluster test of the `tests` package. Owns the command line and the building; the test itself is there.
+//! Builds and starts the cluster test of the `tests` package.
 
 use std::path::PathBuf;
 use std::process::Command;
 
 use clap::Args;
 
-use crate::workspace::{Failure, cargo, root, run as run_command};
+use crate::workspace::{Failure, build_programs, root, run as run_command};
 
 /// What to do to which cluster.
 #[derive(Args)]
@@ -30,16 +30,9 @@ pub(crate) struct ClusterTestArguments {
     pub(crate) release: bool,
 }
 
-/// Builds the servers as they are and runs the test; it fails when anything acknowledged is lost or copies differ.
+/// Builds the servers and runs the test. The test fails if an acknowledged message is lost, or if replicas differ.
 pub(crate) fn run(arguments: &ClusterTestArguments) -> Result<(), Failure> {
-    // All binaries at once get the features of a build of the workspace: nothing is compiled a second time with others.
-    let mut build = cargo(["build", "--quiet", "--locked", "--workspace", "--bins"]);
-    if arguments.release {
-        build.arg("--release");
-    }
-    run_command(&mut build)?;
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from);
-    let binaries = target.join(if arguments.release { "release" } else { "debug" });
+    let binaries = build_programs(&["cluster_test", "liftbridged", "liftbridge-admin"], arguments.release)?;
     let mut test = Command::new(binaries.join("cluster_test"));
     test.env("LIFTBRIDGE_BIN_DIR", &binaries).current_dir(root());
     if let Some(seed) = arguments.seed {
@@ -48,7 +41,7 @@ pub(crate) fn run(arguments: &ClusterTestArguments) -> Result<(), Failure> {
     test.args(["--seconds", &arguments.seconds.to_string(), "--nodes", &arguments.nodes.to_string()]);
     test.args(["--scenario", &arguments.scenario]);
     if let Some(data) = &arguments.data {
-        // The test runs in the project's folder, wherever this was called.
+        // The test runs in the project's root directory, so a relative path would no longer be valid there.
         let data = data.canonicalize().map_err(|error| Failure(format!("{}: {error}", data.display())))?;
         test.arg("--data").arg(data);
     }

@@ -1,6 +1,7 @@
-//! Runs the unchanged Go client against a fresh server, its consumer groups against a cluster of three, and the Go client of NATS
-//! against the embedded endpoint and a server that is attached to a NATS server. Owns building and starting them; what is checked is in
-//! the Go programs of `conformance/go`.
+//! Runs the Go programs in `conformance/go`, which do the actual checks. They run the unchanged Go client against a
+//! new server, its consumer groups against a cluster of three, and the Go client of NATS against two servers: one
+//! with the embedded endpoint, and one that is connected to a NATS server. This module builds and starts these
+//! servers.
 
 mod founding;
 
@@ -9,37 +10,35 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crate::workspace::{Failure, cargo, root, run as run_command};
+use crate::workspace::{Failure, build_programs, root, run as run_command};
 
-/// What the members of a consumer group and their coordinator wait for each other, so that several can be lost in a minute.
+/// The timeout between members of a consumer group and their coordinator. It is so short that the tests can lose
+/// several of them within a minute.
 const GROUP_TIMEOUT: &str = "6s";
 
-/// Subscriptions that a server allows. One connection has them all at once, which is more than gRPC servers usually let one have.
+/// The number of subscriptions that a server allows. One connection opens all of them at once, which is more than
+/// gRPC servers usually allow.
 const SUBSCRIPTIONS_MAX: &str = "8300";
 
-/// Runs the programs, or says loudly that they were not run.
+/// Runs the programs. Fails if Go or `nats-server` is not installed.
 pub(crate) fn run() -> Result<(), Failure> {
     if Command::new("go").arg("version").stdout(Stdio::null()).stderr(Stdio::null()).status().is_err() {
-        println!("CONFORMANCE NOT RUN: Go is not installed here, so nothing was shown about the Go client.");
-        return Ok(());
+        return Err(Failure("the Go client cannot be tested: install Go".to_owned()));
     }
-    run_command(&mut cargo(["build", "--locked", "--package", "liftbridged"]))?;
+    let nats = NatsServer::start()?;
+    let program = build_programs(&["liftbridged"], false)?.join("liftbridged");
     let data = DataDirectory::create()?;
-    let server = Server::start(&data.path.join("alone"), &[])?;
+    let server = Server::start(&program, &data.path.join("alone"), &[])?;
     run_command(go_program(".").env("LIFTBRIDGE_ADDRESS", &server.address))?;
-    founding::run_from_the_first_moment(&data.path)?;
-    let cluster = start_cluster(&data.path)?;
+    founding::run_from_the_first_moment(&program, &data.path)?;
+    let cluster = start_cluster(&program, &data.path)?;
     let servers = cluster.iter().map(|(id, server)| format!("{id}={}={}", server.address, server.process.id()));
     run_command(go_program("./cluster").env("LIFTBRIDGE_SERVERS", servers.collect::<Vec<_>>().join(",")))?;
     drop(cluster);
-    let server = Server::start(&data.path.join("endpoint"), &["--embedded-nats"])?;
+    let server = Server::start(&program, &data.path.join("endpoint"), &["--embedded-nats"])?;
     run_nats_client(&server, &server.nats)?;
-    let Some(nats) = NatsServer::start()? else {
-        println!("PARTLY NOT RUN: there is no `nats-server` here, so nothing was shown about being attached to one.");
-        return Ok(());
-    };
     let address = format!("nats://{}", nats.address);
-    let server = Server::start(&data.path.join("attached"), &["--nats-servers", &address])?;
+    let server = Server::start(&program, &data.path.join("attached"), &["--nats-servers", &address])?;
     run_nats_client(&server, &nats.address)
 }
 
@@ -54,8 +53,8 @@ fn go_program(package: &str) -> Command {
     program
 }
 
-/// Three servers that are one cluster, by id.
-fn start_cluster(data: &Path) -> Result<Vec<(&'static str, Server)>, Failure> {
+/// Starts three servers that form a cluster, and returns them with their ids.
+fn start_cluster(program: &Path, data: &Path) -> Result<Vec<(&'static str, Server)>, Failure> {
     let mut servers: Vec<(&str, Server)> = Vec::new();
     for id in ["a", "b", "c"] {
         let mut arguments = vec!["--id", id, "--cluster-listen", "127.0.0.1:0"];
@@ -63,13 +62,13 @@ fn start_cluster(data: &Path) -> Result<Vec<(&'static str, Server)>, Failure> {
         if let Some(founder) = &founder {
             arguments.extend(["--join", founder]);
         }
-        let server = Server::start(&data.join(id), &arguments)?;
+        let server = Server::start(program, &data.join(id), &arguments)?;
         servers.push((id, server));
     }
     Ok(servers)
 }
 
-/// A fresh data directory that goes when the run ends.
+/// A new data directory that is deleted at the end of the run.
 struct DataDirectory {
     path: PathBuf,
 }
@@ -91,22 +90,21 @@ impl Drop for DataDirectory {
     }
 }
 
-/// A server of its own, ended when the run ends.
+/// A server that is stopped at the end of the run.
 struct Server {
     process: Child,
-    /// Where clients reach it.
+    /// The address for clients.
     address: String,
-    /// Where other servers do; empty where it has none.
+    /// The address for other servers. Empty if it has none.
     peer: String,
-    /// Where it serves NATS clients, if it does.
+    /// The address for NATS clients. Empty if it has none.
     nats: String,
 }
 
 impl Server {
-    fn start(data: &Path, arguments: &[&str]) -> Result<Self, Failure> {
+    fn start(program: &Path, data: &Path, arguments: &[&str]) -> Result<Self, Failure> {
         let failed = |error: std::io::Error| Failure(format!("cannot start liftbridged: {error}"));
-        let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from);
-        let mut process = Command::new(target.join("debug/liftbridged"))
+        let mut process = Command::new(program)
             .args(["--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--data-dir"])
             .arg(data)
             .args(arguments)
@@ -119,7 +117,7 @@ impl Server {
             .map_err(failed)?;
         let output = process.stdout.take().ok_or_else(|| Failure("liftbridged has no output".to_owned()))?;
         let ready = ready_line(BufReader::new(output));
-        // It is ended by being dropped, from here on.
+        // From here on, dropping this value stops the process.
         let mut server = Self { process, address: String::new(), peer: String::new(), nats: String::new() };
         let ready = ready.ok_or_else(|| Failure("liftbridged ended before it was ready".to_owned()))?;
         let part = |name| ready.split_whitespace().find_map(|part| part.strip_prefix(name)).unwrap_or_default();
@@ -131,32 +129,33 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // It is gone already when either fails, which is what is wanted.
+        // Both calls fail only if the process has already ended.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// A `nats-server` of its own, ended when the run ends.
+/// A `nats-server` that is stopped at the end of the run.
 struct NatsServer {
     process: Child,
     address: String,
 }
 
 impl NatsServer {
-    /// Starts one; `None` where none is installed.
-    fn start() -> Result<Option<Self>, Failure> {
+    fn start() -> Result<Self, Failure> {
         let failed = |error: std::io::Error| Failure(format!("cannot start nats-server: {error}"));
-        // Free a moment ago, and nobody else is about to take it.
+        // The port was free a moment ago, and it is unlikely that another program takes it.
         let address = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).map_err(failed)?;
         let port = address.port().to_string();
-        // Ordinary users do not have the second one in their search path.
+        // The search path of ordinary users often lacks the second directory.
         let start = |program| {
             let arguments = ["--addr", "127.0.0.1", "--port", &port];
             Command::new(program).args(arguments).stderr(Stdio::piped()).spawn()
         };
         let mut process = match start("nats-server").or_else(|_| start("/usr/sbin/nats-server")) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                return Err(Failure("NATS clients cannot be tested: install `nats-server`".to_owned()));
+            }
             started => started.map_err(failed)?,
         };
         let log = process.stderr.take().ok_or_else(|| Failure("nats-server has no log".to_owned()))?;
@@ -165,21 +164,21 @@ impl NatsServer {
         if !lines.any(|line| line.contains("Server is ready")) {
             return Err(Failure("nats-server ended before it was ready".to_owned()));
         }
-        // Its log is read on, or it would wait for that one day.
+        // The log must be read to the end. Otherwise the server would block once the pipe is full.
         std::thread::spawn(move || lines.for_each(drop));
-        Ok(Some(server))
+        Ok(server)
     }
 }
 
 impl Drop for NatsServer {
     fn drop(&mut self) {
-        // It is gone already when either fails, which is what is wanted.
+        // Both calls fail only if the process has already ended.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// What a server says of itself once it serves.
+/// The line that a server prints when it is ready.
 fn ready_line(output: impl BufRead) -> Option<String> {
     let mut lines = output.lines().map_while(Result::ok);
     lines.find_map(|line| line.strip_prefix("liftbridged ready: ").map(str::to_owned))

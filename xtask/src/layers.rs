@@ -1,17 +1,19 @@
-//! The house: which of our crates may know which. Owns the table; a new arrow in it is a design change with a reason.
+//! Checks which of our crates depend on which others. `LAYERS` is the table of allowed dependencies. Adding one to
+//! it is a design change and needs a reason.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
+use crate::circles;
 use crate::workspace::{Failure, cargo, shown};
 
-/// One crate's row.
+/// The rules for one crate.
 struct Layer {
     name: &'static str,
-    /// Crates of ours it may depend on, in any way but for its own tests; everything else is an error.
+    /// The crates of this workspace that the crate may depend on, except for its own tests.
     may_use: MayUse,
-    /// Foreign crates that would mean it knows what it must never know.
+    /// External crates that the crate must not depend on, because they would mix in the job of another layer.
     never: &'static [&'static str],
 }
 
@@ -20,7 +22,7 @@ enum MayUse {
     Everything,
 }
 
-/// From the bottom to the top: nobody may depend on what stands below it in this list.
+/// The crates from bottom to top. No crate may depend on one that comes later in this list.
 const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-types",
@@ -50,6 +52,11 @@ const LAYERS: &[Layer] = &[
         never: &["tonic", "prost", "axum", "hyper", "raft"],
     },
     Layer {
+        name: "liftbridge-partition",
+        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-commitlog", "liftbridge-replication"]),
+        never: &["tonic", "prost", "axum", "hyper", "raft", "rand"],
+    },
+    Layer {
         name: "liftbridge-broker",
         may_use: MayUse::Only(&[
             "liftbridge-types",
@@ -57,6 +64,7 @@ const LAYERS: &[Layer] = &[
             "liftbridge-commitlog",
             "liftbridge-replication",
             "liftbridge-metadata-raft",
+            "liftbridge-partition",
         ]),
         never: &["tonic", "prost", "axum", "hyper"],
     },
@@ -84,7 +92,8 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "liftbridge-client",
-        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-proto", "liftbridge-tls"]),
+        // Of the commit log, it uses the format of batches.
+        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-proto", "liftbridge-tls", "liftbridge-commitlog"]),
         never: &["axum", "raft"],
     },
     Layer {
@@ -102,11 +111,11 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "liftbridge-admin",
-        // The words of `types` are those of the client's own signatures.
+        // The client's own functions use the types of `liftbridge-types`.
         may_use: MayUse::Only(&["liftbridge-types", "liftbridge-client", "liftbridge-commitlog"]),
         never: &["prost", "axum", "raft"],
     },
-    // One program in front of the other two: it shares the code of one and starts the other.
+    // One program in front of the other two. It shares the code of one of them and starts the other.
     Layer {
         name: "liftbridge",
         may_use: MayUse::Only(&["liftbridge-admin"]),
@@ -115,9 +124,11 @@ const LAYERS: &[Layer] = &[
     Layer { name: "liftbridge-tests", may_use: MayUse::Everything, never: &[] },
     Layer { name: "liftbridge-benches", may_use: MayUse::Everything, never: &[] },
     Layer { name: "xtask", may_use: MayUse::Only(&[]), never: &["tokio"] },
+    // Built before the programs, so it depends on nothing.
+    Layer { name: "liftbridge-install", may_use: MayUse::Only(&[]), never: &["clap", "serde"] },
 ];
 
-/// A package of the workspace, as far as the table is concerned.
+/// A package of the workspace, with the fields that this check needs.
 #[derive(Deserialize)]
 struct Package {
     name: String,
@@ -127,7 +138,7 @@ struct Package {
 #[derive(Deserialize)]
 struct Dependency {
     name: String,
-    /// `None` is an ordinary one; else `dev` or `build`.
+    /// `None` for an ordinary dependency, otherwise `dev` or `build`.
     kind: Option<String>,
 }
 
@@ -136,7 +147,7 @@ struct Metadata {
     packages: Vec<Package>,
 }
 
-/// Compares the table with what cargo says.
+/// Compares the table with the dependencies that cargo reports.
 pub(crate) fn run() -> Result<(), Failure> {
     let mut command = cargo(["metadata", "--format-version", "1", "--no-deps", "--locked"]);
     let output = command.output().map_err(|error| Failure(format!("cannot run {}: {error}", shown(&command))))?;
@@ -145,11 +156,12 @@ pub(crate) fn run() -> Result<(), Failure> {
     }
     let metadata: Metadata =
         serde_json::from_slice(&output.stdout).map_err(|error| Failure(format!("cargo metadata: {error}")))?;
-    let wrong = wrong_arrows(LAYERS, &metadata.packages);
+    let mut wrong = wrong_arrows(LAYERS, &metadata.packages);
+    wrong.extend(circles::findings()?);
     if wrong.is_empty() { Ok(()) } else { Err(Failure(format!("layers\n  {}", wrong.join("\n  ")))) }
 }
 
-/// Every arrow that the table does not allow, one line each.
+/// Every dependency that the table does not allow, one line each.
 fn wrong_arrows(layers: &[Layer], packages: &[Package]) -> Vec<String> {
     let rows: BTreeMap<&str, &Layer> = layers.iter().map(|layer| (layer.name, layer)).collect();
     let mut wrong = Vec::new();
@@ -173,20 +185,20 @@ fn wrong_arrows(layers: &[Layer], packages: &[Package]) -> Vec<String> {
     wrong
 }
 
-/// Where a dependency stands in the table.
+/// The position of a dependency in the table.
 struct Place {
     is_ours: bool,
     is_below: bool,
 }
 
-/// What is wrong with one dependency, if anything. Tests may reach for whatever stands below: what they put together is
-/// not what is shipped.
+/// The problem with one dependency, if there is one. Tests may depend on every crate below their own, because tests
+/// are not part of the programs.
 fn objection(layer: &Layer, dependency: &Dependency, place: Place) -> Option<String> {
     let Place { is_ours: ours, is_below } = place;
     let (from, to) = (layer.name, dependency.name.as_str());
     let for_tests = dependency.kind.as_deref() == Some("dev");
     if !ours {
-        // Tests may use what the code must not: a runtime to drive it, randomness to feed it.
+        // Tests may use external crates that the code must not use, for example an async runtime or random numbers.
         let forbidden = !for_tests && layer.never.contains(&to);
         return forbidden.then(|| format!("`{from}` depends on `{to}`, which it must never know"));
     }

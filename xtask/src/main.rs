@@ -1,11 +1,12 @@
-//! The project's own commands, run as `cargo xtask <command>`.
+//! The commands of this project for developers. They run as `cargo xtask <command>`.
 //!
-//! Owns how the code base is checked, measured and exercised. Knows nothing of the product's rules: whatever needs them
-//! lives in `tests` or `benches` and is only started from here.
+//! They check, measure and test the code. Everything that needs to know the product itself is in `tests` or
+//! `benches`, and is only started from here.
 
 mod all_tests;
 mod bench;
 mod ci;
+mod circles;
 mod cluster_test;
 mod conformance;
 mod install;
@@ -32,6 +33,8 @@ enum Command {
     Install(install::InstallArguments),
     /// Everything a change has to pass: format, lints, layers, tests, docs, a burst of simulation, dependencies.
     Ci,
+    /// The part of `ci` that runs beside the tests: dependencies, packages, clippy, docs, simulation.
+    CiBackground,
     /// Holds the crates' dependencies against the table of allowed ones.
     Layers,
     /// Makes the packages of the crates that are published, without building them.
@@ -44,7 +47,7 @@ enum Command {
     Sim(sim::SimArguments),
     /// Hurts a cluster of real servers under load and reads back everything that was acknowledged.
     ClusterTest(cluster_test::ClusterTestArguments),
-    /// Runs the unchanged Go client against a fresh server, where Go is installed.
+    /// Runs the unchanged Go client against fresh servers. Needs Go and `nats-server`.
     Conformance,
 }
 
@@ -52,6 +55,7 @@ fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Install(arguments) => install::run(arguments),
         Command::Ci => ci::run(),
+        Command::CiBackground => ci::background(),
         Command::Layers => layers::run(),
         Command::Packages => packages::run(),
         Command::Tidy => tidy::run(),

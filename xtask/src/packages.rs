@@ -1,18 +1,18 @@
-//! The crates that other programs may depend on. Owns that each can be packaged, and that a package has every file that its sources
-//! include. Builds nothing and needs no network.
+//! Checks the crates that are published for other programs: each one can be packaged, and its package contains every
+//! file that its sources include. The check builds nothing and needs no network.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use crate::workspace::{Failure, cargo, root, run as run_command, shown};
 
-/// Name and folder of each, in the order in which they are published.
+/// The name and the directory of each crate, in the order in which they are published.
 const PACKAGES: &[(&str, &str)] = &[("liftbridge-types", "crates/types"), ("liftbridge-commitlog", "crates/commitlog")];
 
-/// What begins the path of an included file.
+/// The code before the path of an included file.
 const INCLUDES: &[&str] = &["include_str!(\"", "include_bytes!(\""];
 
-/// Makes the packages, and looks for files that they lack.
+/// Creates the packages, and checks that no included file is missing.
 pub(crate) fn run() -> Result<(), Failure> {
     let mut arguments = vec!["package", "--no-verify", "--allow-dirty", "--offline", "--quiet"];
     arguments.extend(PACKAGES.iter().flat_map(|(name, _)| ["-p", name]));
@@ -51,13 +51,14 @@ fn missing_includes(folder: &Path, files: &BTreeSet<PathBuf>) -> Result<Vec<Stri
     Ok(missing)
 }
 
-/// The paths of included files.
+/// The paths of the included files.
 fn includes(text: &str) -> impl Iterator<Item = &str> {
     let of = |start: &'static str| text.split(start).skip(1).filter_map(|rest| rest.split('"').next());
     INCLUDES.iter().flat_map(move |start| of(start))
 }
 
-/// `path` from `folder` on, without `..`. One that leads out of the package keeps it, and is no file of the package.
+/// Resolves `path` from `folder` on, without `..`. If the path leads out of the package, a `..` remains, and it
+/// matches no file of the package.
 fn resolved(folder: &Path, path: &str) -> PathBuf {
     let mut resolved = folder.to_owned();
     for part in Path::new(path).components() {

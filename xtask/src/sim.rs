@@ -1,10 +1,11 @@
-//! Starts the simulations of the `tests` package. Owns the command line; the simulations themselves are there.
+//! Builds and starts the simulations of the `tests` package.
 
+use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{Args, ValueEnum};
 
-use crate::workspace::{Failure, cargo, run as run_command};
+use crate::workspace::{Failure, build_programs, run as run_command};
 
 /// What is simulated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -50,19 +51,16 @@ pub(crate) struct SimArguments {
     pub(crate) release: bool,
 }
 
-/// Runs the seeds. A failing one is printed with the step and the command that replays it.
+/// Runs the seeds. If one fails, it prints the seed, the step and the command that repeats the run.
 pub(crate) fn run(arguments: &SimArguments) -> Result<(), Failure> {
     let seed = match arguments.seed {
         Some(seed) => seed,
         None => SystemTime::now().duration_since(UNIX_EPOCH).map_err(|error| Failure(error.to_string()))?.as_secs(),
     };
-    let mut command = cargo(["run", "--quiet", "--locked", "--package", "liftbridge-tests", "--bin", "sim"]);
-    if arguments.release {
-        command.arg("--release");
-    }
+    let mut command = Command::new(build_programs(&["sim"], arguments.release)?.join("sim"));
     let seeds = if arguments.forever { 0 } else { arguments.seeds };
     let numbers = [("--seed", seed), ("--steps", arguments.steps), ("--seeds", seeds)];
-    command.args(["--", "--world", arguments.world.name()]);
+    command.args(["--world", arguments.world.name()]);
     command.args(numbers.iter().flat_map(|(name, number)| [(*name).to_owned(), number.to_string()]));
     run_command(&mut command)
 }

@@ -1,5 +1,5 @@
-//! Conventions as a program: what a reviewer should never have to say. Owns which files are looked at and how findings
-//! are told; each rule is in `rules`, sizes and their exceptions in `ratchet`.
+//! Checks the conventions of this project, so that reviewers do not have to. `rules` contains the rules, and
+//! `ratchet` the size limits with their exceptions.
 
 mod functions;
 mod mask;
@@ -15,12 +15,14 @@ use crate::workspace::{Failure, root};
 use ratchet::Ratchet;
 use source::Source;
 
-/// Folders with code of ours.
+/// The directories with our own code.
 const FOLDERS: &[&str] = &["crates", "proto", "bins", "tests", "benches", "xtask", "fuzz"];
-/// The exceptions from the size limits; they may only shrink.
+/// Generated code, which is not checked.
+const GENERATED: &str = "proto/src/generated";
+/// The file with the exceptions from the size limits. They may only shrink.
 const RATCHET: &str = "xtask/tidy-ratchet.txt";
 
-/// Looks at every file and reports all findings at once.
+/// Checks every file and reports all findings together.
 pub(crate) fn run() -> Result<(), Failure> {
     let root = root();
     let failed = |error: io::Error| Failure(format!("tidy cannot read the workspace: {error}"));
@@ -43,7 +45,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     if findings.is_empty() { Ok(()) } else { Err(Failure(format!("tidy\n  {}", findings.join("\n  ")))) }
 }
 
-/// Rust sources and documents, in a stable order.
+/// Rust sources and documents, always in the same order.
 fn source_files(root: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut folders: Vec<PathBuf> =
@@ -53,9 +55,9 @@ fn source_files(root: &Path) -> io::Result<Vec<PathBuf>> {
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder)? {
             let path = entry?.path();
-            let is_build_output = path.file_name().is_some_and(|name| name == "target");
-            if path.is_dir() && !is_build_output {
-                folders.push(path);
+            if path.is_dir() {
+                let is_written_by_hand = !path.ends_with("target") && !path.ends_with(GENERATED);
+                folders.extend(is_written_by_hand.then_some(path));
             } else if path.extension().is_some_and(|extension| extension == "rs" || extension == "md") {
                 files.push(path);
             }

@@ -1,10 +1,11 @@
-//! Where the workspace is and how other programs are run in it. Owns no check of its own.
+//! Finds the root directory of the workspace and runs other programs in it.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Why a command of ours did not succeed: one line, or several when there is a list of findings.
+/// The reason why a command failed. It has one line, or several if there is a list of findings.
 #[derive(Debug)]
 pub(crate) struct Failure(pub(crate) String);
 
@@ -14,26 +15,56 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The workspace's root directory.
+/// The root directory of the workspace.
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask lies in the workspace's root").to_path_buf()
 }
 
-/// `cargo` with these arguments, in the root, as the cargo that started us.
+/// A `cargo` command with these arguments, which runs in the root directory. It uses the same cargo that started
+/// this program.
 pub(crate) fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
     let program = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(program);
     command.args(arguments).current_dir(root());
+    // Cargo has set these variables for this program. The build script of `ring` watches them. If they were passed
+    // on, `ring` and every crate above it would be built again.
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    for name in names.filter(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+        command.env_remove(name);
+    }
     command
 }
 
-/// Runs a command with our own output; its failure is ours.
+/// Whether all programs of the dev profile are up to date.
+static PROGRAMS_BUILT: AtomicBool = AtomicBool::new(false);
+
+/// Notes that all programs are built. [`build_programs`] then does not start cargo, which would wait for the lints.
+pub(crate) fn note_programs_built() {
+    PROGRAMS_BUILT.store(true, Ordering::Relaxed);
+}
+
+/// Builds the programs with these names, and returns the directory that holds them.
+pub(crate) fn build_programs(names: &[&str], release: bool) -> Result<PathBuf, Failure> {
+    let mut build = cargo(["build", "--locked", "--workspace"]);
+    build.args(names.iter().flat_map(|name| ["--bin", name]));
+    // With `--examples`, cargo selects the same features as for `cargo test`, so the two share their libraries.
+    build.arg(if release { "--release" } else { "--examples" });
+    if release || !PROGRAMS_BUILT.load(Ordering::Relaxed) {
+        run(&mut build)?;
+    }
+    // This program is in `<target>/debug/`, wherever the environment has put the target directory.
+    let program = std::env::current_exe().map_err(|error| Failure(format!("cannot find xtask: {error}")))?;
+    let target = program.ancestors().nth(2).ok_or_else(|| Failure("xtask is in no target directory".to_owned()))?;
+    Ok(target.join(if release { "release" } else { "debug" }))
+}
+
+/// Runs a command and passes on its output. Returns an error if it fails.
 pub(crate) fn run(command: &mut Command) -> Result<(), Failure> {
     let status = command.status().map_err(|error| Failure(format!("cannot start {}: {error}", shown(command))))?;
     if status.success() { Ok(()) } else { Err(Failure(format!("{} failed ({status})", shown(command)))) }
 }
 
-/// A command as one would type it.
+/// The command as a user would type it.
 pub(crate) fn shown(command: &Command) -> String {
     let program = Path::new(command.get_program()).file_name().unwrap_or(command.get_program());
     std::iter::once(program).chain(command.get_args()).map(|part| part.to_string_lossy()).collect::<Vec<_>>().join(" ")

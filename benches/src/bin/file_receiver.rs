@@ -1,4 +1,4 @@
-//! Starts the receiver of a bare copy and writes what comes into the file that its one argument names.
+//! Runs the program that receives a plain copy. Its only argument names the file for the received data.
 
 use liftbridge_benches::file_receiver;
 

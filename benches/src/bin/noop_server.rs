@@ -1,4 +1,4 @@
-//! The server that does nothing, as a process. Owns only its exit code.
+//! Runs the server that does no work as a process.
 
 use liftbridge_benches::{Failure, noop_server};
 

@@ -1,12 +1,13 @@
-//! Measures what was asked for and prints one table. Owns the command line; each group of measurements has a file of its
-//! own in the library.
+//! Runs the requested measurements and prints their results in one table. Each group of measurements has its own
+//! file in the library.
 
 use std::process::ExitCode;
 
-use clap::{Parser, ValueEnum};
+use clap::{Parser, Subcommand, ValueEnum};
 use liftbridge_benches::{
-    Failure, Scale, Table, measure_cluster, measure_compaction, measure_cursors, measure_groups, measure_grpc,
-    measure_idle, measure_log, measure_nats, measure_publish, measure_stored_forms, measure_subjects,
+    Failure, Scale, Table, VersusArguments, measure_cluster, measure_compaction, measure_cursors, measure_groups,
+    measure_grpc, measure_idle, measure_log, measure_nats, measure_publish, measure_stored_forms, measure_subjects,
+    measure_versus,
 };
 
 /// What can be measured.
@@ -30,7 +31,7 @@ enum Group {
     Grpc,
     /// NATS clients, beside nats-server.
     Nats,
-    /// Streams that nobody uses.
+    /// Streams without publishers and subscribers.
     Idle,
     /// Three servers beside one.
     Cluster,
@@ -38,7 +39,10 @@ enum Group {
 
 /// Measures Liftbridge beside what the machine could do.
 #[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
+    #[command(subcommand)]
+    command: Option<Command>,
     /// What to measure; everything when left out.
     groups: Vec<Group>,
     /// Fewer and shorter rounds: shows that the measurements work, not what the figures are.
@@ -52,18 +56,38 @@ struct Arguments {
     check: bool,
 }
 
+#[derive(Subcommand)]
+enum Command {
+    Versus(VersusArguments),
+}
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    match run(&arguments) {
-        Ok(table) => {
+    let outcome = match &arguments.command {
+        Some(Command::Versus(versus)) => compare(versus).map(|()| true),
+        None => run(&arguments).map(|table| {
             print!("{table}");
-            if table.passes() || !arguments.check { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-        }
+            table.passes() || !arguments.check
+        }),
+    };
+    match outcome {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("error: {error}");
             ExitCode::FAILURE
         }
     }
+}
+
+fn compare(arguments: &VersusArguments) -> Result<(), Failure> {
+    let report = measure_versus(arguments)?;
+    if arguments.json {
+        println!("{}", serde_json::to_string_pretty(&report)?);
+    } else {
+        print!("{report}");
+    }
+    Ok(())
 }
 
 fn run(arguments: &Arguments) -> Result<Table, Failure> {

@@ -1,13 +1,17 @@
-//! A follower that missed a gigabyte gets it from its leader, beside a bare copy of the same bytes.
+//! Measures how fast a follower fetches a gigabyte that it missed from its leader. The reference is a plain copy of
+//! the same bytes.
 //!
-//! Three servers keep a stream, one is killed and comes back when its leader has a gigabyte of 1 KiB messages more, all of it in
-//! the page cache. What counts is the time from the first bytes in the follower's log until it is in sync again. The bare copy
-//! sends the bytes of the leader's log files, read in pieces as large as an append, over one call of the same transport to
-//! another process, which writes them to a file and syncs that as often as a follower has to: before more than a leader's
-//! window lies unsynced. It checks nothing and answers nothing.
+//! Three servers keep a stream. One of them is killed, and restarts when its leader has a gigabyte more of 1 KiB
+//! messages, all of it in the page cache. The time counts from the first new bytes in the follower's log until the
+//! follower is in sync again.
 //!
-//! On a virtual machine the first use of a page costs more than all of this: the host has to find it. So before either side
-//! begins, as many pages are written and let go of again as it will take, and both find the same.
+//! The plain copy reads the bytes from the leader's log files in pieces as large as an append. It sends them in one
+//! call of the same transport to another process, which writes them to a file. That process syncs as often as a
+//! follower has to, so that at most the leader's window is unsynced. It checks nothing and sends no answers.
+//!
+//! On a virtual machine, the first use of a page costs more than all of this, because the host has to provide it. So
+//! before each side begins, the benchmark writes and releases as many pages as that side will need. Both sides then
+//! have the same conditions.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -33,23 +37,24 @@ use crate::process::ServerProcess;
 use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
 
-/// Every round takes a gigabyte twice on three disks that are one; more of them show nothing more.
+/// The most rounds. Each one writes two gigabytes to three data directories on the same disk, and more rounds do not
+/// change the result.
 const ROUNDS_MAX: usize = 3;
 const REPLICAS: u32 = 3;
 const VALUE: Bytes = Bytes::from_static(&[7; 1024]);
-/// Publishers that fill the log, each with as much on its way as its client allows.
+/// The publishers that fill the log. Each one has as many unacknowledged messages as its client allows.
 const PUBLISHERS: u64 = 4;
-/// What an append to a follower carries at most, and a piece of the bare copy.
+/// The largest append to a follower, and the size of a piece of the plain copy.
 const CHUNK_BYTES: usize = 1024 * 1024;
-/// How often is looked whether a follower has begun.
+/// How often the benchmark checks whether the follower has begun.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 /// How long a follower may take to begin.
 const BEGIN_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Measures catching up and copying.
+/// Measures the follower and the plain copy.
 ///
 /// # Errors
-/// When servers do not become a cluster, lose a message, or the disk fails.
+/// If the servers do not form a cluster or lose a message, or if the disk fails.
 pub(super) fn measure(scale: &Scale) -> Result<Row, Failure> {
     let directory = directory::scratch()?;
     let runtime = Runtime::new()?;
@@ -79,7 +84,7 @@ struct CaughtUp {
     client: Client,
 }
 
-/// Fills a stream of its own while one of its followers is down, and has that catch up.
+/// Fills a new stream while one of its followers is stopped, restarts the follower and waits until it is in sync.
 fn catch_up(
     runtime: &Runtime,
     cluster: &mut Vec<ServerProcess>,
@@ -96,8 +101,8 @@ fn catch_up(
     runtime.block_on(create(&client, &stream, 1, REPLICAS))?;
     let metadata = runtime.block_on(client.fetch_metadata(&[&stream]))?;
     let leader = metadata.streams.iter().flat_map(|stream| &stream.partitions).find_map(|led| led.leader.clone());
-    let leader = number_of(&leader.ok_or("nobody leads")?, &metadata, cluster)?;
-    // The founder may be the one that decides about metadata, and is left alone where that is possible.
+    let leader = number_of(&leader.ok_or("the partition has no leader")?, &metadata, cluster)?;
+    // The first server may be the controller, so another one is stopped if possible.
     let follower = (0..cluster.len()).rev().find(|number| *number != leader).ok_or("there is no follower")?;
     let data = |number: usize| directory.join(format!("member-{number}"));
     let peer_address = cluster[follower].peer_address()?;
@@ -106,7 +111,7 @@ fn catch_up(
     runtime.block_on(fill(cluster, &stream, bytes))?;
 
     let leader_log = partition(&data(leader), &stream)?;
-    // A server has no folder for a log before there is something in it.
+    // A server creates the directory of a log only when it stores something there.
     let follower_log = data(follower).join(leader_log.strip_prefix(data(leader))?);
     warm_up(directory, log_bytes(&leader_log))?;
     cluster.insert(follower, ServerProcess::member_again(&data(follower), peer_address)?);
@@ -126,7 +131,7 @@ fn catch_up(
     Ok(CaughtUp { time, leader_log, stream, client: connect(cluster)? })
 }
 
-/// Publishes so many bytes of values.
+/// Publishes messages with `bytes` bytes of values in total.
 async fn fill(cluster: &[ServerProcess], stream: &str, bytes: u64) -> Result<(), Failure> {
     let count = bytes / VALUE.len() as u64 / PUBLISHERS;
     let publishing = (0..PUBLISHERS).map(|_| async {
@@ -145,7 +150,7 @@ async fn fill(cluster: &[ServerProcess], stream: &str, bytes: u64) -> Result<(),
     Ok(())
 }
 
-/// Has the system find as many pages as are about to be used.
+/// Makes the operating system provide as many pages as will be needed.
 fn warm_up(directory: &Path, bytes: u64) -> Result<(), Failure> {
     let path = directory.join("warm");
     let mut file = File::create(&path)?;
@@ -156,7 +161,8 @@ fn warm_up(directory: &Path, bytes: u64) -> Result<(), Failure> {
     Ok(fs::remove_file(path)?)
 }
 
-/// Sends the log files of a partition to a process that writes them down, and returns how long it took until it had.
+/// Sends the log files of a partition to a process that writes them to a file. Returns the time until it has written
+/// everything.
 async fn copy_bare(partition: &Path, target: &Path) -> Result<Duration, Failure> {
     let receiver = ServerProcess::file_receiver(target)?;
     let endpoint = Endpoint::new(format!("http://{}", receiver.address()))?.tcp_nodelay(true);
@@ -176,7 +182,8 @@ async fn copy_bare(partition: &Path, target: &Path) -> Result<Duration, Failure>
     Ok(time)
 }
 
-/// The next piece of a file; `None` at its end. What cannot be read is found missing in the copy.
+/// The next piece of a file. `None` at the end of the file. If a piece cannot be read, the copy is too short, which
+/// is noticed later.
 fn read_chunk(file: &mut File) -> Option<Bytes> {
     let mut chunk = Vec::with_capacity(CHUNK_BYTES);
     let read = file.take(CHUNK_BYTES as u64).read_to_end(&mut chunk).ok()?;

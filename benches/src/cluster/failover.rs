@@ -1,7 +1,9 @@
-//! One of three servers goes, killed or asked to stop, while all partitions are published to: how long that is felt.
+//! Measures how long publishers are interrupted when one of three servers leaves, either because it is killed or
+//! because it is asked to stop.
 //!
-//! Figures without a reference: what they are made of is time-outs, not work. A third of all partitions is led by each server;
-//! publishers write to some of those of the one that goes, one message after the other, each until it is acknowledged.
+//! These results have no reference, because they consist of timeouts and not of work. Each server leads a third of
+//! all partitions. The publishers write to some partitions of the leaving server. Each one waits for the ack of a
+//! message before it sends the next.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,21 +22,21 @@ use crate::{Failure, Scale, directory};
 
 const STREAM: &str = "led";
 const REPLICAS: u32 = 3;
-/// Partitions of the server that goes which are published to.
+/// The number of partitions of the leaving server that have a publisher.
 const PUBLISHED: usize = 8;
-/// How long is published before the server goes.
+/// How long the publishers run before the server leaves.
 const BEFORE: Duration = Duration::from_secs(1);
-/// How long a publisher waits for an ack, and before it tries again what failed.
+/// How long a publisher waits for an ack, and how long it waits after an error before it tries again.
 const ACK_TIME_MAX: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_millis(20);
-/// The longest that is waited for anything.
+/// The longest time that the benchmark waits for anything.
 const TIME_MAX: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Measures a kill and a stop.
+/// Measures a killed and a stopped server.
 ///
 /// # Errors
-/// When servers do not become a cluster, or partitions stay without a leader.
+/// If the servers do not form a cluster, or partitions stay without a leader.
 pub(super) fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     let killed = leave(scale.led_partitions, ServerProcess::kill)?;
     let stopped = leave(scale.led_partitions, ServerProcess::terminate)?;
@@ -54,19 +56,19 @@ pub(super) fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     ])
 }
 
-/// What it was like that a server left.
+/// The results for one server that left.
 struct Left {
-    /// Partitions it led.
+    /// The number of partitions that it led.
     led: usize,
-    /// The longest time in which one of its partitions gave no ack.
+    /// The longest time without an ack in one of its partitions.
     pause_s: f64,
-    /// From when it was to go until others led all its partitions.
+    /// The time from when it was told to leave until other servers led all its partitions.
     led_again_s: f64,
-    /// Publishes that failed.
+    /// The number of failed publishes.
     failed: f64,
 }
 
-/// Starts a cluster and has one server leave it.
+/// Starts a cluster and lets one server leave it.
 fn leave(led: u32, go: impl FnOnce(ServerProcess) -> Result<(), Failure>) -> Result<Left, Failure> {
     let directory = directory::scratch()?;
     let runtime = Runtime::new()?;
@@ -77,7 +79,8 @@ fn leave(led: u32, go: impl FnOnce(ServerProcess) -> Result<(), Failure>) -> Res
     runtime.block_on(in_sync(&client, STREAM, 3))?;
     let metadata = runtime.block_on(client.fetch_metadata(&[STREAM]))?;
     let partitions = || metadata.streams.iter().flat_map(|stream| &stream.partitions);
-    // The last one: the founder may decide about metadata, and another one is elected for that at the same time.
+    // The last server leaves. The first one may be the controller, and then the cluster would also have to elect
+    // another controller.
     let leaving = cluster.len() - 1;
     let is_leaving = |id: &str| number_of(id, &metadata, &cluster).is_ok_and(|number| number == leaving);
     let id = metadata.brokers.iter().find(|broker| is_leaving(&broker.id)).ok_or("a server is unknown")?.id.clone();
@@ -118,7 +121,7 @@ fn leave(led: u32, go: impl FnOnce(ServerProcess) -> Result<(), Failure>) -> Res
     })
 }
 
-/// Publishes to one partition until it is over; when each message was acknowledged.
+/// Publishes to one partition until `over` is true. Returns the time of each ack.
 async fn publish(
     servers: Vec<String>,
     partition: PartitionId,
@@ -140,7 +143,7 @@ async fn publish(
     Ok(acks)
 }
 
-/// When servers that stay first said that others than `id` lead everything.
+/// Returns the time at which the remaining servers first reported that other servers than `id` lead all partitions.
 async fn led_by_others(servers: &[String], id: &str) -> Result<Instant, Failure> {
     let client = Client::builder(servers.iter().cloned()).connect().await?;
     let mut looks = tokio::time::interval(LOOK_EVERY);
@@ -157,7 +160,7 @@ async fn led_by_others(servers: &[String], id: &str) -> Result<Instant, Failure>
     Err("partitions stay without a leader".into())
 }
 
-/// The longest time between two acks, of which the later one came after `begun`.
+/// The longest time between two successive acks. Only acks after `begun` end such a gap.
 fn longest_gap(acks: &[Instant], begun: Instant) -> Result<Duration, Failure> {
     let gaps = acks.windows(2).filter(|pair| pair[1] > begun).map(|pair| pair[1] - pair[0]);
     Ok(gaps.max().ok_or("nothing was acknowledged any more")?)

@@ -1,4 +1,5 @@
-//! One connection with the generated client and nothing above it. Owns the transport's settings, the same for both servers.
+//! A connection that uses the generated client directly. The settings of the transport are the same for both
+//! servers.
 
 use std::net::SocketAddr;
 
@@ -8,19 +9,20 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::Failure;
 
-/// The stream that is published to.
+/// The stream for publishing.
 pub(super) const WRITTEN: &str = "written";
-/// The stream that is read.
+/// The stream for reading.
 pub(super) const READ: &str = "read";
 
-/// What is kept of each partition that is published to, in segments of a quarter of it, and how often that is seen to.
+/// How much each partition keeps while it is published to, and how often its retention runs. A segment has a quarter
+/// of that size.
 const KEPT_BYTES: i64 = 64 * 1024 * 1024;
 const CLEANER_INTERVAL_MS: i64 = 500;
 
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
-/// A connection, and the partition it is used for.
+/// A connection, and the partition that it uses.
 #[derive(Clone)]
 pub(super) struct Connection {
     pub(super) client: ApiClient<Channel>,
@@ -56,9 +58,9 @@ impl Connection {
     }
 }
 
-/// Bounds what a stream keeps, as every stream in service is bounded. Without it the log takes a gigabyte of page cache
-/// that nothing has used before, and on a virtual machine the first use of a page costs ten times what writing it does:
-/// the host has to find it first. Then that is what would be measured.
+/// Limits how much a stream keeps, as in real use. Without a limit, the log would use a gigabyte of new page cache.
+/// On a virtual machine, the first use of a page takes ten times as long as writing it, because the host has to
+/// provide it first. The benchmark would then mostly measure that.
 fn bound(request: &mut api::CreateStreamRequest) {
     let set = |value| Some(api::NullableInt64 { value });
     request.retention_max_bytes = set(KEPT_BYTES);

@@ -1,4 +1,5 @@
-//! A publisher that keeps many messages on their way. Owns its window and that every message is acknowledged.
+//! A publisher that sends many messages without waiting for each ack. It checks that every message is acknowledged
+//! in the end.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,12 +14,12 @@ use super::connection::Connection;
 use crate::Failure;
 use crate::noop_server::VALUE;
 
-/// Most messages without an ack.
+/// The most unacknowledged messages.
 const WINDOW: u64 = 4096;
-/// A publisher whose window was full goes on after so many acks, not after each.
+/// A publisher with a full window continues after this many acks, and not after each one.
 const WAKE_EVERY: u64 = WINDOW / 4;
 
-/// Publishes so many messages under `LEADER` and returns when the last one is acknowledged.
+/// Publishes `count` messages under `LEADER` and returns when the last one is acknowledged.
 pub(super) async fn publish(mut connection: Connection, stream: &str, count: u64) -> Result<(), Failure> {
     let progress = Arc::new(Progress::default());
     let template = api::PublishRequest {
@@ -44,7 +45,7 @@ pub(super) async fn publish(mut connection: Connection, stream: &str, count: u64
     Ok(())
 }
 
-/// How far the acks have come.
+/// The number of acks so far.
 #[derive(Default)]
 struct Progress {
     acked: AtomicU64,
@@ -60,7 +61,7 @@ impl Progress {
     }
 }
 
-/// The messages, as fast as the window and the connection take them. Ends with the last ack.
+/// A stream of messages, as fast as the window and the connection allow. It ends with the last ack.
 struct Requests {
     template: api::PublishRequest,
     sent: u64,
@@ -77,7 +78,7 @@ impl Stream for Requests {
         let mut acked = this.progress.acked.load(Ordering::Acquire);
         if is_blocked(acked) {
             this.progress.publisher.register(context.waker());
-            // An ack may have come before the waker was in place.
+            // An ack may have arrived before the waker was registered.
             acked = this.progress.acked.load(Ordering::Acquire);
             if is_blocked(acked) {
                 return Poll::Pending;

@@ -1,11 +1,11 @@
-//! A subscriber that reads a partition and throws away what it gets. Owns that nothing is missing.
+//! A subscriber that reads a partition, checks that no message is missing, and discards the messages.
 
 use liftbridge_proto::api;
 
 use super::connection::{Connection, READ};
 use crate::Failure;
 
-/// Reads so many messages from the partition's beginning.
+/// Reads `count` messages from the start of the partition.
 pub(super) async fn subscribe(mut connection: Connection, count: u64) -> Result<(), Failure> {
     let last = i64::try_from(count)? - 1;
     let request = api::SubscribeRequest {
@@ -17,7 +17,7 @@ pub(super) async fn subscribe(mut connection: Connection, count: u64) -> Result<
         ..Default::default()
     };
     let mut messages = connection.client.subscribe(request).await?.into_inner();
-    // The first message of a subscription only says that it has begun.
+    // The first message of a subscription only reports that it has begun.
     messages.message().await?;
     for expected in 0..=last {
         let message = messages.message().await?.ok_or("the server ended the subscription")?;

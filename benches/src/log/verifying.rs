@@ -1,5 +1,5 @@
-//! What looking for damage costs beside reading and checksumming the same bytes in the same way: through the cache, as `log verify`
-//! does, and past it, as servers do in the background.
+//! Measures how fast a log is checked for damage, beside a loop that only reads and checksums the same bytes. It
+//! does so through the page cache, as `log verify` reads, and without it, as servers read in the background.
 
 use std::fs::File;
 use std::ops::ControlFlow;
@@ -13,10 +13,10 @@ use rustix::fs::OFlags;
 use super::{READ_BYTES_MAX, Scratch, mebibytes_per_second, read_bare};
 use crate::Failure;
 
-/// What reads past the cache need memory to begin with.
+/// Reads that bypass the page cache need memory aligned to this many bytes.
 const BLOCK_BYTES: usize = 4096;
 
-/// Speeds of verifying and of the bare loop, then the same past the cache.
+/// The speeds of the check and of the bare loop, first with the page cache and then without it.
 pub(super) fn round(scratch: &Scratch) -> Result<[f64; 4], Failure> {
     let bytes = scratch.log.size_bytes();
     let timed = |work: &mut dyn FnMut() -> Result<(), Failure>| -> Result<f64, Failure> {

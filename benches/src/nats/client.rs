@@ -1,15 +1,15 @@
-//! The least a NATS client can do. Owns the few words of the protocol it takes; never what is measured.
+//! A minimal NATS client. It knows only the few commands of the protocol that the measurements need.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use crate::Failure;
 
-/// Bytes of a message.
+/// The payload of a message.
 pub(super) const PAYLOAD: [u8; 128] = [b'x'; 128];
-/// Messages that are written at once.
+/// The number of messages in one write.
 const BURST_MESSAGES: u64 = 256;
-/// Most bytes that are read at once.
+/// The most bytes in one read.
 const READ_BYTES_MAX: usize = 256 * 1024;
 
 /// A connection that publishes on one subject.
@@ -24,7 +24,7 @@ impl Publisher {
         Ok(Self { stream: connect(address, "")?, message: [head.as_bytes(), &PAYLOAD, b"\r\n"].concat() })
     }
 
-    /// Publishes so many messages and returns when the server has taken them.
+    /// Publishes `messages` messages, and returns when the server has processed them.
     pub(super) fn publish(&mut self, messages: u64) -> Result<(), Failure> {
         let burst = self.message.repeat(usize::try_from(BURST_MESSAGES)?);
         for _ in 0..messages / BURST_MESSAGES {
@@ -49,7 +49,7 @@ impl Subscriber {
         Ok(Self { stream, message_bytes: message as u64 })
     }
 
-    /// Returns when so many messages have come.
+    /// Returns when `messages` messages have arrived.
     pub(super) fn take(&mut self, messages: u64) -> Result<(), Failure> {
         let mut buffer = vec![0; READ_BYTES_MAX];
         let mut missing = messages * self.message_bytes;
@@ -63,7 +63,7 @@ impl Subscriber {
     }
 }
 
-/// A connection on which these words were understood.
+/// Connects and sends these commands. Returns when the server has processed them.
 fn connect(address: SocketAddr, words: &str) -> Result<TcpStream, Failure> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_nodelay(true)?;
@@ -72,7 +72,7 @@ fn connect(address: SocketAddr, words: &str) -> Result<TcpStream, Failure> {
     Ok(stream)
 }
 
-/// Returns when the server has done everything it was told.
+/// Returns when the server has processed all earlier commands.
 fn settle(stream: &mut TcpStream) -> Result<(), Failure> {
     stream.write_all(b"PING\r\n")?;
     let mut told = Vec::new();

@@ -1,4 +1,4 @@
-//! What is common to all commands. Owns the global options; each command owns its own in its file.
+//! The global options of all commands. Each command has its own options in its own file.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,10 +17,10 @@ Exit codes:
   3  no broker could be reached
 `cluster health` has its own, see its help.";
 
-/// Keeps what all commands have apart from what one of them has.
+/// The heading of the global options in help texts, which separates them from a command's own options.
 const GLOBAL_OPTIONS: &str = "Connection and output";
 
-/// Which brokers to ask when the command line does not say.
+/// The environment variable with the brokers to ask if the command line names none.
 const ADDRESS_VARIABLE: &str = "LIFTBRIDGE_ADDRESS";
 const ADDRESS_DEFAULT: &str = "127.0.0.1:9292";
 
@@ -43,8 +43,8 @@ pub struct Arguments {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = GLOBAL_OPTIONS)]
 pub(crate) struct ConnectionArguments {
-    /// Broker to ask first, HOST:PORT. Repeat it, or separate several by commas; one that answers is enough. Without it the
-    /// environment variable LIFTBRIDGE_ADDRESS says which.
+    /// Broker to ask first, HOST:PORT. Repeat it, or separate several by commas; one that answers is enough. Without it
+    /// the environment variable LIFTBRIDGE_ADDRESS says which.
     #[arg(
         long = "address",
         short = 'a',
@@ -76,7 +76,8 @@ pub(crate) struct ConnectionArguments {
     pub(crate) timeout: Duration,
 }
 
-/// Clap could read the variable itself, but the usage lines of its errors would then show `--address` as if it was required.
+/// Reads the environment variable here rather than through clap. Otherwise the usage lines in clap's errors would
+/// show `--address` as if it was required.
 fn default_addresses() -> Vec<String> {
     let given = std::env::var(ADDRESS_VARIABLE).unwrap_or_default();
     let addresses: Vec<String> = given.split(',').filter(|address| !address.is_empty()).map(str::to_owned).collect();

@@ -21,6 +21,12 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::program::Program;
 
+/// Adapts the usage lines of these commands for a program that has them after another word, such as `liftbridge
+/// admin`.
+pub fn commands_behind(program: &str, commands: clap::Command) -> clap::Command {
+    commands.mut_subcommand("publish", |publish| publish.override_usage(publish::usage(program)))
+}
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Create, list, describe, change and delete streams.
@@ -36,7 +42,7 @@ pub(crate) enum Command {
     /// Look at single partitions.
     #[command(subcommand)]
     Partitions(partitions::PartitionsCommand),
-    /// Look at consumer groups, and move those that nobody is in.
+    /// Look at consumer groups, and move those without members.
     #[command(subcommand)]
     Groups(groups::GroupsCommand),
     /// Show, set and delete positions that the cluster remembers.
@@ -45,13 +51,13 @@ pub(crate) enum Command {
     /// Look at the keys that files are encrypted with, and change them.
     #[command(subcommand)]
     Keys(keys::KeysCommand),
-    /// Show what has happened to the cluster.
+    /// Show the cluster's activity events.
     #[command(subcommand)]
     Activity(activity::ActivityCommand),
     /// Measure how fast a cluster takes or delivers messages.
     #[command(subcommand)]
     Bench(bench::BenchCommand),
-    /// Look into partitions' files without a server, and save what can be saved.
+    /// Inspect and repair partitions' files without a server.
     #[command(subcommand)]
     Log(log::LogCommand),
     /// Print a completion script for a shell.

@@ -1,4 +1,4 @@
-//! Asking before something is done that cannot be undone. Owns the question; what it is about is the command's matter.
+//! Asks the user for confirmation before a command does something that cannot be undone.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
@@ -7,7 +7,7 @@ use crate::failure::Failure;
 /// For commands that a script may run only with `--yes`.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct ConfirmationArguments {
-    /// Do not ask first. Needed where nobody can answer, as in a script.
+    /// Do not ask first. Needed where no user can answer, as in a script.
     #[arg(long)]
     yes: bool,
 }
@@ -21,7 +21,7 @@ pub(crate) struct TerminalConfirmationArguments {
 }
 
 impl ConfirmationArguments {
-    /// Goes on when the user says yes to `deed`, now or on the command line.
+    /// Returns an error unless the user confirms `deed`, with `--yes` or by answering the question.
     pub(crate) fn confirm(self, deed: &str) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
@@ -34,7 +34,8 @@ impl ConfirmationArguments {
 }
 
 impl TerminalConfirmationArguments {
-    /// Goes on unless there is a user at a terminal who does not say yes to `deed`.
+    /// Asks the user to confirm `deed` if the command runs at a terminal, and returns an error if the user does not.
+    /// Without a terminal it does not ask.
     pub(crate) fn confirm(self, deed: &str) -> Result<(), Failure> {
         let has_user = io::stdin().is_terminal() && io::stderr().is_terminal();
         if self.yes || !has_user { Ok(()) } else { ask(deed) }
@@ -42,7 +43,7 @@ impl TerminalConfirmationArguments {
 }
 
 fn ask(deed: &str) -> Result<(), Failure> {
-    // Without standard error no question can be shown, so no answer counts.
+    // If standard error is closed, the user cannot see the question, so an answer would not count.
     let _ = write!(io::stderr(), "{deed}? This cannot be undone. [y/N] ");
     let mut answer = String::new();
     let read = io::stdin().lock().read_line(&mut answer);

@@ -1,4 +1,4 @@
-//! From arguments to a connected client.
+//! Connects a client as the command line says.
 
 use std::fs;
 use std::path::Path;
@@ -9,12 +9,12 @@ use crate::arguments::ConnectionArguments;
 use crate::failure::Failure;
 
 impl ConnectionArguments {
-    /// A client for the cluster the arguments name.
+    /// Connects to the cluster that the arguments name.
     pub(crate) async fn connect(&self) -> Result<Client, Failure> {
         Ok(self.builder()?.connect().await?)
     }
 
-    /// A client that is set up so far and may be told more.
+    /// The builder of a client with the options from the command line. The caller can add more options.
     pub(crate) fn builder(&self) -> Result<ClientBuilder, Failure> {
         let builder = Client::builder(self.addresses.iter().filter(|address| !address.is_empty()).cloned())
             .connect_timeout(self.timeout)
@@ -29,7 +29,7 @@ impl ConnectionArguments {
         if let Some(path) = &self.tls_ca {
             options = options.ca_pem(read(path)?);
         }
-        // The command line requires both or none.
+        // The command line accepts either both files or none.
         if let (Some(certificate), Some(key)) = (&self.tls_cert, &self.tls_key) {
             options = options.identity_pem(read(certificate)?, read(key)?);
         }

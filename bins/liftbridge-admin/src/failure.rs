@@ -1,4 +1,4 @@
-//! Why a command did not succeed: the one line on standard error, and the exit code.
+//! The errors of commands: the line that each one prints to standard error, and its exit code.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,17 +15,17 @@ use thiserror::Error;
 use crate::output::printable;
 use crate::program::Program;
 
-/// Refused or failed.
+/// The command was refused or failed.
 const EXIT_FAILED: u8 = 1;
-/// `cluster health` found something degraded, or something unavailable.
+/// `cluster health` found that the cluster is degraded, or that a part of it is unavailable.
 const EXIT_DEGRADED: u8 = 1;
 const EXIT_UNAVAILABLE: u8 = 2;
-/// The command line makes no sense; also what clap exits with.
+/// The command line is invalid. Clap exits with the same code.
 const EXIT_USAGE: u8 = 2;
 /// No broker could be reached.
 const EXIT_UNREACHABLE: u8 = 3;
 
-/// Everything that can go wrong.
+/// Every error of a command.
 #[derive(Debug, Error)]
 pub(crate) enum Failure {
     #[error("{0}")]
@@ -65,7 +65,7 @@ pub(crate) enum Failure {
     Cursor(#[from] CursorError),
     #[error("no such cursor: `{cursor}` in {partition}")]
     NoSuchCursor { cursor: String, partition: PartitionName },
-    #[error("the cluster does not publish what happens to it")]
+    #[error("the cluster does not publish activity events")]
     NoActivity,
     #[error("there is no consumer group `{group}`")]
     NoSuchGroup { group: String },
@@ -75,8 +75,10 @@ pub(crate) enum Failure {
     BeyondEnd { partition: PartitionName, offset: Offset, end: Offset },
     #[error("{partition} is paused, and a time can be looked up only when it is not")]
     PausedTimes { partition: PartitionName },
-    #[error("nobody says how far {partition} goes")]
+    #[error("no server says where {partition} ends")]
     NoLeader { partition: PartitionName },
+    #[error("{partition} cannot be read: {reason}")]
+    NotLed { partition: PartitionName, reason: String },
     #[error("there is no {partition}")]
     NoSuchPartition { partition: PartitionName },
     #[error("{count} consumers are in group `{group}`: stop them first")]
@@ -94,20 +96,23 @@ pub(crate) enum Failure {
         failed: u64,
         attempted: u64,
         first: PublishError,
-        /// Whether there was more to publish that was not even tried.
+        /// Whether there were more messages, which were not sent at all.
         rest_unsent: bool,
     },
     #[error(
         "not everything was read: {damaged} stretches are damaged, {broken_off} partitions were not read to their end"
     )]
     NotAllRead {
-        /// Stretches of offsets that were told of, and passed over where there was something behind them.
+        /// The number of damaged ranges of offsets. Each was reported when it was found, and reading continued after
+        /// it if there were more messages.
         damaged: u64,
-        /// Partitions that something else kept from being read.
+        /// The number of partitions that could not be read to their end for another reason.
         broken_off: u64,
     },
     #[error("cannot read `{}`: {source}", path.display())]
     ReadFile { path: PathBuf, source: io::Error },
+    #[error("cannot write `{}`: {source}", path.display())]
+    WriteFile { path: PathBuf, source: io::Error },
     #[error("{place}: {reason}")]
     BadInput { place: String, reason: String },
     #[error(transparent)]
@@ -130,7 +135,7 @@ pub(crate) enum Failure {
     Lost { path: PathBuf },
     #[error("left out {partitions}: {reason}")]
     Locked { partitions: String, reason: String },
-    #[error("not all keys could be looked at: {troubles}")]
+    #[error("not all keys could be inspected: {troubles}")]
     Keys { troubles: String },
     #[error("cannot write to standard output: {0}")]
     Output(#[from] io::Error),
@@ -153,7 +158,7 @@ impl Failure {
         }
     }
 
-    /// All that is told.
+    /// The whole line that is printed.
     fn line(&self) -> String {
         match self.advice() {
             Some(advice) => format!("error: {self} ({advice})"),
@@ -161,7 +166,7 @@ impl Failure {
         }
     }
 
-    /// What to do about it.
+    /// Advice on what the user can do about the error.
     fn advice(&self) -> Option<&'static str> {
         match self {
             Self::Connect(ConnectError::Unreachable { last, .. }) if !last.is_callers_fault() => {
@@ -219,7 +224,8 @@ fn unsent_text(rest_unsent: bool) -> &'static str {
     if rest_unsent { " and the rest was not sent" } else { "" }
 }
 
-/// Says what went wrong, in one line. A reader of our output that has gone away is no failure.
+/// Prints the error in one line and returns the exit code. If the program that reads our output has closed it, that
+/// is not an error.
 pub(crate) fn report(failure: &Failure, program: Program) -> ExitCode {
     if matches!(failure, Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe) {
         return ExitCode::SUCCESS;
@@ -228,14 +234,14 @@ pub(crate) fn report(failure: &Failure, program: Program) -> ExitCode {
     ExitCode::from(failure.exit_code())
 }
 
-/// Says what went wrong, in one line, without an end to anything.
+/// Prints the error in one line. The command continues.
 pub(crate) fn tell(failure: &Failure) {
     tell_line(&failure.line());
 }
 
 fn tell_line(line: &str) {
     let line = printable(&line.replace('\n', " ")) + "\n";
-    // With standard error gone there is nobody left to tell.
+    // If standard error is closed, the line cannot be shown anywhere.
     let _ = io::Write::write_all(&mut io::stderr(), line.as_bytes());
 }
 

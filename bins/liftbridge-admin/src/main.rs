@@ -1,4 +1,4 @@
-//! The program `liftbridge-admin`. What it does is in the library of the same name.
+//! The program `liftbridge-admin`. The library of the same name does the work.
 
 use std::process::ExitCode;
 

@@ -1,5 +1,5 @@
-//! A message as people and programs see it. Owns the JSON of messages, which loses nothing: bytes that are not UTF-8 appear in
-//! base64 under a name that ends in `_base64`.
+//! How commands show a message, to people and as JSON. The JSON loses nothing: bytes that are not UTF-8 appear in
+//! base64, in a field whose name ends in `_base64`.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +9,17 @@ use liftbridge_client::{ReceivedMessage, Timestamp};
 use liftbridge_commitlog::Record;
 use serde::Serialize;
 
+use crate::message_columns::MessageColumns;
 use crate::output::printable;
 use crate::values;
 
-/// A message for programs.
+/// A message as a JSON object.
 #[derive(Debug, Serialize)]
 pub(crate) struct MessageView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) partition: Option<u32>,
     pub(crate) offset: u64,
-    /// RFC 3339 in UTC, to the nanosecond.
+    /// The time in RFC 3339, in UTC, to the nanosecond.
     pub(crate) timestamp: String,
     #[serde(flatten)]
     pub(crate) key: KeyView<'a>,
@@ -47,16 +48,32 @@ pub(crate) enum ValueView<'a> {
     ValueBase64(String),
 }
 
+impl<'a> KeyView<'a> {
+    pub(crate) fn new(key: Option<&'a [u8]>) -> Self {
+        match key.map(std::str::from_utf8).transpose() {
+            Ok(text) => Self::Key(text),
+            Err(_) => Self::KeyBase64(STANDARD.encode(key.unwrap_or_default())),
+        }
+    }
+
+    /// The bytes as text for people.
+    pub(crate) fn text(&self) -> String {
+        match self {
+            Self::Key(None) => "-".to_owned(),
+            Self::Key(Some("")) => "\"\"".to_owned(),
+            Self::Key(Some(text)) => printable(text),
+            Self::KeyBase64(text) => format!("base64:{text}"),
+        }
+    }
+}
+
 impl<'a> MessageView<'a> {
     pub(crate) fn new(offset: u64, time: Timestamp, key: Option<&'a [u8]>, value: &'a [u8]) -> Self {
         Self {
             partition: None,
             offset,
             timestamp: values::time_text(time),
-            key: match key.map(std::str::from_utf8).transpose() {
-                Ok(text) => KeyView::Key(text),
-                Err(_) => KeyView::KeyBase64(STANDARD.encode(key.unwrap_or_default())),
-            },
+            key: KeyView::new(key),
             value: match std::str::from_utf8(value) {
                 Ok(text) => ValueView::Value(text),
                 Err(_) => ValueView::ValueBase64(STANDARD.encode(value)),
@@ -75,17 +92,17 @@ impl<'a> MessageView<'a> {
         }
     }
 
-    /// A message as it is stored.
+    /// The view of a message from a log file.
     pub(crate) fn stored(record: &'a Record) -> Self {
         let mut view = Self::new(record.offset.get(), record.time, record.key.as_deref(), &record.value);
         for header in &record.headers {
-            // Names are UTF-8 by the API's contract; what is not cannot have come in through it.
+            // The API requires header names in UTF-8, so a client cannot have stored any other.
             view.header(std::str::from_utf8(&header.name).unwrap_or("(not UTF-8)"), &header.value);
         }
         view
     }
 
-    /// Key and value as text; what is none is in base64 and says so.
+    /// The key and the value as text. Bytes that are not UTF-8 are shown in base64, with a prefix that says so.
     pub(crate) fn texts(&self) -> (String, String) {
         let key = match &self.key {
             KeyView::Key(text) => text.unwrap_or_default().to_owned(),
@@ -98,7 +115,8 @@ impl<'a> MessageView<'a> {
         (key, value)
     }
 
-    /// A message from a server. The headers `subject` and `reply` that servers add only repeat what has fields of its own.
+    /// The view of a message from a server. It leaves out the headers `subject` and `reply`, which servers add: the
+    /// view has fields for both.
     pub(crate) fn received(message: &'a ReceivedMessage) -> Self {
         let key = message.key.as_deref();
         let mut view = Self::new(message.offset.get(), message.time, key, &message.value);
@@ -118,16 +136,12 @@ impl<'a> MessageView<'a> {
         view
     }
 
-    /// One line for people, with the same columns for every message. Only what a terminal would obey is escaped: `--format json`
-    /// tells a line feed from the two characters that stand for it here.
-    pub(crate) fn text(&self) -> String {
-        let partition = self.partition.map(|partition| format!("{partition:<3}  ")).unwrap_or_default();
-        let key = match &self.key {
-            KeyView::Key(None) => "-".to_owned(),
-            KeyView::Key(Some("")) => "\"\"".to_owned(),
-            KeyView::Key(Some(text)) => printable(text),
-            KeyView::KeyBase64(text) => format!("base64:{text}"),
-        };
+    /// One line for people, in columns with the previous lines. Only characters that control a terminal are escaped,
+    /// so a line feed looks like a backslash with an `n`. `--format json` shows the difference.
+    pub(crate) fn text(&self, columns: &mut MessageColumns) -> String {
+        let partition = self.partition.map(|partition| columns.partition.fill(partition.to_string()) + "  ");
+        let partition = partition.unwrap_or_default();
+        let (offset, key) = (columns.offset.fill(self.offset.to_string()), columns.key.fill(self.key.text()));
         let value = match &self.value {
             ValueView::Value(text) => printable(text),
             ValueView::ValueBase64(text) => format!("base64:{text}"),
@@ -135,7 +149,7 @@ impl<'a> MessageView<'a> {
         let plain = self.headers.iter().map(|(name, value)| format!("  {}={}", printable(name), printable(value)));
         let encoded = self.headers_base64.iter().map(|(name, value)| format!("  {}=base64:{value}", printable(name)));
         let headers: String = plain.chain(encoded).collect();
-        format!("{partition}{:<8}  {}  {key:<8}  {value}{headers}", self.offset, self.timestamp)
+        format!("{partition}{offset}  {}  {key}  {value}{headers}", self.timestamp)
     }
 }
 
@@ -198,7 +212,7 @@ mod tests {
 
     #[track_caller]
     fn check_text(key: Option<&'static [u8]>, value: &'static [u8], expected: &str) {
-        let text = MessageView::received(&message(key, value, &[])).text();
+        let text = MessageView::received(&message(key, value, &[])).text(&mut MessageColumns::default());
         assert_eq!(text, format!("0    3         1970-01-01T00:00:00.000000000Z  {expected}"));
     }
 }

@@ -1,4 +1,4 @@
-//! Standard output: tables or JSON, buffered. Owns how results look; never what they are.
+//! Writes results to standard output, as tables or JSON, with a buffer.
 
 use std::io::{self, BufWriter, Stdout, Write};
 
@@ -18,7 +18,7 @@ pub(crate) enum Format {
     Json,
 }
 
-/// Where results go.
+/// The place where commands write their results.
 #[derive(Debug)]
 pub(crate) struct Output {
     format: Format,
@@ -34,7 +34,7 @@ impl Output {
         self.format
     }
 
-    /// One result: as JSON, or as `text` says it.
+    /// Writes one result, either as JSON or as the text that `text` returns.
     pub(crate) fn result(&mut self, result: &impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
         match self.format {
             Format::Json => self.json(result)?,
@@ -43,7 +43,7 @@ impl Output {
         self.flush()
     }
 
-    /// One object on a line of its own.
+    /// Writes one JSON object on a line of its own.
     pub(crate) fn json(&mut self, object: &impl Serialize) -> Result<(), Failure> {
         serde_json::to_writer(&mut self.stdout, object).map_err(io::Error::from)?;
         Ok(self.stdout.write_all(b"\n")?)
@@ -67,7 +67,7 @@ impl Output {
     }
 }
 
-/// A table without lines: readable, and still easy on `awk`.
+/// A table without lines between the cells. People can read it, and `awk` can split it.
 pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING);
@@ -76,7 +76,8 @@ pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>
     table.trim_fmt()
 }
 
-/// The text with what would command a terminal made visible: clients choose names as they like.
+/// The text with all characters escaped that would control a terminal. Clients may choose any names, so these can
+/// contain such characters.
 pub(crate) fn printable(text: &str) -> String {
     let mut printable = String::with_capacity(text.len());
     for character in text.chars() {
@@ -88,7 +89,8 @@ pub(crate) fn printable(text: &str) -> String {
     printable
 }
 
-/// Whether a terminal obeys a character instead of showing it, as it does with those that change the direction of text.
+/// Whether a terminal obeys the character instead of showing it. This includes characters that change the direction
+/// of text.
 fn is_command(character: char) -> bool {
     let turns_text =
         matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');

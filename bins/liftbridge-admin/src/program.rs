@@ -1,20 +1,20 @@
-//! What the program is called that the command line belongs to: `liftbridge-admin`, or `liftbridge` with the same commands behind a
-//! word of its own.
+//! The name of the program that runs the commands. It is `liftbridge-admin`, or `liftbridge`, which has the same
+//! commands after a word such as `admin`.
 
-/// What the commands in advice are typed behind, there and in what servers answer.
+/// How advice begins each command that the user can type, here and in answers of servers.
 const NAME_IN_ADVICE: &str = "`liftbridge-admin ";
 
-/// The program that was started.
+/// The program that the user started.
 #[derive(Clone, Copy, Debug)]
 pub struct Program {
-    /// What a command is typed behind, such as `liftbridge-admin`.
+    /// What a user types before a command, such as `liftbridge-admin`.
     pub name: &'static str,
-    /// Its whole command line, for scripts that complete it.
+    /// Returns the whole command line of the program, from which completion scripts are made.
     pub command_line: fn() -> clap::Command,
 }
 
 impl Program {
-    /// Advice with commands as they are typed in this program.
+    /// The advice in `text`, with its commands as the user types them in this program.
     pub(crate) fn advise(&self, text: &str) -> String {
         text.replace(NAME_IN_ADVICE, &format!("`{} ", self.name))
     }

@@ -1,4 +1,4 @@
-//! A progress bar for people: on standard error, and only when that is a terminal.
+//! A progress bar on standard error. It only appears if standard error is a terminal.
 
 use std::fmt;
 use std::io::{IsTerminal, stderr};
@@ -9,12 +9,12 @@ const BYTES: &str = "{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta}";
 const COUNT: &str = "{bar:40} {human_pos}/{human_len} messages, {rate}, {eta}";
 const UNKNOWN: &str = "{spinner} {human_pos} messages, {rate}";
 
-/// A bar over so many bytes.
+/// A progress bar for `total` bytes.
 pub(crate) fn bytes(total: u64) -> ProgressBar {
     bar(Some(total), BYTES)
 }
 
-/// A bar over so many messages, or a count of them when their number is not known.
+/// A progress bar for `total` messages. If their number is not known, it only counts them.
 pub(crate) fn messages(total: Option<u64>) -> ProgressBar {
     bar(total, if total.is_some() { COUNT } else { UNKNOWN })
 }
@@ -22,15 +22,15 @@ pub(crate) fn messages(total: Option<u64>) -> ProgressBar {
 fn bar(total: Option<u64>, template: &str) -> ProgressBar {
     let target = if stderr().is_terminal() { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
     let bar = ProgressBar::with_draw_target(total, target);
-    // The templates are constants; a test reads each of them.
+    // The templates are constants, and a test parses each of them, so the default is never used.
     let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
     bar.with_style(style.with_key("rate", |state: &ProgressState, line: &mut dyn fmt::Write| {
-        // A terminal that is gone shows no progress.
+        // If the terminal is closed, the progress cannot be shown.
         let _ = line.write_str(&rate(state.per_sec()));
     }))
 }
 
-/// Whole messages a second.
+/// Messages per second, rounded to a whole number.
 fn rate(per_second: f64) -> String {
     format!("{}/s", HumanFloatCount(per_second.round()))
 }

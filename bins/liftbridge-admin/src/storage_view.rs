@@ -1,17 +1,17 @@
-//! How a partition's files are at one server, as commands say it. Owns the words; never whose files.
+//! How commands show the state of a partition's files at one server.
 
 use liftbridge_client::{Offset, ReplicaStorage};
 use serde::Serialize;
 
-/// What there is to do about damaged messages.
+/// Advice on damaged messages.
 const ADVICE: &str = "\n\ndamaged messages come back from another replica by themselves. Where none has them, all else is served and stored; to \
                       have readers pass them,\nstop each server in turn and run there: liftbridge-admin log repair DATA --write";
 
 #[derive(Debug, Serialize)]
 pub(crate) struct StorageView {
-    /// Why nothing can be stored.
+    /// The reason why nothing can be stored.
     offline: Option<String>,
-    /// Offsets known to be unreadable; of many ranges the first.
+    /// Known unreadable offsets. If there are many ranges, only the first ones.
     damaged: Vec<OffsetsView>,
     damaged_ranges: u32,
 }
@@ -19,7 +19,7 @@ pub(crate) struct StorageView {
 #[derive(Debug, Serialize)]
 struct OffsetsView {
     start: u64,
-    /// Offset after the last.
+    /// The offset after the last one of the range.
     end: u64,
 }
 
@@ -33,14 +33,14 @@ impl StorageView {
         }
     }
 
-    /// What is wrong, in one line; `None` when nothing is.
+    /// The problems in one line. `None` if there are none.
     pub(crate) fn text(&self) -> Option<String> {
         let offline = self.offline.as_ref().map(|reason| format!("offline: {reason}"));
         let parts: Vec<String> = offline.into_iter().chain(self.damage()).collect();
         (!parts.is_empty()).then(|| parts.join("; "))
     }
 
-    /// What there is to do where any of these is damaged; nothing where none is.
+    /// Advice if any of these partitions is damaged. An empty text if none is.
     pub(crate) fn advice<'a>(all: impl IntoIterator<Item = &'a Self>) -> &'static str {
         if all.into_iter().any(|storage| storage.damaged_ranges > 0) { ADVICE } else { "" }
     }
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_one_line() {
+    fn storage_troubles_are_shown_in_one_line() {
         check(None, &[], 0, None);
         check(Some("sync failed"), &[], 0, Some("offline: sync failed"));
         check(None, &[(3, 4), (7, 10)], 2, Some("damaged: offsets 3, 7 to 9 cannot be read"));

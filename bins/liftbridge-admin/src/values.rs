@@ -1,13 +1,49 @@
-//! How values are written on the command line: sizes, times, positions, headers. Owns reading and writing them for people.
+//! Parses and prints values of the command line: sizes, times, positions, headers.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
+use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use liftbridge_client::{AckPolicy, Offset, PartitionId, Start, Stop, Timestamp};
-use liftbridge_types::{InvalidTime, WrittenTime, parse_time};
-pub(crate) use liftbridge_types::{parse_duration as duration, parse_size as size};
+pub(crate) use liftbridge_types::parse_size as size;
+use liftbridge_types::{InvalidDuration, InvalidSize, InvalidTime, WrittenTime, parse_duration, parse_time};
 
 use crate::output::printable;
+
+/// Reads a size that is a limit.
+pub(crate) fn size_limit(text: &str) -> Result<u64, InvalidSize> {
+    limit(text, size)
+}
+
+/// Reads a length of time. Tells the user when a capital letter makes months of what may be meant as minutes.
+pub(crate) fn duration(text: &str) -> Result<Duration, InvalidDuration> {
+    let duration = parse_duration(text)?;
+    if text.trim_end().ends_with('M') {
+        // If standard error is closed, there is no user to tell.
+        let _ = writeln!(io::stderr(), "`{}` counts months: minutes have a small `m`", printable(text));
+    }
+    Ok(duration)
+}
+
+/// Reads a time that is a limit.
+pub(crate) fn time_limit(text: &str) -> Result<Duration, InvalidDuration> {
+    limit(text, duration)
+}
+
+/// Reads a number that is a limit.
+pub(crate) fn count_limit<T: Default + FromStr>(text: &str) -> Result<T, T::Err> {
+    limit(text, str::parse)
+}
+
+/// Reads a limit. A negative limit means "no limit", as in command lines written for the Go server. Our servers use
+/// 0 for that.
+fn limit<T: Default, E>(text: &str, parse: impl Fn(&str) -> Result<T, E>) -> Result<T, E> {
+    match text.strip_prefix('-') {
+        Some("1") => Ok(T::default()),
+        Some(number) => parse(number).map(|_| T::default()),
+        None => parse(text),
+    }
+}
 
 /// Reads a partition number.
 pub(crate) fn partition(text: &str) -> Result<PartitionId, String> {
@@ -22,7 +58,7 @@ pub(crate) fn header(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Reads `leader`, `all` or `none`.
+/// Reads an ack policy: `leader`, `all` or `none`.
 pub(crate) fn ack_policy(text: &str) -> Result<AckPolicy, String> {
     match text {
         "leader" => Ok(AckPolicy::Leader),
@@ -32,7 +68,7 @@ pub(crate) fn ack_policy(text: &str) -> Result<AckPolicy, String> {
     }
 }
 
-/// The word [`ack_policy`] reads.
+/// The name of an ack policy, as [`ack_policy`] reads it.
 pub(crate) fn ack_policy_name(policy: AckPolicy) -> &'static str {
     match policy {
         AckPolicy::Leader => "leader",
@@ -41,7 +77,7 @@ pub(crate) fn ack_policy_name(policy: AckPolicy) -> &'static str {
     }
 }
 
-/// Reads where to begin.
+/// Reads the position at which to begin.
 pub(crate) fn start(text: &str) -> Result<Start, String> {
     match text {
         "earliest" => Ok(Start::Earliest),
@@ -54,7 +90,7 @@ pub(crate) fn start(text: &str) -> Result<Start, String> {
     }
 }
 
-/// Reads where to end.
+/// Reads the position at which to end.
 pub(crate) fn stop(text: &str) -> Result<Stop, String> {
     match text {
         "latest" => Ok(Stop::Latest),
@@ -65,13 +101,13 @@ pub(crate) fn stop(text: &str) -> Result<Stop, String> {
     }
 }
 
-/// A place in a log that is not one of its ends.
+/// A position given by an offset or a time, not by the word for an end of the log.
 enum Point {
     Offset(Offset),
     Time(Timestamp),
 }
 
-/// Reads `offset:N` or `time:TIME`. A time needs no `time:` where it cannot be an offset.
+/// Reads `offset:N` or `time:TIME`. A time needs the prefix `time:` only if it could be read as an offset.
 fn point(text: &str, words: &str) -> Result<Point, String> {
     if let Some(number) = text.strip_prefix("offset:") {
         return offset(number).map(Point::Offset);
@@ -92,7 +128,7 @@ fn point(text: &str, words: &str) -> Result<Point, String> {
 
 /// Reads an offset.
 pub(crate) fn offset(text: &str) -> Result<Offset, String> {
-    // The API has signed 64-bit offsets.
+    // Offsets in the API are signed 64-bit numbers.
     text.parse::<i64>()
         .ok()
         .and_then(|number| u64::try_from(number).ok())
@@ -100,23 +136,23 @@ pub(crate) fn offset(text: &str) -> Result<Offset, String> {
         .ok_or_else(|| "offsets are numbers from 0".to_owned())
 }
 
-/// Reads a time, and tells a person which one is meant where its zone had to be assumed.
+/// Reads a time. If the text names no time zone, UTC is assumed, and the user is told the resulting time.
 pub(crate) fn timestamp(text: &str) -> Result<Timestamp, InvalidTime> {
     let WrittenTime { time, is_zone_assumed } = parse_time(text, now())?;
-    if is_zone_assumed && io::stderr().is_terminal() {
-        // With standard error gone there is no reader.
+    if is_zone_assumed {
+        // If standard error is closed, there is no user to tell.
         let _ = writeln!(io::stderr(), "`{}` names no time zone: taken for {}", printable(text), time_text(time));
     }
     Ok(time)
 }
 
-/// What time it is.
+/// The current time.
 pub(crate) fn now() -> Timestamp {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp::from_nanos(i64::try_from(since_epoch.as_nanos()).unwrap_or(i64::MAX))
 }
 
-/// A time in RFC 3339 to the nanosecond, or the bare nanoseconds before 1970.
+/// A time in RFC 3339, to the nanosecond. For times before 1970, the plain number of nanoseconds.
 pub(crate) fn time_text(time: Timestamp) -> String {
     match u64::try_from(time.as_nanos()) {
         Ok(nanos) => {
@@ -167,6 +203,21 @@ mod tests {
         assert_eq!(time_text(time), "2013-01-01T06:00:00.123456789Z");
         assert_eq!(timestamp(&time_text(time)), Ok(time));
         assert_eq!(time_text(Timestamp::from_nanos(-5)), "-5ns");
+    }
+
+    #[test]
+    fn a_negative_limit_is_none() {
+        for text in ["0", "-1"] {
+            assert_eq!(size_limit(text), Ok(0));
+            assert_eq!(time_limit(text), Ok(Duration::ZERO));
+            assert_eq!(count_limit::<u32>(text), Ok(0));
+        }
+        assert_eq!(time_limit("-1s"), Ok(Duration::ZERO));
+        assert_eq!((size_limit("1KiB"), time_limit("1s")), (Ok(1024), Ok(Duration::from_secs(1))));
+        assert_eq!(count_limit::<u64>("7"), Ok(7));
+        for text in ["", "-", "--sync", "x"] {
+            assert!(size_limit(text).is_err() && time_limit(text).is_err() && count_limit::<u64>(text).is_err());
+        }
     }
 
     #[test]

@@ -1,12 +1,15 @@
-//! One program for all of Liftbridge: `liftbridge admin` has the commands of `liftbridge-admin`, `liftbridge server` starts
-//! `liftbridged`. Owns these two words; never what stands behind them.
+//! One program for all of Liftbridge. `liftbridge admin` has the commands of `liftbridge-admin`, and `liftbridge
+//! server` starts `liftbridged`.
 
 mod server;
+// `liftbridged` parses its flags itself. This program only needs them for completion scripts.
+#[path = "../../liftbridged/src/flags.rs"]
+mod server_flags;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
-use liftbridge_admin::{Arguments, Program};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use liftbridge_admin::{Arguments, Program, commands_behind};
 
 use crate::server::ServerArguments;
 
@@ -26,13 +29,29 @@ enum Command {
     Server(ServerArguments),
 }
 
+/// What a user types before the commands of `liftbridge-admin`.
+const ADMIN: &str = "liftbridge admin";
+
 fn main() -> ExitCode {
-    match CommandLine::parse().command {
+    let given = CommandLine::from_arg_matches(&command_line().get_matches());
+    match given.unwrap_or_else(|error| error.format(&mut command_line()).exit()).command {
         Command::Admin(arguments) => {
-            liftbridge_admin::run(*arguments, Program { name: "liftbridge admin", command_line: CommandLine::command })
+            liftbridge_admin::run(*arguments, Program { name: ADMIN, command_line: completed_command_line })
         }
         Command::Server(arguments) => server::start(&arguments),
     }
+}
+
+fn command_line() -> clap::Command {
+    CommandLine::command().mut_subcommand("admin", |admin| commands_behind(ADMIN, admin))
+}
+
+/// The command line with the flags of `liftbridged`, for completion scripts.
+fn completed_command_line() -> clap::Command {
+    command_line().mut_subcommand("server", |server| {
+        let about = server.get_about().cloned().unwrap_or_default();
+        server_flags::Arguments::command().name("server").about(about)
+    })
 }
 
 #[cfg(test)]
@@ -41,7 +60,14 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        CommandLine::command().debug_assert();
+        command_line().debug_assert();
+        completed_command_line().debug_assert();
+    }
+
+    #[test]
+    fn usage_names_this_program() {
+        let help = command_line().try_get_matches_from(["liftbridge", "admin", "publish", "--help"]).unwrap_err();
+        assert!(help.to_string().contains("Usage: liftbridge admin publish "), "{help}");
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! `liftbridge server`: hands over to `liftbridged`, so that signals and the exit code are those of the server.
+//! `liftbridge server`: replaces this process with `liftbridged`, so that signals and the exit code are those of the
+//! server.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -14,7 +15,8 @@ pub(crate) struct ServerArguments {
     flags: Vec<OsString>,
 }
 
-/// Becomes the server. Returns only when it cannot be started, or where a process cannot become another one.
+/// Replaces this process with the server. Returns only if the server cannot be started, or if the operating system
+/// cannot replace a process.
 pub(crate) fn start(arguments: &ServerArguments) -> ExitCode {
     let program = program();
     let mut command = Command::new(&program);
@@ -30,7 +32,7 @@ pub(crate) fn start(arguments: &ServerArguments) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// The server that was installed with this program, else the one that the shell would find.
+/// The server program in the directory of this program. If there is none, the one that a shell would find.
 fn program() -> PathBuf {
     let beside =
         std::env::current_exe().map(|own| own.with_file_name(format!("{SERVER}{}", std::env::consts::EXE_SUFFIX)));

@@ -1,82 +1,12 @@
-//! The command line. Owns its flags and which setting each stands for; never what a setting means.
+//! Reads the command line. Each flag stands for one setting.
 
-use std::path::PathBuf;
-
-use clap::{ArgAction, CommandFactory as _, Parser};
+use clap::CommandFactory as _;
 
 use crate::config::Raw;
-
-/// The Liftbridge server: durable, replicated streams of messages.
-///
-/// Starts without any flag. Settings come from flags, then LIFTBRIDGE_ environment variables, then the file; see
-/// docs/configuration.md.
-#[derive(Clone, Debug, Default, Parser)]
-#[command(name = "liftbridged", version, disable_version_flag = true)]
-pub(crate) struct Arguments {
-    /// YAML file with settings.
-    #[arg(short, long, value_name = "FILE")]
-    pub(crate) config: Option<PathBuf>,
-    /// `data.dir`: directory everything is kept in.
-    #[arg(short, long, value_name = "DIRECTORY")]
-    data_dir: Option<String>,
-    /// `listen`: address the API is served on.
-    #[arg(long, value_name = "HOST:PORT")]
-    listen: Option<String>,
-    /// `port`: port of the API.
-    #[arg(short, long, value_name = "PORT")]
-    port: Option<String>,
-    /// `http.listen`: address of health and metrics, or `off`.
-    #[arg(long, value_name = "HOST:PORT")]
-    http_listen: Option<String>,
-    /// `logging.level`: debug, info, warn or error.
-    #[arg(short, long, value_name = "LEVEL")]
-    level: Option<String>,
-    /// `tls.cert`: certificate chain of both listeners.
-    #[arg(long, value_name = "FILE")]
-    tls_cert: Option<String>,
-    /// `tls.key`: key of that certificate.
-    #[arg(long, value_name = "FILE")]
-    tls_key: Option<String>,
-    /// `clustering.server.id`: the server's id when its data directory has none yet.
-    #[arg(long, visible_alias = "id", value_name = "ID")]
-    server_id: Option<String>,
-    /// `clustering.namespace`: name of the cluster.
-    #[arg(long, visible_alias = "ns", value_name = "NAME")]
-    namespace: Option<String>,
-    /// `clustering.listen`: address other servers of the cluster find this one at.
-    #[arg(long, value_name = "HOST:PORT")]
-    cluster_listen: Option<String>,
-    /// `clustering.join`: addresses of servers to join the cluster of.
-    #[arg(long, value_name = "HOST:PORT")]
-    join: Vec<String>,
-    /// `clustering.rack`: what this server shares its fate with.
-    #[arg(long, value_name = "NAME")]
-    rack: Option<String>,
-    /// `clustering.raft.bootstrap.seed`: found the cluster.
-    #[arg(long)]
-    raft_bootstrap_seed: bool,
-    /// `clustering.raft.bootstrap.peers`: ids of the servers that found the cluster.
-    #[arg(long, value_name = "ID")]
-    raft_bootstrap_peers: Vec<String>,
-    /// `nats.servers`: NATS servers to attach to.
-    #[arg(short, long, value_name = "URL")]
-    nats_servers: Vec<String>,
-    /// `nats.embedded`: serve NATS clients from this process.
-    #[arg(short, long)]
-    embedded_nats: bool,
-    /// `nats.embedded.config`: configuration of that service, in the syntax of nats-server.
-    #[arg(long, visible_alias = "nc", value_name = "FILE")]
-    embedded_nats_config: Option<String>,
-    /// Print every setting with its default and its meaning.
-    #[arg(long)]
-    pub(crate) settings: bool,
-    /// Print the version.
-    #[arg(short = 'v', short_alias = 'V', long, action = ArgAction::Version)]
-    version: Option<bool>,
-}
+pub(crate) use crate::flags::Arguments;
 
 impl Arguments {
-    /// The settings that were given: the flag, the setting's name, its value.
+    /// The settings on the command line: the flag, the name of the setting, and its value.
     pub(crate) fn given(&self) -> Vec<(&'static str, &'static str, Raw)> {
         let text = |value: &Option<String>| value.clone().map(Raw::Text);
         let list = |values: &Vec<String>| (!values.is_empty()).then(|| Raw::List(values.clone()));
@@ -104,7 +34,7 @@ impl Arguments {
     }
 }
 
-/// Every flag as it is typed, with what it does.
+/// Every flag as the user types it, with its description.
 pub(crate) fn flags() -> Vec<(String, String)> {
     let command = Arguments::command();
     let document = |argument: &clap::Arg| {
@@ -118,6 +48,8 @@ pub(crate) fn flags() -> Vec<(String, String)> {
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser as _;
+
     use super::*;
 
     #[track_caller]

@@ -1,6 +1,5 @@
-//! From what was set to what the server is started with.
-//!
-//! Owns what settings mean together, and every default that depends on another. It never starts anything.
+//! Combines the settings into the configuration of the server. It checks settings that depend on each other, and
+//! derives the defaults that depend on other settings.
 
 mod addresses;
 mod clustering;
@@ -39,16 +38,16 @@ pub(crate) use nats_file::NatsFile;
 pub(crate) use settings::{SettingError, Settings};
 pub(crate) use value::Raw;
 
-/// The port of health and metrics where `http.listen` has none.
+/// The port for health checks and metrics, if `http.listen` has none.
 const HTTP_PORT_DEFAULT: u16 = 9293;
-/// With less, a consumer would leave its group at every pause of a busy machine.
+/// With a shorter timeout, a consumer would leave its group at every short pause of a busy machine.
 const GROUP_TIMEOUT_MIN: Duration = Duration::from_millis(100);
-/// With less, a server with little to read would do nothing else.
+/// With a shorter interval, a server with little data would read it all the time.
 const SCRUB_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// With less, an event would be published again and again.
+/// With a shorter timeout, events would be published repeatedly.
 const ACTIVITY_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
-/// What the server is started with.
+/// The configuration of the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Config {
     pub(crate) addresses: Addresses,
@@ -56,11 +55,11 @@ pub(crate) struct Config {
     pub(crate) http: Option<HostPort>,
     pub(crate) http_tls: HttpTls,
     pub(crate) data_directory: PathBuf,
-    /// `None` = a random one.
+    /// `None` = a random id.
     pub(crate) server_id: Option<BrokerId>,
     pub(crate) logging: Logging,
     pub(crate) tls: Option<TlsFiles>,
-    /// `None` = nothing is read but for readers.
+    /// `None` = the server does not check its files for damage in the background.
     pub(crate) scrub: Option<ScrubConfig>,
     pub(crate) batch_messages_max: usize,
     pub(crate) batch_time_max: Duration,
@@ -72,37 +71,38 @@ pub(crate) struct Config {
     pub(crate) snapshot_threshold: u64,
     pub(crate) snapshot_retain: usize,
     pub(crate) stream_defaults: StreamSettings,
-    /// For which streams there are metrics of their own.
+    /// The streams that get their own metrics.
     pub(crate) stream_metrics: StreamMetrics,
     pub(crate) master_keys: MasterKeySources,
-    /// Partitions that are compacted at the same time.
+    /// The number of partitions that are compacted at the same time.
     pub(crate) compactors: usize,
     pub(crate) cursors: CursorsConfig,
-    /// `None` = what happens to the cluster is not published.
+    /// `None` = the server does not publish events about the cluster.
     pub(crate) activity: Option<Activity>,
     pub(crate) group_timeouts: GroupTimeouts,
     /// The name of the cluster.
     pub(crate) namespace: String,
     pub(crate) clustering: Clustering,
-    /// `None` = NATS clients are not served.
+    /// `None` = there is no endpoint for NATS clients.
     pub(crate) embedded_nats: Option<EmbeddedNats>,
-    /// NATS servers to attach to, if there are any.
+    /// The external NATS servers to connect to, if there are any.
     pub(crate) nats: Option<AttachmentConfig>,
-    /// Things to tell the operator once there is a log.
+    /// Warnings for the operator, which are printed once logging has started.
     pub(crate) warnings: Vec<String>,
 }
 
-/// How what happens to the cluster is published.
+/// How the server publishes events about the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Activity {
     pub(crate) publish_timeout: Duration,
     pub(crate) ack_policy: AckPolicy,
 }
 
-/// Most partitions that are compacted at the same time, whatever is configured: each may take 96 MiB for its keys.
+/// The upper limit for the number of partitions that are compacted at the same time. Each may use 96 MiB for its
+/// keys.
 const COMPACTORS_MAX: usize = 64;
 
-/// How much is logged.
+/// The settings for logging.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Logging {
     pub(crate) level: String,
@@ -111,7 +111,7 @@ pub(crate) struct Logging {
     pub(crate) nats: bool,
 }
 
-/// Settings that make no sense together. Every text is one line that says what to do.
+/// Settings that contradict each other. Every error text is one line that tells the user what to do.
 #[derive(Debug, PartialEq, Eq, Error)]
 pub(crate) enum ConfigError {
     #[error(transparent)]
@@ -132,17 +132,18 @@ pub(crate) enum ConfigError {
     Name { key: &'static str, reason: InvalidName },
     #[error("`tls.cert` and `tls.key` must be set both or not at all: `{missing}` is missing")]
     HalfTls { missing: &'static str },
-    #[error("`tls.client.auth.enabled` asks for client certificates, which takes TLS: set `tls.cert` and `tls.key`")]
+    #[error("`tls.client.auth.enabled` asks for client certificates, which requires TLS: set `tls.cert` and `tls.key`")]
     ClientAuthWithoutTls,
     #[error(
-        "`tls.client.auth.ca` says whose client certificates are let in, but nobody is asked for one: set \
-         `tls.client.auth.enabled: true`, or remove it"
+        "`tls.client.auth.ca` is set, but clients are not asked for a certificate: set `tls.client.auth.enabled: \
+         true`, or remove it"
     )]
-    AuthorityForNobody,
-    #[error("`http.tls` is `{value}`, which takes certificates: set `tls.cert` and `tls.key`, or `http.tls: none`")]
+    AuthorityWithoutClientAuth,
+    #[error("`http.tls` is `{value}`, which requires certificates: set `tls.cert` and `tls.key`, or `http.tls: none`")]
     HttpTlsWithoutCertificate { value: String },
     #[error(
-        "`http.tls` is `mutual`, which takes certificates of clients: set `tls.client.auth.enabled: true`, or `http.tls: server`"
+        "`http.tls` is `mutual`, which requires client certificates: set `tls.client.auth.enabled: true`, or \
+         `http.tls: server`"
     )]
     MutualHttpWithoutAuthority,
     #[error(
@@ -150,13 +151,14 @@ pub(crate) enum ConfigError {
     )]
     AdmissionTooSmall { admission: usize, message: usize },
     #[error(
-        "`streams.encryption` takes a key: set `{KEY_VARIABLE}` in the environment, `encryption.key.file` or `encryption.key.command`"
+        "`streams.encryption` requires a key: set `{KEY_VARIABLE}` in the environment, `encryption.key.file` or \
+         `encryption.key.command`"
     )]
     NoMasterKey,
 }
 
 impl Config {
-    /// What the settings mean together. `variable` looks up an environment variable that is not a setting.
+    /// Combines the settings. `variable` looks up environment variables that are not settings.
     pub(crate) fn new(
         settings: Settings,
         variable: impl Fn(&str) -> Option<std::ffi::OsString>,
@@ -221,7 +223,7 @@ impl Config {
     }
 }
 
-/// Where clients find this server, and a warning when no setting says that.
+/// The addresses for clients, and a warning if no setting provides one.
 fn addresses(settings: &Settings, peers: Option<&PeerListening>) -> Result<(Addresses, Option<String>), ConfigError> {
     let (listen, host) = (settings.text("listen"), settings.text("host"));
     let given = ClientSettings {
@@ -241,7 +243,7 @@ fn addresses(settings: &Settings, peers: Option<&PeerListening>) -> Result<(Addr
     Ok((addresses, warning))
 }
 
-/// More servers would vote without more of them being allowed to be lost.
+/// Warns about an even number of voters. With one voter less, the cluster survives the loss of as many servers.
 fn even_quorum(voters_max: u64) -> Option<String> {
     let is_even = voters_max > 0 && voters_max.is_multiple_of(2);
     is_even.then(|| {
@@ -264,7 +266,7 @@ fn http(settings: &Settings) -> Result<Option<HostPort>, ConfigError> {
     }
 }
 
-/// How the HTTP listener uses the certificates of `tls`: as the API does, unless it is told something else.
+/// How the HTTP listener uses the certificates from `tls`: like the API, unless the settings say otherwise.
 fn http_tls(settings: &Settings, tls: Option<&TlsFiles>) -> Result<HttpTls, ConfigError> {
     let has_authorities = tls.is_some_and(|files| files.client_authorities.is_some());
     let wanted = match settings.text("http.tls").as_deref() {
@@ -305,7 +307,7 @@ fn logging(settings: &Settings) -> Logging {
 fn tls(settings: &Settings) -> Result<Option<TlsFiles>, ConfigError> {
     let wants_client_certificates = settings.flag("tls.client.auth.enabled");
     if !wants_client_certificates && settings.path("tls.client.auth.ca").is_some() {
-        return Err(ConfigError::AuthorityForNobody);
+        return Err(ConfigError::AuthorityWithoutClientAuth);
     }
     let (certificate, key) = match (settings.path("tls.cert"), settings.path("tls.key")) {
         (Some(certificate), Some(key)) => (certificate, key),
@@ -345,7 +347,7 @@ fn stream_defaults(settings: &Settings) -> StreamSettings {
 
 fn cursors(settings: &Settings) -> CursorsConfig {
     let number = |name| u32::try_from(settings.number(name)).unwrap_or(u32::MAX);
-    // Less than one means one on every server there will ever be.
+    // Values below one mean a replica on every server, also on those that join later.
     let replicas = match number("cursors.stream.replication.factor") {
         0 => u32::MAX,
         replicas => replicas,

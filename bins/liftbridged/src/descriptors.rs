@@ -1,12 +1,11 @@
-//! How many files and connections the process may have open. Owns raising that limit and what of it connections may take;
-//! never what opens them.
+//! Raises the limit for open files of the process, and divides it between logs and connections.
 
 use std::io;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 
-/// Lets the process open as many files as the system allows it, and returns how many; `None` = there is no limit.
+/// Raises the limit for open files as far as the system allows. Returns the new limit. `None` = there is no limit.
 pub(crate) fn raise_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
@@ -20,27 +19,28 @@ pub(crate) fn raise_limit() -> Option<u64> {
     }
 }
 
-/// Most connections of HTTP clients: some probes and scrapers, with room to spare.
+/// The most connections of HTTP clients. That is plenty for health checks and for programs that read the metrics.
 const HTTP_CONNECTIONS_MAX: usize = 1024;
-/// Most connections of other servers: far more than a cluster has.
+/// The most connections of other servers. No cluster needs so many.
 const PEER_CONNECTIONS_MAX: usize = 1024;
 
-/// How many connections each listener lets in, of all descriptors that the process may have: together never all, so that logs can be
-/// opened whatever anybody does at the ports.
+/// The most connections that each listener accepts. Together they never use all file descriptors of the process, so
+/// that logs can always be opened, even if clients open as many connections as they can.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ConnectionShares {
-    /// Clients of the API.
+    /// Connections to the API.
     pub(crate) api: usize,
-    /// Whoever asks for health and metrics.
+    /// Connections for health checks and metrics.
     pub(crate) http: usize,
-    /// Other servers.
+    /// Connections of other servers.
     pub(crate) peers: usize,
-    /// NATS clients.
+    /// Connections of NATS clients.
     pub(crate) nats: usize,
 }
 
 impl ConnectionShares {
-    /// The shares in `limit` descriptors (`None` = there is no limit) where `configured` connections to the API are asked for.
+    /// Divides `limit` file descriptors (`None` = no limit). `configured` is the number of API connections in the
+    /// settings.
     pub(crate) fn new(configured: usize, limit: Option<u64>) -> Self {
         let limit = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
         let http = (limit / 32).clamp(1, HTTP_CONNECTIONS_MAX);

@@ -1,4 +1,4 @@
-//! What is logged, to standard error. Owns which parts of the server are heard at which level.
+//! Logs to standard error, and decides which parts of the server log at which level.
 
 use std::io::IsTerminal;
 
@@ -10,17 +10,17 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::config::Logging;
 
-/// Libraries that tell more than an operator of this server wants to know.
+/// Libraries that log more than an operator of this server needs.
 const CHATTY: &[&str] = &["h2", "hyper", "hyper_util", "rustls", "tonic", "tower"];
-/// What opens partitions.
+/// The crates and modules that open partitions.
 const RECOVERY: &[&str] = &["liftbridge_commitlog", "liftbridge_broker::partition"];
-/// What agrees on metadata.
+/// The crates that agree on metadata.
 const RAFT: &[&str] = &["liftbridge_metadata_raft", "raft"];
 
-/// What connects streams with NATS.
+/// The crates that connect streams with NATS.
 const NATS: &[&str] = &["liftbridge_nats", "async_nats"];
 
-/// Begins to log.
+/// Starts logging.
 pub(crate) fn start(logging: &Logging) {
     let to_stderr =
         tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
@@ -31,9 +31,9 @@ fn targets(logging: &Logging) -> Targets {
     let level = logging.level.parse().unwrap_or(Level::INFO);
     let mut targets = Targets::new().with_default(level);
     targets = targets.with_targets(CHATTY.iter().map(|target| (*target, level.min(Level::INFO))));
-    // `liftbridge_nats` says more about each event, and does not say it again every two seconds.
+    // `liftbridge_nats` logs more about each of these events, and does not repeat it every two seconds.
     targets = targets.with_target("async_nats", LevelFilter::OFF);
-    // Raft tells of every message. So much is wanted only by those who ask for it, whatever the level is.
+    // Raft logs every message. Only the setting `logging.raft` turns that on, whatever the general level is.
     targets = targets.with_targets(RAFT.iter().map(|target| (*target, level.min(Level::INFO))));
     for (wanted, parts) in [(logging.recovery, RECOVERY), (logging.raft, RAFT), (logging.nats, NATS)] {
         if wanted {

@@ -1,10 +1,9 @@
-//! The Liftbridge server process: reads its configuration, puts the parts together, obeys signals.
-//!
-//! Owns the order of starting and stopping, and exit codes. It never knows a rule of the domain.
+//! The Liftbridge server program. It reads the configuration, runs the server and returns an exit code.
 
 mod arguments;
 mod config;
 mod descriptors;
+mod flags;
 mod logging;
 mod master_keys;
 mod process;
@@ -19,7 +18,7 @@ use clap::error::ErrorKind;
 use arguments::Arguments;
 use config::{Config, ConfigError, Documentation, Settings};
 
-/// Exit code for a command line that cannot be read.
+/// Exit code for an invalid command line.
 const USAGE: u8 = 2;
 
 fn main() -> ExitCode {
@@ -45,7 +44,7 @@ fn configure(arguments: &Arguments) -> Result<Config, ConfigError> {
     Config::new(settings, |name| std::env::var_os(name))
 }
 
-/// Whoever reads may stop reading before the end.
+/// Prints the page. The reader may close the output before the end, which is no error.
 fn print(page: &Documentation) -> ExitCode {
     match write!(std::io::stdout(), "{page}") {
         Ok(()) => ExitCode::SUCCESS,
@@ -53,13 +52,14 @@ fn print(page: &Documentation) -> ExitCode {
     }
 }
 
-/// One line that says what to do.
+/// Prints the error in one line.
 fn fail(error: &dyn std::error::Error) -> ExitCode {
     eprintln!("liftbridged: {error}");
     ExitCode::FAILURE
 }
 
-/// Help and version are asked for and so go to standard output; anything else is a mistake, told in one line.
+/// Prints what clap returned instead of arguments. Help and version go to standard output, because the user asked
+/// for them. Anything else is an error, which is printed in one line.
 fn answer(error: &clap::Error) -> ExitCode {
     if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
         return if error.print().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };

@@ -1,4 +1,4 @@
-//! Reading master keys from the environment, a file, a command. Owns how each is read; never shows what it read.
+//! Reads the master keys from the environment, a file or a command. The keys are never printed.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -19,14 +19,14 @@ use zeroize::Zeroizing;
 
 use crate::config::{KEY_VARIABLE, MasterKeySources};
 
-/// What the key of the environment is called.
+/// The id of the key from the environment.
 const VARIABLE_KEY_ID: &str = "environment";
-/// More than any list of keys takes.
+/// The largest list of keys, in bytes. Real lists are much smaller.
 const LIST_BYTES_MAX: u64 = 64 * 1024;
-/// How long a source may take: a start waits for it.
+/// The time limit for a source. The start of the server waits for it.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Keys that cannot be used. Every text is one line that says what to do; none holds a key.
+/// Invalid keys. Every error text is one line that tells the user what to do, and none contains a key.
 #[derive(Debug, Error)]
 pub(crate) enum MasterKeysError {
     #[error("`{KEY_VARIABLE}`: {0}")]
@@ -44,13 +44,13 @@ pub(crate) enum MasterKeysError {
 }
 
 impl MasterKeySources {
-    /// All keys. Blocks, for as long as the sources take.
+    /// Reads all keys. Blocks until every source has answered.
     pub(crate) fn read_all(&self) -> Result<Vec<MasterKey>, MasterKeysError> {
         let sources = self.read_each().collect::<Result<Vec<_>, _>>()?;
         Ok(sources.into_iter().flatten().collect())
     }
 
-    /// The keys of those sources that can be read. Blocks like [`MasterKeySources::read_all`].
+    /// Reads the keys from the sources that are readable. Blocks like [`MasterKeySources::read_all`].
     pub(crate) fn read_available(&self) -> Vec<MasterKey> {
         let tell = |error: &MasterKeysError| {
             tracing::error!(%error, "master keys are missing: what is encrypted with them is offline until they can be read and \
@@ -78,7 +78,8 @@ impl MasterKeySources {
     }
 }
 
-/// Keeps the keys in memory from the files that a crash leaves behind, where the system can. Only root can attach a debugger from then on.
+/// Keeps the keys out of the memory dumps that a crash creates, if the system supports that. Afterwards only root
+/// can attach a debugger.
 pub(crate) fn keep_out_of_core_dumps() {
     #[cfg(target_os = "linux")]
     if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
@@ -99,8 +100,8 @@ fn read_list(from: impl io::Read) -> io::Result<Zeroizing<String>> {
     Ok(text)
 }
 
-/// What the command prints. Its complaints go to the server's standard error. It is ended, with everything it has started, when it
-/// takes too long.
+/// Runs the command and returns what it prints to standard output. Its standard error is that of the server. If it
+/// takes too long, it is killed with all processes that it has started.
 fn run(command: &str, patience: Duration) -> Result<Zeroizing<String>, String> {
     tracing::info!("running the command that prints master keys");
     let mut shell = Command::new("sh");
@@ -108,16 +109,16 @@ fn run(command: &str, patience: Duration) -> Result<Zeroizing<String>, String> {
     let child = shell.spawn().map_err(|error| error.to_string())?;
     let group = Pid::from_child(&child);
     within(patience, move || finish(child)).unwrap_or_else(|| {
-        // It may have ended this moment.
+        // The command may have ended in this moment.
         let _ = kill_process_group(group, Signal::KILL);
         Err(format!("it took longer than {} s", patience.as_secs()))
     })
 }
 
-/// What comes of something that may block for ever; `None` = it takes too long.
+/// Runs a function that may block forever. `None` if it takes longer than `patience`.
 fn within<T: Send + 'static>(patience: Duration, act: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (ended, end) = mpsc::channel();
-    // Nobody may be listening any more.
+    // The receiver may be gone.
     std::thread::spawn(move || drop(ended.send(act())));
     end.recv_timeout(patience).ok()
 }
@@ -190,7 +191,7 @@ mod tests {
 
     #[test]
     fn a_command_that_does_not_end_is_ended() {
-        // Nothing is ever written to that pipe, and both ends of it go with the shell.
+        // The shell never writes to that pipe, and both of its ends are closed when the shell is killed.
         let refusal = run("sleep infinity | cat", Duration::from_millis(10)).unwrap_err();
         assert!(refusal.contains("longer than"), "{refusal}");
     }

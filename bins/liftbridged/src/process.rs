@@ -1,10 +1,11 @@
-//! One run of the server, from an empty process to a stopped one.
+//! Runs the server from its start to its end.
 //!
-//! Owns the order in which parts are started and stopped. Everything that can fail does so before the line of standard
-//! output that tells where the server is and that it is ready.
+//! This module decides in which order the parts start and stop. Everything that can fail does so before the server
+//! prints its ready line, with its addresses, to standard output.
 
 mod nats_endpoint;
 mod nats_servers;
+mod numbered_zone;
 mod peer_listener;
 mod start_error;
 
@@ -31,19 +32,21 @@ use crate::master_keys::{self, MasterKeysError};
 use crate::signals::{Asked, Signals};
 use nats_endpoint::NatsEndpoint;
 use nats_servers::NatsServers;
+use numbered_zone::bindable;
 use peer_listener::{PeerListener, cluster};
 use start_error::StartError;
 
-/// How long accepted work may take to finish when the server is asked to stop.
+/// How long the server waits for accepted work when it is asked to stop.
 const GRACE: Duration = Duration::from_secs(10);
 /// How long clients may stay connected after that.
 const CLIENT_GRACE: Duration = Duration::from_secs(5);
-/// How long a stop at once may take, for whatever cannot be interrupted.
+/// How long an immediate stop waits for work that cannot be interrupted.
 const FAST_GRACE: Duration = Duration::from_secs(2);
-/// Threads for calls that block, such as making the page of metrics. Partitions have threads of their own.
+/// The most threads for blocking calls, such as rendering the page with metrics. Partitions have their own threads.
 const BLOCKING_THREADS_MAX: usize = 32;
-/// Characters of a random server id. Clients get it with each partition, so it is short. Of 100 servers, two get the same id in one of
-/// 40 billion clusters; the second of them is refused when it joins.
+/// The length of a random server id. Clients receive the id with each partition, so it is short. In clusters of 100
+/// servers, two servers get the same id in about one of 40 billion clusters. The second of them is then refused when
+/// it joins.
 const SERVER_ID_LENGTH: usize = 8;
 
 /// Runs the server until it is asked to stop.
@@ -55,24 +58,25 @@ pub(crate) fn run(config: Config) -> Result<(), StartError> {
     if config.master_keys.is_any() {
         master_keys::keep_out_of_core_dumps();
     }
-    // Signals end the process as long as nobody listens to them, also where the command for the keys does not.
+    // The server does not handle signals yet, so they end the process, even if the command for the keys hangs.
     let keys = master_keys(&config)?;
     let runtime = runtime().map_err(StartError::Runtime)?;
     let shares = ConnectionShares::new(config.connections_max, descriptors::raise_limit());
     let outcome = runtime.block_on(start_and_serve(config, keys, shares));
-    // Nothing that still runs has anything to say to anyone.
+    // The remaining tasks have no more work that matters to a client or another server.
     runtime.shutdown_timeout(FAST_GRACE);
     outcome
 }
 
-/// The master keys that can be read. Where everything is to be encrypted, the metadata too, that has to be all.
+/// Reads the master keys that can be read. If the settings ask for encryption of all data, including the metadata,
+/// every source must be readable.
 fn master_keys(config: &Config) -> Result<KeyRing, StartError> {
     let sources = &config.master_keys;
     let keys = if config.stream_defaults.encryption { sources.read_all()? } else { sources.read_available() };
     Ok(KeyRing::new(keys).map_err(MasterKeysError::Names)?)
 }
 
-/// At least two workers, so that one busy task never keeps the others from being looked after.
+/// A runtime with at least two worker threads, so that one busy task cannot block all others.
 fn runtime() -> std::io::Result<Runtime> {
     let workers = std::thread::available_parallelism().map_or(2, |count| count.get().max(2));
     Builder::new_multi_thread()
@@ -83,18 +87,18 @@ fn runtime() -> std::io::Result<Runtime> {
         .build()
 }
 
-/// Everything that listens, around the broker.
+/// The listeners around the broker.
 struct Edges {
     server: Server,
     peers: Option<PeerListener>,
     nats: Option<NatsEndpoint>,
-    /// Certificates of the server's own listeners.
+    /// The certificates of the server's own listeners.
     tls: Option<Arc<Tls>>,
 }
 
 impl Edges {
-    /// Ends all of them: what has not ended by itself after `grace` is cut off. Other servers are spoken to until nothing is
-    /// left to say.
+    /// Stops all listeners. After `grace`, the remaining connections are closed. The connections to other servers
+    /// stay open until all messages to them are sent.
     async fn stop(&self, grace: Duration) {
         let nats = async {
             if let Some(nats) = &self.nats {
@@ -121,7 +125,7 @@ async fn start_and_serve(config: Config, keys: KeyRing, shares: ConnectionShares
         return Ok(());
     };
     if let Some(configured) = config.server_id.as_ref().filter(|id| *id != broker.id()) {
-        warn!(stored = %broker.id(), %configured, "the server id this data directory was given first wins");
+        warn!(stored = %broker.id(), %configured, "using the server id stored in the data directory instead of the configured one");
     }
     if let Some(nats) = &mut edges.nats {
         nats.serve(&broker, &config.namespace, edges.peers.as_ref());
@@ -139,8 +143,9 @@ async fn start_and_serve(config: Config, keys: KeyRing, shares: ConnectionShares
     expelled.map_or(Ok(()), |reason| Err(StartError::Expelled { reason }))
 }
 
-/// Starts the broker; `None` when the process is asked to stop first. Opening many partitions takes a while, and what is interrupted
-/// then is what recovery is for. One that waits for the other servers of its cluster answers what it can meanwhile.
+/// Starts the broker. Returns `None` if the process is asked to stop first. Opening many partitions takes a while.
+/// If that is interrupted, the next start recovers the logs. If the broker has to wait for the other servers of its
+/// cluster, it already answers questions about the cluster.
 async fn start_broker(
     broker_config: BrokerConfig,
     config: &Config,
@@ -181,8 +186,8 @@ fn lock_data_directory(config: &Config) -> Result<DirectoryLock, StartError> {
 
 fn server_config(config: &Config, shares: ConnectionShares, tls: Option<Arc<Tls>>) -> Result<ServerConfig, StartError> {
     Ok(ServerConfig {
-        grpc_address: config.addresses.bind.to_string(),
-        http_address: config.http.as_ref().map(ToString::to_string),
+        grpc_address: bindable(&config.addresses.bind),
+        http_address: config.http.as_ref().map(bindable),
         http_connections_max: shares.http,
         tls,
         http_tls: config.http_tls,
@@ -224,7 +229,7 @@ fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>)
     }
 }
 
-/// In which boot of the machine this is, where the system tells.
+/// The id of the machine's current boot, if the system provides one.
 fn boot_id() -> Option<String> {
     let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     Some(id.trim().to_owned()).filter(|id| !id.is_empty())
@@ -235,7 +240,8 @@ fn random_server_id() -> BrokerId {
     BrokerId::new(&id).expect("letters and digits are legal in names")
 }
 
-/// Says where the server is and how, in one line that programs can read. That nobody reads it is no reason to stop.
+/// Prints the addresses and the state of the server in one line that programs can parse. If standard output is
+/// closed, the server runs on.
 fn announce(how: &str, config: &Config, edges: &Edges) {
     let http = edges.server.http_address().map_or_else(|| "off".to_owned(), |address| address.to_string());
     let peer = edges.peers.as_ref().map(|peers| format!(" peer={}", peers.network.address())).unwrap_or_default();
@@ -246,33 +252,33 @@ fn announce(how: &str, config: &Config, edges: &Edges) {
     let _ = stdout.flush();
 }
 
-/// Does what signals ask for, until one asks to stop.
+/// Carries out the requests of signals until one asks the server to stop.
 async fn obey(signals: &mut Signals, edges: &Edges, id: &BrokerId) {
     while signals.next().await == Asked::Reload {
         let own = edges.tls.as_deref().map(|tls| tls.reload().map_err(StartError::Tls));
         let peers = edges.peers.as_ref().and_then(|peers| peers.reload(id));
         let nats = edges.nats.as_ref().and_then(NatsEndpoint::reload);
         if own.is_none() && peers.is_none() && nats.is_none() {
-            info!("asked to reload, but TLS is off and NATS clients are not served by a file");
+            info!("asked to reload, but TLS is off and there is no NATS configuration file");
         }
         let certificates = own.into_iter().chain(peers).map(|reload| ("certificates", reload));
         for (what, reload) in certificates.chain(nats.map(|reload| ("NATS configuration", reload))) {
             match reload {
                 Ok(()) => info!("{what} reloaded"),
-                Err(reason) => error!(%reason, "{what} not reloaded, what was in use stays so"),
+                Err(reason) => error!(%reason, "{what} not reloaded, the previous version stays in use"),
             }
         }
     }
 }
 
-/// Stops gracefully, or at once when asked a second time.
+/// Stops gracefully. A second signal makes the server stop at once.
 async fn stop(edges: &Edges, nats_servers: NatsServers, broker: &Broker, signals: &mut Signals) {
     info!("stopping; a second signal stops at once");
     let gracefully = async {
         edges.server.begin_to_leave().await;
-        broker.hand_over().await;
+        broker.transfer_leaderships().await;
         edges.server.begin_stop().await;
-        // What clients said up to now is stored before the broker stops.
+        // Messages that clients have already sent are stored before the broker stops.
         let _ = tokio::time::timeout(CLIENT_GRACE, edges.server.publishes_answered()).await;
         if let Some(nats) = &edges.nats {
             let _ = tokio::time::timeout(GRACE, nats.endpoint.begin_stop()).await;

@@ -1,18 +1,18 @@
-//! What the operating system tells the process to do. Owns which signal means what.
+//! Translates signals of the operating system into requests to the server.
 
 use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// What a signal asks for.
+/// The request that a signal stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asked {
     Stop,
-    /// Certificates and whoever is let in are to be read again.
+    /// Read the certificates and the list of NATS users again.
     Reload,
 }
 
-/// The signals the process listens to, from when this is made.
+/// The signals that the process handles. Once this value exists, they no longer end the process by themselves.
 #[derive(Debug)]
 pub(crate) struct Signals {
     terminate: Signal,
@@ -21,7 +21,7 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Begins to listen.
+    /// Starts to handle the signals.
     pub(crate) fn listen() -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -30,7 +30,7 @@ impl Signals {
         })
     }
 
-    /// What is asked for next. Cancel safe.
+    /// Waits for the next request. Cancel safe.
     pub(crate) async fn next(&mut self) -> Asked {
         tokio::select! {
             _ = self.terminate.recv() => Asked::Stop,
@@ -39,7 +39,7 @@ impl Signals {
         }
     }
 
-    /// Returns when the process is asked to stop; nothing else matters any more.
+    /// Returns when the process is asked to stop. Ignores all other requests.
     pub(crate) async fn stop(&mut self) {
         while self.next().await != Asked::Stop {}
     }

@@ -1,9 +1,9 @@
-// Command cluster has a consumer group of the unchanged Go client work on a cluster of three servers while one member is killed,
-// one is stopped, and the server that coordinates the group is killed: every message has to be processed, and who comes last has
-// to begin where the others have committed. At the end all servers but one are killed, and a new client has to work with that one.
-// The servers are in LIFTBRIDGE_SERVERS, as id=address=process id, separated by commas.
+// Command cluster runs a consumer group of the unchanged Go client on three servers. It kills one member, stops another
+// and kills the group's coordinator. Every message must be processed. The last member must begin at the positions that
+// the others committed. At the end all servers but one are killed, and a new client must work with that one.
+// LIFTBRIDGE_SERVERS lists the servers as id=address=process id, separated by commas.
 //
-// Each member is a process of its own, since it is to be killed: this program, called with the name of the member.
+// Each member is a separate process, so that it can be killed. It is this program, called with the member's name.
 package main
 
 import (
@@ -21,6 +21,8 @@ import (
 	"syscall"
 	"time"
 
+	"conformance/steps"
+
 	lift "github.com/liftbridge-io/go-liftbridge/v2"
 	proto "github.com/liftbridge-io/liftbridge-api/v2/go"
 	"google.golang.org/grpc"
@@ -29,7 +31,7 @@ import (
 
 const (
 	group = "crew"
-	// patience is how long any step may take before something counts as lost.
+	// patience is how long any step may take before it fails.
 	patience = 90 * time.Second
 	// leaving is how long a member may take to commit and leave.
 	leaving = 10 * time.Second
@@ -40,7 +42,7 @@ const (
 // streams by name, with their partitions.
 var streams = map[string]int32{"orders": 3, "returns": 2, "claims": 1}
 
-// given is the variable that says where the servers are.
+// given is the environment variable that lists the servers.
 const given = "LIFTBRIDGE_SERVERS"
 
 type server struct {
@@ -53,32 +55,25 @@ func main() {
 	for _, text := range strings.Split(os.Getenv(given), ",") {
 		parts := strings.Split(text, "=")
 		if len(parts) != 3 {
-			fail(given, fmt.Errorf("`%s` is not id=address=process", text))
+			steps.Fail(given, fmt.Errorf("`%s` is not id=address=process", text))
 		}
 		process, err := strconv.Atoi(parts[2])
 		if err != nil {
-			fail(given, err)
+			steps.Fail(given, err)
 		}
 		servers = append(servers, server{parts[0], parts[1], process})
 	}
 	if len(os.Args) == 2 {
 		if err := work(servers, os.Args[1]); err != nil {
-			fail("member "+os.Args[1], err)
+			steps.Fail("member "+os.Args[1], err)
 		}
 		return
 	}
 	// Members end with the thread that has started them.
 	runtime.LockOSThread()
-	crew := &crew{servers: servers, seen: map[string]map[string]bool{}}
-	if err := crew.run(); err != nil {
-		fail("consumer group on a cluster", err)
-	}
-	fmt.Println("the Go client's consumer group processes everything, whoever is killed or stopped")
-}
-
-func fail(what string, err error) {
-	fmt.Fprintln(os.Stderr, "FAIL ", what+":", err)
-	os.Exit(1)
+	crew := &crew{servers: servers, members: map[string]*exec.Cmd{}, seen: map[string]map[string]bool{}}
+	crew.run()
+	fmt.Println("the Go client's consumer group processes every message while members and servers are killed or stopped")
 }
 
 func addresses(servers []server) []string {
@@ -89,11 +84,11 @@ func addresses(servers []server) []string {
 	return addresses
 }
 
-// work is a member: it says what it processes, and commits and leaves when it is asked to end.
+// work runs a member. It prints the messages that it processes. When asked to stop, it commits and leaves.
 func work(servers []server, name string) error {
 	var options []lift.ClientOption
 	if name == "third" {
-		// It gives a partition up as soon as that has no leader, as all of them do after half a minute.
+		// This member gives up a partition as soon as it has no leader. The others do so after half a minute.
 		options = append(options, lift.ResubscribeWaitTime(0))
 	}
 	client, err := lift.Connect(addresses(servers), options...)
@@ -112,7 +107,7 @@ func work(servers []server, name string) error {
 	asked := make(chan os.Signal, 1)
 	signal.Notify(asked, syscall.SIGTERM)
 	handler := func(message *lift.Message, err error) {
-		// Errors come while partitions change hands; that nothing is missed is what counts.
+		// Errors are expected while partitions are reassigned. The test only requires that no message is missed.
 		if err == nil {
 			fmt.Println(string(message.Value()))
 		}
@@ -132,84 +127,95 @@ func work(servers []server, name string) error {
 	case err := <-closed:
 		return err
 	case <-ctx.Done():
-		// It has left the group by then. A consumer that is told to close while it looks for its coordinator goes on looking.
+		// The consumer has left the group by then. A consumer that is told to close while it looks for its coordinator
+		// goes on looking.
 		return nil
 	}
 }
 
-// crew is the members, what was published, and who has processed what of it.
+// crew tracks the members, the published messages, and which member processed which message.
 type crew struct {
 	servers   []server
 	client    lift.Client
+	members   map[string]*exec.Cmd
 	published int
 	mu        sync.Mutex
 	seen      map[string]map[string]bool
 }
 
-func (c *crew) run() error {
-	client, err := lift.Connect(addresses(c.servers))
-	if err != nil {
-		return err
-	}
-	c.client = client
+func (c *crew) run() {
+	steps.Run("connect", patience, c.connect)
+	steps.Run("three members share the work", patience, c.share)
+	steps.Run("one member was killed", patience, c.killFirst)
+	steps.Run("one member was stopped", patience, c.stopSecond)
+	steps.Run("the cluster misses the coordinator that was killed", patience, c.killCoordinator)
+	steps.Run("the group works without that coordinator", patience, c.publishRound)
+	steps.Run("the stopped member comes back", patience, c.wakeSecond)
+	steps.Run("one is left, commits and leaves", patience, c.leaveThird)
+	steps.Run("another member begins where the others have committed", patience, c.takeOver)
+	steps.Run("partitions are described without the server that is gone", patience, c.describePartitions)
+	steps.Run("a new client works with the only server that is left", patience, c.useSurvivor)
+}
+
+func (c *crew) connect(context.Context) (err error) {
+	c.client, err = lift.Connect(addresses(c.servers))
+	return err
+}
+
+func (c *crew) share(ctx context.Context) error {
 	for name, partitions := range streams {
 		options := []lift.StreamOption{lift.Partitions(partitions), lift.ReplicationFactor(3)}
-		if err := client.CreateStream(context.Background(), name, name, options...); err != nil {
+		if err := c.client.CreateStream(ctx, name, name, options...); err != nil {
 			return err
 		}
 	}
-	members := map[string]*exec.Cmd{}
 	for _, name := range []string{"first", "second", "third"} {
-		if members[name], err = c.start(name); err != nil {
+		if err := c.start(name); err != nil {
 			return err
 		}
 	}
-	shared := func() bool { return c.count("first") > 0 && c.count("second") > 0 && c.count("third") > 0 }
-	if err := c.publishUntil("three members share the work", shared); err != nil {
+	return c.publishUntil(ctx, func() bool { return c.count("first") > 0 && c.count("second") > 0 && c.count("third") > 0 })
+}
+
+func (c *crew) killFirst(ctx context.Context) error {
+	if err := c.end("first", syscall.SIGKILL); err != nil {
 		return err
 	}
-	always := func() bool { return true }
-	if err := end(members["first"], syscall.SIGKILL); err != nil {
+	return c.publishRound(ctx)
+}
+
+func (c *crew) stopSecond(ctx context.Context) error {
+	if err := c.members["second"].Process.Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
-	if err := c.publishUntil("one member was killed", always); err != nil {
+	return c.publishRound(ctx)
+}
+
+func (c *crew) wakeSecond(ctx context.Context) error {
+	if err := c.members["second"].Process.Signal(syscall.SIGCONT); err != nil {
 		return err
 	}
-	if err := members["second"].Process.Signal(syscall.SIGSTOP); err != nil {
-		return err
-	}
-	if err := c.publishUntil("one member was stopped", always); err != nil {
-		return err
-	}
-	if err := c.killCoordinator(); err != nil {
-		return err
-	}
-	if err := c.publishUntil("the coordinator was killed", always); err != nil {
-		return err
-	}
-	if err := members["second"].Process.Signal(syscall.SIGCONT); err != nil {
-		return err
-	}
-	// It was put out, and is a member again because it asks what to read. Until then nothing reaches it.
+	// The member was evicted. It rejoins when it fetches its assignments, and gets no messages until then.
 	woken := c.published
-	if err := c.publishUntil("the stopped member comes back", func() bool { return c.sawSince("second", woken) }); err != nil {
+	return c.publishUntil(ctx, func() bool { return c.sawSince("second", woken) })
+}
+
+func (c *crew) leaveThird(ctx context.Context) error {
+	if err := c.end("second", syscall.SIGKILL); err != nil {
 		return err
 	}
-	if err := end(members["second"], syscall.SIGKILL); err != nil {
+	if err := c.publishUntil(ctx, func() bool { return c.sawLastRound("third") }); err != nil {
 		return err
 	}
-	if err := c.publishUntil("one is left", func() bool { return c.sawLastRound("third") }); err != nil {
-		return err
-	}
-	if err := end(members["third"], syscall.SIGTERM); err != nil {
-		return fmt.Errorf("the last member did not commit and leave: %w", err)
-	}
+	return c.end("third", syscall.SIGTERM)
+}
+
+func (c *crew) takeOver(ctx context.Context) error {
 	before := c.published
-	fourth, err := c.start("fourth")
-	if err != nil {
+	if err := c.start("fourth"); err != nil {
 		return err
 	}
-	if err := c.publishUntil("another member goes on", func() bool { return c.sawLastRound("fourth") }); err != nil {
+	if err := c.publishUntil(ctx, func() bool { return c.sawLastRound("fourth") }); err != nil {
 		return err
 	}
 	for number := range before {
@@ -217,20 +223,14 @@ func (c *crew) run() error {
 			return fmt.Errorf("message %d was committed by others and processed again", number)
 		}
 	}
-	if err := end(fourth, syscall.SIGTERM); err != nil {
-		return err
-	}
-	if err := c.describePartitions(); err != nil {
-		return err
-	}
-	return c.useSurvivor()
+	return c.end("fourth", syscall.SIGTERM)
 }
 
-// start begins a member and notes what it says.
-func (c *crew) start(name string) (*exec.Cmd, error) {
+// start starts a member and records its output.
+func (c *crew) start(name string) error {
 	member := exec.Command(os.Args[0], name)
 	member.Stderr = os.Stderr
-	// Whatever becomes of this process, none of its members stays behind.
+	// The members end with this process, however it ends.
 	member.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	servers := make([]string, 0, len(c.servers))
 	for _, server := range c.servers {
@@ -239,10 +239,10 @@ func (c *crew) start(name string) (*exec.Cmd, error) {
 	member.Env = append(os.Environ(), given+"="+strings.Join(servers, ","))
 	output, err := member.StdoutPipe()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if err := member.Start(); err != nil {
-		return nil, err
+		return err
 	}
 	go func() {
 		for lines := bufio.NewScanner(output); lines.Scan(); {
@@ -254,11 +254,13 @@ func (c *crew) start(name string) (*exec.Cmd, error) {
 			c.mu.Unlock()
 		}
 	}()
-	return member, nil
+	c.members[name] = member
+	return nil
 }
 
-// end has a member end; only one that is killed may fail.
-func end(member *exec.Cmd, how os.Signal) error {
+// end stops a member. Only a killed member may exit with an error.
+func (c *crew) end(name string, how os.Signal) error {
+	member := c.members[name]
 	if err := member.Process.Signal(how); err != nil {
 		return err
 	}
@@ -268,11 +270,11 @@ func end(member *exec.Cmd, how os.Signal) error {
 	return nil
 }
 
-// killCoordinator kills the server that coordinates the group. Members go on with the clients they have. Whoever begins now is told
-// of the other servers only, and only when the cluster has missed the one that is gone: this client connects to all it hears of, or
-// not at all.
-func (c *crew) killCoordinator() error {
-	metadata, err := c.metadata()
+// killCoordinator kills the server that coordinates the group. Running members keep their clients. New members get only
+// the other servers' addresses, and start only after the cluster has noticed the failure. The Go client fails to
+// connect unless it reaches every server that it learns of.
+func (c *crew) killCoordinator(ctx context.Context) error {
+	metadata, err := c.metadata(ctx)
 	if err != nil {
 		return err
 	}
@@ -285,55 +287,56 @@ func (c *crew) killCoordinator() error {
 		return err
 	}
 	c.servers = slices.Delete(c.servers, at, at+1)
-	for end := time.Now().Add(patience); len(metadata.GetBrokers()) > len(c.servers); time.Sleep(100 * time.Millisecond) {
-		if time.Now().After(end) {
-			return fmt.Errorf("the cluster still names `%s`", coordinator)
-		}
-		if metadata, err = c.metadata(); err != nil {
-			return err
+	for ; len(metadata.GetBrokers()) > len(c.servers); time.Sleep(100 * time.Millisecond) {
+		if metadata, err = c.metadata(ctx); err != nil {
+			return fmt.Errorf("the cluster still names `%s`: %w", coordinator, err)
 		}
 	}
-	c.client, err = lift.Connect(addresses(c.servers))
-	return err
+	return c.connect(ctx)
 }
 
-// metadata is what the first server says of the cluster and the group.
-func (c *crew) metadata() (*proto.FetchMetadataResponse, error) {
+// metadata fetches the metadata of the cluster and the group from the first server.
+func (c *crew) metadata(ctx context.Context) (*proto.FetchMetadataResponse, error) {
 	connection, err := grpc.NewClient(c.servers[0].address, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return nil, err
 	}
 	defer connection.Close()
 	request := &proto.FetchMetadataRequest{Groups: []string{group}}
-	return proto.NewAPIClient(connection).FetchMetadata(context.Background(), request)
+	return proto.NewAPIClient(connection).FetchMetadata(ctx, request)
 }
 
-// publishUntil publishes until it is so and everything was processed by somebody.
-func (c *crew) publishUntil(what string, isSo func() bool) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
+// publishRound publishes to every partition once and waits until members have processed everything.
+func (c *crew) publishRound(ctx context.Context) error {
+	return c.publishUntil(ctx, func() bool { return true })
+}
+
+// publishUntil publishes until the condition holds and members have processed all messages.
+func (c *crew) publishUntil(ctx context.Context, isSo func() bool) error {
 	for {
 		for name, partitions := range streams {
 			for number := range partitions * round {
 				c.publish(ctx, name, number%partitions)
 			}
 		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("message %d was not acknowledged", c.published)
+		}
 		for number := range c.published {
 			for !c.saw("", number) {
 				if ctx.Err() != nil {
-					return fmt.Errorf("%s: nobody has processed message %d of %d", what, number, c.published)
+					return fmt.Errorf("no member has processed message %d of %d", number, c.published)
 				}
 				time.Sleep(5 * time.Millisecond)
 			}
 		}
 		if isSo() {
-			fmt.Println("ok   ", what)
 			return nil
 		}
 	}
 }
 
-// publish stores a message, however often that takes: a server may be gone.
+// publish retries until the message is stored, because a server may be down.
 func (c *crew) publish(ctx context.Context, stream string, partition int32) {
 	value := []byte(fmt.Sprint(c.published))
 	for ctx.Err() == nil {
@@ -347,7 +350,7 @@ func (c *crew) publish(ctx context.Context, stream string, partition int32) {
 	}
 }
 
-// saw says whether the member has processed the message; any member when it has no name.
+// saw says whether the member has processed the message. An empty name means any member.
 func (c *crew) saw(member string, number int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -365,7 +368,7 @@ func (c *crew) sawSince(member string, number int) bool {
 	return false
 }
 
-// sawLastRound says whether the member has processed what was published last, in every partition.
+// sawLastRound says whether the member has processed the last message in every partition.
 func (c *crew) sawLastRound(member string) bool {
 	count := 0
 	for _, partitions := range streams {

@@ -13,9 +13,7 @@ import (
 const keptOnce = "kept-once-"
 
 // describePartitions has the client describe every partition while a server that keeps replicas of them is gone.
-func (c *crew) describePartitions() error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
+func (c *crew) describePartitions(ctx context.Context) error {
 	for name, partitions := range streams {
 		for number := range partitions {
 			partition, err := c.client.FetchPartitionMetadata(ctx, name, number)
@@ -27,15 +25,12 @@ func (c *crew) describePartitions() error {
 			}
 		}
 	}
-	fmt.Println("ok   ", "partitions are described without the server that is gone")
 	return nil
 }
 
-// useSurvivor kills all servers but one. A new client has to connect to that one, and to publish to and read the streams that it
-// leads. Streams of the other servers give errors.
-func (c *crew) useSurvivor() error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
+// useSurvivor kills all servers but one. A new client has to connect to that one, and to publish to and read the
+// streams that it leads. Streams of the other servers give errors.
+func (c *crew) useSurvivor(ctx context.Context) error {
 	names := make([]string, 0, 2*len(c.servers))
 	for number := range 2 * len(c.servers) {
 		names = append(names, fmt.Sprint(keptOnce, number))
@@ -43,7 +38,7 @@ func (c *crew) useSurvivor() error {
 			return err
 		}
 	}
-	if err := c.killOthers(); err != nil {
+	if err := c.killOthers(ctx); err != nil {
 		return err
 	}
 	client, err := lift.Connect(addresses(c.servers))
@@ -69,28 +64,24 @@ func (c *crew) useSurvivor() error {
 	if led == 0 || led == len(names) {
 		return fmt.Errorf("the server that is left leads %d of %d streams", led, len(names))
 	}
-	fmt.Println("ok   ", "a new client works with the only server that is left")
 	return nil
 }
 
 // killOthers kills all servers but the first, and waits until that one names no others.
-func (c *crew) killOthers() error {
+func (c *crew) killOthers(ctx context.Context) error {
 	for _, server := range c.servers[1:] {
 		if err := syscall.Kill(server.process, syscall.SIGKILL); err != nil {
 			return err
 		}
 	}
 	c.servers = c.servers[:1]
-	for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
-		metadata, err := c.metadata()
+	for ; ; time.Sleep(100 * time.Millisecond) {
+		metadata, err := c.metadata(ctx)
 		if err != nil {
-			return err
+			return fmt.Errorf("the server that is left still names others: %w", err)
 		}
 		if len(metadata.GetBrokers()) == 1 {
 			return nil
-		}
-		if time.Now().After(end) {
-			return fmt.Errorf("the server that is left still names %d servers", len(metadata.GetBrokers()))
 		}
 	}
 }

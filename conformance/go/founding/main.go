@@ -1,7 +1,7 @@
-// Command founding uses a cluster of three servers with the unchanged Go client from the first moment that one of them answers: it
-// creates streams that all three keep, publishes to each at once through every server, reads the messages back and sets a cursor. Only
-// the creation may be refused, as long as the other servers are missing. The servers' addresses are in LIFTBRIDGE_ADDRESSES, separated
-// by commas.
+// Command founding uses a cluster of three servers with the unchanged Go client from the first moment that one of them
+// answers. It creates streams with three replicas, publishes to each at once through every server, reads the messages
+// back and sets a cursor. Only the creation may be refused, as long as the other servers are missing. The servers'
+// addresses are in LIFTBRIDGE_ADDRESSES, separated by commas.
 package main
 
 import (
@@ -11,6 +11,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"conformance/steps"
 
 	lift "github.com/liftbridge-io/go-liftbridge/v2"
 )
@@ -24,44 +26,34 @@ const (
 
 func main() {
 	addresses := strings.Split(os.Getenv("LIFTBRIDGE_ADDRESSES"), ",")
-	began := time.Now()
-	client, err := connect(addresses, began)
-	if err != nil {
-		fail("connect", err)
-	}
-	failed := 0
+	var client lift.Client
+	steps.Run("connect to the first server that answers", patience, func(ctx context.Context) (err error) {
+		client, err = connect(ctx, addresses)
+		return err
+	})
 	for round := range rounds {
 		stream := fmt.Sprintf("founding-%d", round)
-		if err := create(client, stream, began); err != nil {
-			fail("create "+stream, err)
-		}
-		if err := use(addresses, stream); err != nil {
-			fmt.Printf("%6d ms %s: %v\n", time.Since(began).Milliseconds(), stream, err)
-			failed++
-		}
-	}
-	if failed > 0 {
-		fail("the first publishes", fmt.Errorf("%d of %d streams could not be used at once", failed, rounds))
+		steps.Run("create "+stream+" and use it at once", patience, func(ctx context.Context) error {
+			if err := create(ctx, client, stream); err != nil {
+				return fmt.Errorf("create: %w", err)
+			}
+			return use(ctx, addresses, stream)
+		})
 	}
 	fmt.Println("the Go client publishes to a cluster from its first moment on")
 }
 
-func fail(what string, err error) {
-	fmt.Println("FAIL ", what+":", err)
-	os.Exit(1)
-}
-
 // connect returns a client of the first server that answers.
-func connect(addresses []string, began time.Time) (lift.Client, error) {
+func connect(ctx context.Context, addresses []string) (lift.Client, error) {
 	for {
 		for _, address := range addresses {
-			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-			client, err := lift.ConnectCtx(ctx, []string{address})
+			attempt, cancel := context.WithTimeout(ctx, time.Second)
+			client, err := lift.ConnectCtx(attempt, []string{address})
 			cancel()
 			if err == nil {
 				return client, nil
 			}
-			if time.Since(began) > patience {
+			if ctx.Err() != nil {
 				return nil, err
 			}
 		}
@@ -69,15 +61,15 @@ func connect(addresses []string, began time.Time) (lift.Client, error) {
 	}
 }
 
-func create(client lift.Client, stream string, began time.Time) error {
+func create(ctx context.Context, client lift.Client, stream string) error {
 	for {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		err := client.CreateStream(ctx, stream, stream, lift.ReplicationFactor(3))
+		attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
+		err := client.CreateStream(attempt, stream, stream, lift.ReplicationFactor(3))
 		cancel()
 		if err == nil || errors.Is(err, lift.ErrStreamExists) {
 			return nil
 		}
-		if time.Since(began) > patience {
+		if ctx.Err() != nil {
 			return err
 		}
 		time.Sleep(20 * time.Millisecond)
@@ -85,14 +77,14 @@ func create(client lift.Client, stream string, began time.Time) error {
 }
 
 // use publishes through each server, reads everything back, and sets a cursor.
-func use(addresses []string, stream string) error {
+func use(ctx context.Context, addresses []string, stream string) error {
 	for number, address := range addresses {
 		client, err := lift.Connect([]string{address})
 		if err != nil {
 			return fmt.Errorf("connect to %s: %w", address, err)
 		}
 		defer client.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
 		ack, err := client.Publish(ctx, stream, []byte(address), lift.AckPolicyAll())
 		if err != nil {

@@ -1,6 +1,6 @@
-// Command load publishes to a stream through the unchanged Go client until it is killed, one message after the other, each
-// under ALL and repeated until it is acknowledged, and says what became of each. What it publishes is known from its
-// number alone: tests/src/cluster_test/message_id.rs has the same rule and checks it.
+// Command load publishes to a stream through the unchanged Go client until it is killed. It sends one message at a time
+// under ALL, retries until it is acknowledged, and prints each outcome. A message's content follows from its number.
+// tests/src/cluster_test/message_id.rs has the same rule and checks it.
 package main
 
 import (
@@ -49,9 +49,9 @@ func main() {
 	}
 }
 
-// publish sends one message, says what became of it, and returns whether it was acknowledged.
+// publish sends one message, prints the outcome, and returns whether it was acknowledged.
 //
-// The partition is named, so that a message in another one is the doing of a server.
+// The request names the partition, so a message in another partition is a server's fault.
 func publish(client lift.Client, stream string, partitions uint32, publisher string, sequence uint32, attempt int) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()

@@ -1,6 +1,6 @@
-// Command nats uses streams through the unchanged Go client of NATS, and reads them back through that of Liftbridge. The server's
-// address is in LIFTBRIDGE_ADDRESS, that of whoever serves NATS clients in NATS_ADDRESS: the server itself, or a NATS server that it is
-// attached to. It fails at the first answer that a program written for NATS would not expect.
+// Command nats uses streams through the unchanged Go client of NATS, and reads them back through the Liftbridge client.
+// The server's address is in LIFTBRIDGE_ADDRESS. NATS clients connect to NATS_ADDRESS, which is the server itself, or a
+// NATS server that it is attached to. It fails at the first answer that a program written for NATS would not expect.
 package main
 
 import (
@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"conformance/steps"
 
 	lift "github.com/liftbridge-io/go-liftbridge/v2"
 	"github.com/nats-io/nats.go"
@@ -30,45 +32,35 @@ type step struct {
 	run  func(ctx context.Context, clients clients) error
 }
 
-var steps = []step{
+var all = []step{
 	{"what is published is stored, with its headers", storePlain},
 	{"wildcards, in order", storeWildcard},
 	{"a request is a durable publish", publishDurably},
 	{"who responds to requests is not disturbed", respond},
 	{"of a queue group one subscriber gets each message", shareQueue},
 	{"a subscription ends after as many messages as wanted", unsubscribeAfter},
-	{"a request that nobody answers fails at once", requestNobody},
+	{"a request that absent answers fails at once", requestWithoutResponder},
 	{"what the API publishes is heard", hearStream},
 	{"an ack inbox that an API call names gets its acks", countAcks},
 	{"many messages, each once", storeMany},
 }
 
 func main() {
-	api, err := lift.Connect([]string{os.Getenv("LIFTBRIDGE_ADDRESS")})
-	if err != nil {
-		fail("connect to the API", err)
-	}
-	conn, err := nats.Connect("nats://" + os.Getenv("NATS_ADDRESS"))
-	if err != nil {
-		fail("connect to NATS", err)
-	}
-	for _, step := range steps {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
-		if err := step.run(ctx, clients{api, conn}); err != nil {
-			fail(step.name, err)
+	var clients clients
+	steps.Run("connect", patience, func(context.Context) (err error) {
+		if clients.lift, err = lift.Connect([]string{os.Getenv("LIFTBRIDGE_ADDRESS")}); err != nil {
+			return err
 		}
-		cancel()
-		fmt.Println("ok   ", step.name)
+		clients.nats, err = nats.Connect("nats://" + os.Getenv("NATS_ADDRESS"))
+		return err
+	})
+	for _, step := range all {
+		steps.Run(step.name, patience, func(ctx context.Context) error { return step.run(ctx, clients) })
 	}
-	fmt.Println("the Go client of NATS", nats.Version, "finds what it expects at", conn.ConnectedServerName())
+	fmt.Println("the Go client of NATS", nats.Version, "finds what it expects at", clients.nats.ConnectedServerName())
 }
 
-func fail(step string, err error) {
-	fmt.Println("FAIL ", step+":", err)
-	os.Exit(1)
-}
-
-// stored is the first messages of a stream, as soon as there are as many.
+// stored waits for the first messages of a stream and returns them.
 func (c clients) stored(ctx context.Context, stream string, count int) ([]*lift.Message, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -244,7 +236,7 @@ func shareQueue(_ context.Context, c clients) error {
 			return err
 		}
 	}
-	// Whatever was delivered to this connection comes before the answer to this.
+	// All messages delivered to this connection arrive before the answer to the flush.
 	if err := c.nats.Flush(); err != nil {
 		return err
 	}
@@ -294,8 +286,8 @@ func unsubscribeAfter(ctx context.Context, c clients) error {
 	return nil
 }
 
-func requestNobody(ctx context.Context, c clients) error {
-	if _, err := c.nats.RequestWithContext(ctx, "nobody.is.there", nil); !errors.Is(err, nats.ErrNoResponders) {
+func requestWithoutResponder(ctx context.Context, c clients) error {
+	if _, err := c.nats.RequestWithContext(ctx, "absent.is.there", nil); !errors.Is(err, nats.ErrNoResponders) {
 		return fmt.Errorf("want %v, got %v", nats.ErrNoResponders, err)
 	}
 	return nil

@@ -1,8 +1,9 @@
-//! The proof that a request was let through. Owns its making; never what the request does.
+//! The proof that a request passed authorization.
 
 use crate::Identity;
 
-/// A request together with who was allowed to make it. Only an [`Authorizer`](crate::Authorizer) makes one.
+/// A request that passed authorization, with the identity of the client that made it. Only an
+/// [`Authorizer`](crate::Authorizer) makes one for a client's request.
 #[derive(Clone, Debug)]
 pub struct Authorized<T> {
     request: T,
@@ -14,12 +15,12 @@ impl<T> Authorized<T> {
         Self { request, identity }
     }
 
-    /// A request the server makes on its own behalf, which no policy governs.
+    /// Wraps a request that the server makes on its own behalf. No access policy applies to it.
     pub fn internal(request: T) -> Self {
         Self::new(request, Identity::Internal)
     }
 
-    /// Who asked.
+    /// The identity of the client that made the request.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }

@@ -1,10 +1,10 @@
-//! The decision itself. Owns actions and their names in policies; never where requests come from.
+//! Decides whether a client may make a request, and names the actions as access policies do.
 
 use thiserror::Error;
 
 use crate::{Authorized, Identity};
 
-/// What a request wants to do, named as in access policies (behaviour spec, section 10).
+/// What a request wants to do. The names are those used in access policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
     /// Create a stream.
@@ -19,7 +19,7 @@ pub enum Action {
     PreferLeader,
     /// Choose which servers keep partitions.
     MoveReplicas,
-    /// Have a replica lead that may lack committed messages.
+    /// Elect a leader that may lack committed messages.
     ElectLeader,
     /// Pause partitions of a stream.
     PauseStream,
@@ -27,19 +27,19 @@ pub enum Action {
     SetStreamReadonly,
     /// Read from a stream.
     Subscribe,
-    /// Learn about brokers and streams.
+    /// List brokers and streams.
     FetchMetadata,
-    /// Learn about one partition from its leader.
+    /// Ask a partition's leader about the partition.
     FetchPartitionMetadata,
-    /// Write to a stream, one by one or pipelined.
+    /// Write to a stream, one message at a time or pipelined.
     Publish,
     /// Write to every stream on a subject.
     PublishToSubject,
-    /// Learn about the cluster's members and its partitions in trouble.
+    /// List the cluster's members and its partitions in trouble.
     ClusterStatus,
     /// Take a server out of the cluster.
     RemoveMember,
-    /// Learn why a partition commits or does not.
+    /// Find out why a partition commits messages or does not.
     ExplainPartition,
     /// Set a cursor.
     SetCursor,
@@ -49,13 +49,13 @@ pub enum Action {
     JoinConsumerGroup,
     /// Leave a consumer group.
     LeaveConsumerGroup,
-    /// Ask what to read as a member of a consumer group.
+    /// Ask which partitions to read as a member of a consumer group.
     FetchConsumerGroupAssignments,
-    /// Say that a consumer group's coordinator does not answer.
+    /// Report that a consumer group's coordinator does not answer.
     ReportConsumerGroupCoordinator,
-    /// Learn which consumer groups there are, and who in them reads what.
+    /// List the consumer groups and which member reads which partitions.
     DescribeConsumerGroups,
-    /// Learn what a server's master keys are called, or have them changed.
+    /// List the names of a server's master keys, or change the keys.
     MasterKeys,
 }
 
@@ -92,20 +92,20 @@ impl Action {
     }
 }
 
-/// The policy said no.
+/// The access policy does not allow the request.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("The client is not authorized to call {action} on resource {resource}")]
 pub struct Denied {
     /// The action's name.
     pub action: &'static str,
-    /// The stream, subject or `*` it was asked for.
+    /// The stream or subject the client asked for, or `*`.
     pub resource: String,
 }
 
-/// Decides who may do what.
+/// Decides whether a client may make a request.
 ///
-/// Without an access policy everybody who can connect may do everything; a server configured with one refuses to start
-/// until it can enforce it.
+/// Without an access policy every client that can connect may do everything. A server that is configured with a
+/// policy refuses to start until this version can enforce one.
 #[derive(Clone, Debug, Default)]
 pub struct Authorizer {
     _private: (),
@@ -117,7 +117,7 @@ impl Authorizer {
         Self::default()
     }
 
-    /// Lets `request` through as `identity`, or says why not. `resource` names what of the request is to be touched.
+    /// Authorizes `request` for `identity`. `resource` returns the stream or subject that the request concerns.
     ///
     /// # Errors
     /// [`Denied`] when the policy does not allow `action` on the resource.
@@ -132,7 +132,7 @@ impl Authorizer {
         Ok(Authorized::new(request, identity.clone()))
     }
 
-    /// Lets a question about `resource` through as `identity`, or says why not.
+    /// Authorizes a question about `resource` for `identity`.
     ///
     /// # Errors
     /// [`Denied`] when the policy does not allow `action` on the resource.

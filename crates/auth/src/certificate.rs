@@ -1,4 +1,4 @@
-//! From a client certificate to an identity. Owns which part of it is the name; never whether it is to be trusted.
+//! Reads a client's identity from its certificate. The caller verifies the certificate before.
 
 use std::sync::Arc;
 
@@ -7,9 +7,9 @@ use x509_parser::parse_x509_certificate;
 use crate::Identity;
 
 impl Identity {
-    /// Who a client certificate speaks for: its subject common name. The caller has verified the certificate.
+    /// The identity in a client certificate: its subject common name. The caller has verified the certificate.
     ///
-    /// A certificate without a common name, or with an empty one, speaks for nobody in particular.
+    /// A certificate without a common name, or with an empty one, gives [`Identity::Anonymous`].
     pub fn of_certificate(der: &[u8]) -> Self {
         let Ok((_, certificate)) = parse_x509_certificate(der) else { return Self::Anonymous };
         let mut names = certificate.subject().iter_common_name();
@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_certificate_speak_for_nobody() {
+    fn bytes_that_are_no_certificate_give_an_anonymous_identity() {
         let whole = certificate(Some("client1"));
         assert_eq!(Identity::of_certificate(&[]), Identity::Anonymous);
         for end in 0..whole.len() {

@@ -1,19 +1,19 @@
-//! Who is at the other end. Owns the kinds of identity; never how one is established.
+//! The identities a request can come from.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// Who a request comes from.
+/// The client or server that a request comes from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Identity {
-    /// Nobody in particular: no client certificate was asked for or given.
+    /// A client without a name: the server did not ask for a client certificate, or the client gave none.
     #[default]
     Anonymous,
     /// The subject common name of a verified client certificate.
     Certificate(Arc<str>),
-    /// The name of a user who has shown the password that belongs to it.
+    /// The name of a user that gave the right password.
     User(Arc<str>),
-    /// The server itself, for work of its own.
+    /// The server itself, for its own requests.
     Internal,
 }
 

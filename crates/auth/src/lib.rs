@@ -1,7 +1,7 @@
-//! Who asks and whether they may.
+//! Client identities and authorization.
 //!
-//! Owns identities and the proof that a request passed the gate: only this crate can make an [`Authorized`], and the
-//! broker accepts nothing else. It never knows gRPC, HTTP, raft or what is inside a message.
+//! Only this crate can make an [`Authorized`], the proof that a request passed authorization. The broker accepts no
+//! other requests. This crate does not depend on gRPC, HTTP, raft or the content of messages.
 
 mod authorized;
 mod authorizer;

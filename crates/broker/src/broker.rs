@@ -1,63 +1,76 @@
-//! The broker's handle: what the edges call. Owns its making; each operation has a file of its own.
+//! The handle through which gRPC, HTTP and NATS call the broker. Each operation has a file of its own.
 
 use std::sync::Arc;
 
 use liftbridge_types::BrokerId;
 
-use crate::asked_change::Patience;
-use crate::clock::SystemClock;
-use crate::config::{BrokerConfig, StartError};
+use crate::cluster::Patience;
 use crate::node::Node;
-use crate::start::{Start, begin_node};
 
 /// A running broker. Cheap to clone; every clone is the same broker.
 #[derive(Clone, Debug)]
 pub struct Broker {
     pub(crate) node: Arc<Node>,
-    /// How long whoever asks through this handle waits.
+    /// How long a caller of this handle waits for an answer.
     pub(crate) patience: Patience,
 }
 
+/// What operators ask of a broker: about members, leaders, replicas and keys. See [`Broker::admin`].
+#[derive(Clone, Copy, Debug)]
+pub struct AdminCalls<'a> {
+    pub(crate) broker: &'a Broker,
+    pub(crate) node: &'a Arc<Node>,
+}
+
+/// Stores and fetches cursors, and the positions of consumer groups. See [`Broker::cursors`].
+#[derive(Clone, Copy, Debug)]
+pub struct CursorCalls<'a> {
+    pub(crate) broker: &'a Broker,
+    pub(crate) node: &'a Arc<Node>,
+}
+
+/// What members of consumer groups ask of a broker. See [`Broker::groups`].
+#[derive(Clone, Copy, Debug)]
+pub struct GroupCalls<'a> {
+    pub(crate) broker: &'a Broker,
+    pub(crate) node: &'a Arc<Node>,
+}
+
 impl Broker {
-    /// Opens or founds the metadata and every partition, and starts serving them.
-    ///
-    /// # Errors
-    /// When the metadata cannot be read back or the volume not be used. A partition that cannot be opened is no reason: it
-    /// is offline and says why.
-    pub async fn start(config: BrokerConfig) -> Result<Self, StartError> {
-        let (broker, start) = Self::begin(config).await?;
-        start.finish().await?;
-        Ok(broker)
-    }
-
-    /// Opens or founds the metadata, which takes no other server but for one that joins. The broker can be asked what it knows from
-    /// then on; it has no partition open and takes nothing in before [`Start::finish`] has returned.
-    ///
-    /// # Errors
-    /// When the metadata cannot be read back or the volume not be used.
-    pub async fn begin(config: BrokerConfig) -> Result<(Self, Start), StartError> {
-        let (node, start) = begin_node(config, Arc::new(SystemClock::new())).await?;
-        Ok((Self::of(node), start))
-    }
-
     /// The handle on a node.
     pub(crate) fn of(node: Arc<Node>) -> Self {
         Self { node, patience: Patience::Unsaid }
     }
 
-    /// This broker's id: the stored one, whatever was configured later.
+    /// The calls of the room `admin`.
+    pub fn admin(&self) -> AdminCalls<'_> {
+        AdminCalls { broker: self, node: &self.node }
+    }
+
+    /// The calls of the room `read/cursors`.
+    pub fn cursors(&self) -> CursorCalls<'_> {
+        CursorCalls { broker: self, node: &self.node }
+    }
+
+    /// The calls of the room `read/groups`.
+    pub fn groups(&self) -> GroupCalls<'_> {
+        GroupCalls { broker: self, node: &self.node }
+    }
+
+    /// This broker's id. The id stored on the volume wins over an id that was configured later.
     pub fn id(&self) -> &BrokerId {
-        &self.node.id
+        &self.node.member.id
     }
 
-    /// The id of its cluster, which no other cluster has.
+    /// The id of its cluster. No other cluster has the same one.
     pub fn cluster_id(&self) -> String {
-        self.node.metadata.state().cluster_id().to_owned()
+        self.node.member.metadata.state().cluster_id().to_owned()
     }
 
-    /// Waits until the cluster has no place for this server any more; why, in one line. Whoever runs it should stop then.
+    /// Waits until this server must stop, for example because it was removed from the cluster. Returns the reason in
+    /// one line. The caller should then stop the server.
     pub async fn expelled(&self) -> String {
-        self.node.expelled().await
+        self.node.member.expelled().await
     }
 }
 

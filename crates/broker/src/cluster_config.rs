@@ -1,5 +1,4 @@
-//! What a broker is told about being one of several. Owns the defaults, which are those of a server alone; never where they
-//! were configured.
+//! The settings of a broker as a member of a cluster. The defaults are those of a server that is alone.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,14 +11,15 @@ use liftbridge_types::BrokerId;
 
 use crate::peers::{NoPeers, Peers};
 
-/// What is known of a cluster whose members nobody has named.
+/// What discovery found out about a cluster whose members are not configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// There is one, and this is where some of its members can be asked; nowhere, if they listen to no other servers.
+    /// A cluster exists. These are the addresses of members that can be asked; empty if its members accept no links
+    /// from other servers.
     Members(Vec<String>),
-    /// Nobody answers who belongs to one.
-    Nobody,
-    /// Nobody could be asked.
+    /// No member of a cluster answered.
+    NoCluster,
+    /// The search itself failed, so it is not known whether a cluster exists.
     Unknown {
         /// Why not.
         reason: String,
@@ -32,37 +32,39 @@ pub trait Discovery: fmt::Debug + Send + Sync + 'static {
     fn find(&self) -> Pin<Box<dyn Future<Output = Found> + Send + '_>>;
 }
 
-/// What a broker is told about being one of several.
+/// The settings of a broker as a member of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
-    /// The way to the other servers.
+    /// The links to the other servers.
     pub peers: Arc<dyn Peers>,
-    /// Where other servers reach this one; `None` when it listens to none.
+    /// The address at which other servers reach this one; `None` if it accepts no links.
     pub peer_address: Option<String>,
-    /// The name of the cluster people chose.
+    /// The name of the cluster, which its operators choose.
     pub namespace: String,
-    /// Whom a server without a past asks to be let in; nobody = it founds a cluster.
+    /// The servers that a server with an empty data directory asks to let it in. If this is empty and there is no
+    /// `discovery`, the server founds a cluster.
     pub join: Vec<String>,
-    /// Finds whom to ask where `join` names nobody.
+    /// Finds servers to ask if `join` is empty.
     pub discovery: Option<Arc<dyn Discovery>>,
-    /// Whether a server without a past founds the cluster although there are others to ask.
+    /// Whether a server with an empty data directory founds the cluster if the servers it asks know of none.
     pub founds: bool,
-    /// The servers that are to found the cluster together, this one among them, if they are named.
+    /// The servers that found the cluster together, including this one; empty if they are not configured.
     pub founders: BTreeSet<BrokerId>,
-    /// The place this server shares its fate with, if that is known.
+    /// The rack or zone whose failure also takes down this server, if it is known.
     pub rack: Option<String>,
-    /// How long a broker may give no sign of life, at most [`SESSION_TIMEOUT_MAX`]. Each is given its own.
+    /// How long the controller waits for a heartbeat of this broker before it fences it, at most
+    /// [`SESSION_TIMEOUT_MAX`]. Each broker has its own timeout.
     pub session_timeout: Duration,
     /// How many servers vote on the metadata; `None` = all.
     pub voters_max: Option<usize>,
-    /// How long a replica may lag behind and count as in sync.
+    /// How long a replica may lag behind and still count as in sync.
     pub replica_lag_max: Duration,
-    /// Whether a partition that lost all in-sync replicas gets a leader that may lack what was committed.
+    /// Whether a partition that lost all in-sync replicas gets a leader that may lack committed records.
     pub unclean_elections: bool,
 }
 
 impl ClusterConfig {
-    /// How long this broker trusts an answer to a sign of life: never longer than the controller waits for it.
+    /// How long this broker relies on an answered heartbeat: never longer than the controller waits for a new one.
     pub(crate) fn session_timeout(&self) -> Duration {
         self.session_timeout.min(SESSION_TIMEOUT_MAX)
     }

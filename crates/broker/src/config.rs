@@ -1,50 +1,49 @@
-//! What a broker is started with. Owns the bounds and their defaults; never where they were configured.
+//! The settings that a broker starts with: limits and their defaults. The configuration file is read elsewhere.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use liftbridge_commitlog::{KeyRing, LogOptions, MasterKey, Volume};
-use liftbridge_types::{BrokerId, StreamSettings};
-use thiserror::Error;
+use liftbridge_metadata_raft::ActivityEvent;
+use liftbridge_partition::{HostConfig, PartitionLinks, StreamMetrics};
+use liftbridge_types::{AckPolicy, BrokerId, StreamSettings};
 
-use crate::activity::ActivityConfig;
 use crate::cluster_config::ClusterConfig;
-use crate::cursors::CursorsConfig;
-use crate::groups::GroupTimeouts;
-use crate::scrubbing::ScrubConfig;
-use crate::traffic::StreamMetrics;
 
-/// Where master keys come from.
+/// A place to read master keys from.
 pub trait KeySource: Send + Sync + fmt::Debug {
-    /// The keys there are now, the one for what is new last. May block.
+    /// Reads the current master keys. The last one encrypts new data. May block.
     ///
     /// # Errors
-    /// Why they cannot be had, in a line that shows none.
+    /// Returns the reason in one line if the keys cannot be read. The line contains no key.
     fn read(&self) -> Result<Vec<MasterKey>, String>;
 }
 
-/// What a broker is started with.
+/// The settings that a broker starts with.
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
-    /// Where everything is kept; the caller has made sure that no other process uses it.
+    /// The storage for all data. The caller makes sure that no other process uses it.
     pub volume: Arc<dyn Volume>,
-    /// The id to use when this volume has none yet; an id that was stored before wins.
+    /// The id to use if this volume has none yet. An id that is already stored wins.
     pub server_id: BrokerId,
     /// The host clients are told to reach this broker at.
     pub advertised_host: String,
     /// The port clients are told to reach this broker at.
     pub advertised_port: u16,
-    /// What applies to streams whose creator did not say otherwise.
+    /// The settings of streams whose creator did not set them.
     pub stream_defaults: StreamSettings,
-    /// How logs are kept in what the settings of a stream do not say, such as how densely they are indexed.
+    /// Options of the logs that are not stream settings, such as how densely the logs are indexed.
     pub log_options: LogOptions,
-    /// The master keys of what is encrypted. Where streams are by default, the metadata is, too.
+    /// The master keys for encrypted data. If streams are encrypted by default, the metadata is encrypted, too.
     pub keys: KeyRing,
-    /// Where the master keys are read again when they are to change; `None` = they stay.
+    /// The source from which master keys are read again on request; `None` = they cannot change while the broker
+    /// runs.
     pub key_source: Option<Arc<dyn KeySource>>,
-    /// In which boot of the machine this is, one line; `None` = not known. In the same one, what was written is there even if it
-    /// was never synced, whatever became of the process.
+    /// Identifies the current boot of the machine, in one line; `None` = unknown. If the machine has not rebooted
+    /// since the last run, everything that was written is still there, even if it was never synced and however the
+    /// process ended.
     pub boot_id: Option<String>,
     /// Most messages in one batch (`batch.max.messages`), at least 1.
     pub batch_messages_max: usize,
@@ -52,39 +51,39 @@ pub struct BrokerConfig {
     pub batch_time_max: Duration,
     /// Most bytes of key, value and headers in one message (`clustering.replication.max.bytes`).
     pub message_bytes_max: usize,
-    /// Most bytes of messages that wait to be stored, over all partitions (`limits.admission.bytes`); publishers beyond it
-    /// wait.
+    /// Most bytes of messages that wait to be stored, over all partitions (`limits.admission.bytes`). Beyond that,
+    /// publishers wait.
     pub admission_bytes_max: usize,
-    /// Most bytes of the newest messages kept in memory for readers near the end, over all partitions.
+    /// Most bytes of the newest messages kept in memory for subscribers near the end of a log, over all partitions.
     pub tail_bytes_max: usize,
-    /// Most bytes of batches that subscriptions have read and not yet delivered, over all of them (`limits.read.bytes`). Beyond
-    /// it each holds a few records, at least one.
+    /// Most bytes of batches that subscriptions have read and not yet delivered, over all subscriptions
+    /// (`limits.read.bytes`). Beyond that, each subscription holds only a few records, at least one.
     pub read_bytes_max: usize,
     /// Most subscriptions at once.
     pub subscriptions_max: usize,
-    /// Threads that append and sync; as many partitions are written at the same time.
+    /// Threads that append and sync. This is also how many partitions can be written at the same time.
     pub log_workers: usize,
-    /// Threads that compact logs; as many are compacted at the same time.
+    /// Threads that compact logs. This is also how many logs can be compacted at the same time.
     pub compactors: usize,
-    /// How what is stored is searched for damage; `None` = readers find it.
+    /// How stored data is scrubbed for damage; `None` = damage is found only when data is read.
     pub scrub: Option<ScrubConfig>,
-    /// Metadata commands after which a snapshot is taken.
+    /// The number of metadata commands after which a snapshot is taken.
     pub snapshot_threshold: u64,
-    /// Snapshots kept.
+    /// The number of snapshots kept.
     pub snapshot_retain: usize,
     /// Time without a publish or a read after which a partition's files and caches are closed.
     pub park_after: Duration,
-    /// Most bytes of one partition that are on their way to one follower and not confirmed; at least one batch is.
+    /// Most bytes of one partition that are sent to one follower and not yet confirmed. One batch is always allowed.
     pub replica_window_bytes: usize,
     /// How long members of consumer groups and their coordinators wait for each other.
     pub group_timeouts: GroupTimeouts,
-    /// How cursors are kept.
+    /// How cursors are stored.
     pub cursors: CursorsConfig,
-    /// How what happens to the cluster is published; `None` = it is not.
+    /// How cluster events are published as activity; `None` = they are not.
     pub activity: Option<ActivityConfig>,
-    /// For which streams there are metrics of their own (`metrics.streams`).
+    /// Which streams have metrics of their own (`metrics.streams`).
     pub stream_metrics: StreamMetrics,
-    /// Being one of several.
+    /// The settings as a member of a cluster.
     pub cluster: ClusterConfig,
 }
 
@@ -122,33 +121,87 @@ impl BrokerConfig {
             cluster: ClusterConfig::default(),
         }
     }
+
+    /// The part of these settings that the partitions need.
+    pub(crate) fn of_partitions(&self) -> HostConfig {
+        HostConfig {
+            volume: Arc::clone(&self.volume),
+            links: Arc::clone(&self.cluster.peers) as Arc<dyn PartitionLinks>,
+            log_options: self.log_options,
+            keys: self.keys.clone(),
+            boot_id: self.boot_id.clone(),
+            batch_messages_max: self.batch_messages_max,
+            batch_time_max: self.batch_time_max,
+            message_bytes_max: self.message_bytes_max,
+            admission_bytes_max: self.admission_bytes_max,
+            tail_bytes_max: self.tail_bytes_max,
+            read_bytes_max: self.read_bytes_max,
+            subscriptions_max: self.subscriptions_max,
+            log_workers: self.log_workers,
+            compactors: self.compactors,
+            scrub_bytes_per_second: self.scrub.unwrap_or_default().bytes_per_second,
+            park_after: self.park_after,
+            replica_window_bytes: self.replica_window_bytes,
+            replica_lag_max: self.cluster.replica_lag_max,
+            stream_metrics: self.stream_metrics,
+        }
+    }
 }
 
-/// A broker could not be started. Each text is one line that says what to do.
-#[derive(Debug, Error)]
-pub enum StartError {
-    /// The metadata log could not be opened.
-    #[error("cannot open the metadata log: {reason}")]
-    Metadata {
-        /// Why, and what to do.
-        reason: String,
-    },
-    /// The server was not let into the cluster.
-    #[error("failed to join metadata Raft group: {reason}")]
-    Join {
-        /// Why, and what to do.
-        reason: String,
-    },
-    /// A cluster has answered that it does not let the server in.
-    #[error("failed to join metadata Raft group: {reason}")]
-    Refused {
-        /// Why, and what to do.
-        reason: String,
-    },
-    /// The data directory could not be read or written.
-    #[error("cannot use the data directory: {reason}")]
-    Storage {
-        /// Why, and what to do.
-        reason: String,
-    },
+/// How stored data is scrubbed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScrubConfig {
+    /// Most bytes read in a second, at least 1.
+    pub bytes_per_second: u64,
+    /// Time from the beginning of one round to the beginning of the next. If a round takes longer, the next one
+    /// follows at once.
+    pub interval: Duration,
+}
+
+impl Default for ScrubConfig {
+    fn default() -> Self {
+        Self { bytes_per_second: 16 * 1024 * 1024, interval: Duration::from_secs(7 * 24 * 60 * 60) }
+    }
+}
+
+/// How long members and their coordinator wait for each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupTimeouts {
+    /// How long a member may be silent before it is put out of its group.
+    pub consumer: Duration,
+    /// How long members wait for their coordinator before they report it.
+    pub coordinator: Duration,
+}
+
+impl Default for GroupTimeouts {
+    fn default() -> Self {
+        Self { consumer: Duration::from_secs(15), coordinator: Duration::from_secs(15) }
+    }
+}
+
+/// How cursors are kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CursorsConfig {
+    /// The number of partitions of the stream when it is created; 0 = it is not created.
+    pub partitions: u32,
+    /// The number of replicas of each partition. In a smaller cluster, every broker has one.
+    pub replicas: u32,
+}
+
+impl Default for CursorsConfig {
+    /// No cursors.
+    fn default() -> Self {
+        Self { partitions: 0, replicas: 3 }
+    }
+}
+
+/// How activity is published.
+#[derive(Clone, Copy, Debug)]
+pub struct ActivityConfig {
+    /// How long publishing one event may take.
+    pub publish_timeout: Duration,
+    /// Which acknowledgement to wait for before the next event is published.
+    pub ack_policy: AckPolicy,
+    /// Encodes an event for clients.
+    pub encode: fn(&ActivityEvent) -> Bytes,
 }

@@ -1,58 +1,45 @@
-//! The way to the other servers of the cluster, as this broker wants it. Owns the questions and answers; never sockets or
-//! how a message is encoded: whoever implements [`Peers`] knows these.
+//! What this broker needs from the links to the other servers of the cluster: the calls and their answers. An
+//! implementation of [`Peers`] provides the sockets and the encoding.
 //!
-//! What comes in from others enters the broker through the [`PeerInbox`] it opens.
+//! Calls of other servers reach the broker through the [`PeerInbox`] that it opens.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::ops::{Range, RangeInclusive};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_metadata_raft::{Command, LogIndex, Rejection};
-use liftbridge_replication::Message;
-use liftbridge_types::{BrokerId, BrokerIncarnation, GroupId, Offset, PartitionId, StreamId};
+use liftbridge_metadata_raft::{Command, Heartbeat, HeartbeatAnswer, LogIndex, Rejection};
+use liftbridge_partition::{PartitionLinks, PartitionMessage, Publish, PublishError, PublishReply};
+use liftbridge_types::{BrokerId, GroupId, Offset, PartitionId, StreamId};
 use thiserror::Error;
 use tokio::time::Instant;
 
-use crate::errors::PublishError;
-use crate::publish_reply::PublishReply;
-use crate::requests::Publish;
+use crate::read::{CursorError, FetchCursor, FoundCursor, SetCursor};
 
-/// The answer to a call of another server, some time. Dropping it is always safe: what was asked may happen all the same.
+/// The future answer to a call to another server. Dropping it is always safe, but the other server may still do what
+/// it was asked.
 pub type PeerCall<'a, T> = Pin<Box<dyn Future<Output = Result<T, PeerError>> + Send + 'a>>;
 
-/// What this broker answers to a call of another server, some time. Dropped when the caller waits no longer.
+/// The future answer of this broker to a call of another server. It is dropped when the caller stops waiting.
 pub type PeerAnswer<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// A message between the leader and a follower of one partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionMessage {
-    /// The stream, in this life of its name.
-    pub stream: StreamId,
-    /// The partition.
-    pub partition: PartitionId,
-    /// What is said.
-    pub message: Message,
-}
-
-/// A call did not come to an answer.
+/// A call got no answer.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PeerError {
-    /// It was not sent: asking again does no harm.
+    /// The call was not sent. It is safe to try again.
     #[error("cannot reach `{peer}`: {reason}")]
     NotSent {
-        /// Whom it was for: a broker or an address.
+        /// The broker or address that was called.
         peer: String,
-        /// Why not.
+        /// The reason.
         reason: String,
     },
-    /// It was sent, and nobody can say what became of it.
+    /// The call was sent, and it is not known whether the other server carried it out.
     #[error("no answer from `{peer}`: {reason}")]
     Unknown {
-        /// Whom it was for: a broker or an address.
+        /// The broker or address that was called.
         peer: String,
         /// Why there is no answer.
         reason: String,
@@ -64,178 +51,148 @@ pub enum PeerError {
 pub struct Join {
     /// Its id.
     pub broker_id: BrokerId,
-    /// Its data directory.
+    /// The id of its data directory.
     pub directory_id: String,
-    /// Where the others reach it.
+    /// The address at which other servers reach it.
     pub peer_address: String,
     /// Its namespace, which must be that of the cluster.
     pub namespace: String,
     /// The cluster it belongs to, if it knows.
     pub cluster_id: Option<String>,
-    /// Its number in the metadata's raft group, if a cluster gave it one.
+    /// Its id in the metadata's raft group, if a cluster gave it one.
     pub raft_id: Option<u64>,
     /// The feature levels it understands.
     pub feature_levels: RangeInclusive<u32>,
 }
 
-/// What a server is told that asks to be let in.
+/// The answer to a server that asks to be let in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JoinAnswer {
-    /// It is a member.
+    /// The server is a member.
     Accepted {
-        /// Its number in the metadata's raft group.
+        /// Its id in the metadata's raft group.
         raft_id: u64,
-        /// The cluster.
+        /// The id of the cluster.
         cluster_id: String,
-        /// The other members that can be reached, and where.
+        /// The other members that can be reached, with their addresses.
         peers: BTreeMap<BrokerId, String>,
     },
-    /// It is not let in: why, and what to do.
+    /// The server is not let in. The reason says what to do.
     Refused {
         /// The reason.
         reason: String,
     },
-    /// It was a member, and was removed.
+    /// The server was a member and was removed.
     Removed,
-    /// Another server decides: ask there.
+    /// Another server is the controller and decides. Ask that one.
     AskController {
-        /// Where.
+        /// The address of the controller.
         address: String,
     },
-    /// Nobody decides at the moment: ask again later.
+    /// There is no controller at the moment. Ask again later.
     NoController,
-    /// Whoever was asked is no member itself: it starts.
+    /// The server that was asked is starting and is not a member itself.
     Starting,
 }
 
-/// A sign of life.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heartbeat {
-    /// Whose.
-    pub broker_id: BrokerId,
-    /// Which of its lives.
-    pub incarnation: BrokerIncarnation,
-    /// How much of the metadata it has carried out.
-    pub applied: LogIndex,
-}
-
-/// What a controller says to a sign of life.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HeartbeatAnswer {
-    /// The session goes on, for its timeout from when this sign of life was given.
-    Alive,
-    /// It is heard, but fenced: it leads nothing until it is not.
-    Fenced,
-    /// There is a later life of this broker.
-    Superseded,
-    /// It is no member any more.
-    Removed,
-    /// Whoever was asked is not the controller.
-    NotController,
-}
-
-/// What became of a command that another server proposed for this one.
+/// The result of a command that another server proposed for this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProposeAnswer {
-    /// It is agreed on, at this index.
+    /// The command was committed at this index.
     Agreed(LogIndex),
-    /// It is agreed that it cannot be carried out.
+    /// The command was committed, but the metadata rejected it.
     Rejected(Rejection),
-    /// Whoever was asked is not the controller; nothing was proposed.
+    /// The server that was asked is not the controller. It proposed nothing.
     NotController,
-    /// Nothing was proposed, for want of room or of a majority.
+    /// Nothing was proposed: too many proposals wait, the command is too large, or the metadata log failed.
     Refused {
         /// The reason.
         reason: String,
     },
-    /// It was proposed, and nobody can say what became of it.
+    /// The command was proposed, and it is not known whether it was committed.
     Unknown,
 }
 
-/// How far a partition goes, as whoever leads it says.
+/// The end of a partition's log, as its leader knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionExtent {
-    /// The offset that the next message gets.
+    /// The offset of the next message.
     pub log_end: Offset,
-    /// The messages that were given to the member which reads it for a consumer group now; `None` = nobody does.
+    /// The messages given to the member that currently reads the partition for a consumer group; `None` = no member
+    /// reads it.
     pub given: Option<Range<Offset>>,
 }
 
-/// A consumer group begins to read a partition, or does so again.
+/// A consumer group begins to read a partition, or begins again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PositionCorrection {
     /// The group.
     pub group: GroupId,
-    /// The stream, in this life of its name.
+    /// The stream's id. A new stream of the same name has another one.
     pub stream: StreamId,
     /// The partition.
     pub partition: PartitionId,
-    /// Where it ends, if the group wants to read on beyond that. Then a stored position beyond it is moved.
+    /// The end of the partition's log, if the group's position is beyond it. Then a stored position beyond it is
+    /// moved back.
     pub log_end: Option<Offset>,
-    /// The message that the group processes next then, or if nothing is stored.
+    /// The message that the group processes next if its stored position was moved back, or if none is stored.
     pub goes_on_at: Offset,
 }
 
-/// Partitions that a consumer group's members are to read and do not.
+/// Partitions assigned to members of a consumer group that do not read them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnreadPartitions {
     /// The group.
     pub group: GroupId,
-    /// The partitions, each with its stream in this life of its name.
+    /// The partitions, each with its stream's id.
     pub partitions: Vec<(StreamId, PartitionId)>,
 }
 
-/// Where a consumer group is, as far as the cluster knows.
+/// The stored position of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoredPosition {
-    /// It processes this message next.
+    /// The group processes this message next.
     Next(Offset),
-    /// Nothing is stored.
+    /// No position is stored.
     Nowhere,
-    /// Whoever was asked does not keep it, or could not store it.
+    /// The server that was asked does not keep the position, or could not store it.
     Unknown,
 }
 
 /// The other servers.
 ///
-/// Nothing here waits but the calls that return a future. A link to a peer comes up and goes down by itself; each change is
-/// told to the broker through [`PeerInbox::on_link`].
-pub trait Peers: fmt::Debug + Send + Sync + 'static {
-    /// Says who this broker is, and which cluster it belongs to as soon as it belongs to one. Nobody is called and nobody is
-    /// answered before. What was said first stays.
+/// Only the calls that return a future wait. Links to other servers open and close by themselves. Each change is
+/// reported to the broker through [`PeerInbox::on_link`].
+pub trait Peers: PartitionLinks {
+    /// Sets the id of this broker, and the id of its cluster as soon as it belongs to one. No server is called or
+    /// answered before the first of these calls. Ids that were set once do not change.
     fn introduce(&self, id: &BrokerId, cluster_id: Option<&str>);
 
-    /// From now on what other servers say goes to `inbox`. Before, they are told to ask again.
+    /// From now on calls of other servers go to `inbox`. Before that, other servers are told to ask again.
     fn open(&self, inbox: Arc<dyn PeerInbox>);
 
-    /// Who has asked before that to be let into a cluster, and belongs to none; nobody, where nobody can ask.
+    /// The servers that asked to be let into a cluster and belong to none. Empty if servers cannot ask this one.
     fn newcomers(&self) -> BTreeSet<BrokerId> {
         BTreeSet::new()
     }
 
-    /// From now on these are the other servers, each at its address: links to them are begun, moved and ended as it takes.
+    /// Sets the other servers and their addresses. Links are opened, moved and closed to match.
     fn set_peers(&self, peers: &BTreeMap<BrokerId, String>);
 
-    /// Sends a message of the metadata's raft group, ahead of any other. It may be lost.
+    /// Sends a message of the metadata's raft group, ahead of all other messages. It may be lost.
     fn send_metadata(&self, to: &BrokerId, message: Bytes);
 
-    /// Sends a message. It may be lost, and more so if the peer is slow or its link is down: whoever needs to know asks again.
-    /// Messages of one partition to one peer that arrive do so in the order they were sent.
-    fn send(&self, to: &BrokerId, message: PartitionMessage);
-
-    /// Whether there is a link to the peer.
-    fn is_linked(&self, to: &BrokerId) -> bool;
-
-    /// Has the metadata's controller `to` propose a command.
+    /// Asks the controller `to` to propose a command.
     fn propose(&self, to: &BrokerId, command: Command, patience: Duration) -> PeerCall<'_, ProposeAnswer>;
 
     /// Asks the server at `address` to be let into the cluster.
     fn join(&self, address: &str, request: Join) -> PeerCall<'_, JoinAnswer>;
 
-    /// Gives the controller `to` a sign of life.
+    /// Sends a heartbeat to the controller `to`.
     fn heartbeat(&self, to: &BrokerId, heartbeat: Heartbeat) -> PeerCall<'_, HeartbeatAnswer>;
 
-    /// Asks `to`, which leads the partition, how far it goes, and what of it the group was given; `None` when it does not lead it.
+    /// Asks the partition's leader `to` for the log end, and for what the group was given. `None` if `to` does not
+    /// lead the partition.
     fn extent(
         &self,
         to: &BrokerId,
@@ -243,48 +200,81 @@ pub trait Peers: fmt::Debug + Send + Sync + 'static {
         group: Option<GroupId>,
     ) -> PeerCall<'_, Option<PartitionExtent>>;
 
-    /// Has `to`, which keeps a group's position, write it down if there is none, and correct it if it cannot be.
+    /// Asks `to`, which keeps a group's position, to store the position if there is none, and to correct an
+    /// impossible one.
     fn correct_position(&self, to: &BrokerId, correction: PositionCorrection) -> PeerCall<'_, StoredPosition>;
 
-    /// Tells `to`, which coordinates the group, what is led here and not read.
+    /// Asks `to`, which leads the cursor's partition, to set a cursor for a client of this server. `known` is the id
+    /// of the stream that has the name now.
+    fn set_cursor(
+        &self,
+        to: &BrokerId,
+        set: SetCursor,
+        known: Option<StreamId>,
+        patience: Duration,
+    ) -> PeerCall<'_, Result<(), CursorError>>;
+
+    /// Asks `to`, which leads the cursor's partition, to look up a cursor for a client of this server.
+    fn fetch_cursor(
+        &self,
+        to: &BrokerId,
+        fetch: FetchCursor,
+        known: Option<StreamId>,
+        patience: Duration,
+    ) -> PeerCall<'_, Result<FoundCursor, CursorError>>;
+
+    /// Tells `to`, which coordinates the group, which partitions led here are not read.
     fn tell_unread(&self, to: &BrokerId, unread: UnreadPartitions) -> PeerCall<'_, ()>;
 
-    /// Hands a message to the broker that leads its partition. Whoever cannot be reached refuses with `NotLeader`.
+    /// Forwards a message to the broker that leads its partition. If that broker cannot be reached, the reply is
+    /// `NotLeader`.
     fn publish(&self, to: &BrokerId, request: Publish, reply: PublishReply);
 }
 
-/// Where what other servers say goes. They have proven who they are.
+/// Receives the calls and messages of other servers. Their identity is already verified.
 pub trait PeerInbox: Send + Sync + 'static {
-    /// A message about a partition. Must not wait for anything.
+    /// A message about a partition. Must not block.
     fn on_partition_message(&self, from: &BrokerId, message: PartitionMessage);
 
-    /// A message of the metadata's raft group. Must not wait for anything.
+    /// A message of the metadata's raft group. Must not block.
     fn on_metadata_message(&self, from: &BrokerId, message: Bytes);
 
-    /// From now on messages get through to and from a peer (what was said before may be lost), or they do not. The two
-    /// alternate. Must not wait for anything.
+    /// The link to a peer opened or closed. Messages sent before it opened may be lost. Calls with `true` and `false`
+    /// alternate. Must not block.
     fn on_link(&self, peer: &BrokerId, is_up: bool);
 
     /// A server asks to be let into the cluster.
     fn join(&self, request: Join) -> PeerAnswer<'_, JoinAnswer>;
 
-    /// A broker gives a sign of life.
+    /// A broker sends a heartbeat.
     fn heartbeat(&self, heartbeat: Heartbeat) -> PeerAnswer<'_, HeartbeatAnswer>;
 
-    /// How far a partition goes that is led here; `None` when it is not. Must not wait for anything.
+    /// The log end of a partition that is led here; else `None`. Must not block.
     fn extent(&self, partition: (StreamId, PartitionId), group: Option<&GroupId>) -> Option<PartitionExtent>;
 
-    /// A group begins to read whose position is kept here: there may be none yet, or one that cannot be.
+    /// A group whose position is kept here begins to read. The position may be missing or impossible.
     fn correct_position(&self, correction: PositionCorrection) -> PeerAnswer<'_, StoredPosition>;
 
-    /// Members of a group that is coordinated here do not read what they are to. Must not wait for anything.
+    /// A client of another server sets a cursor. Refused if the cursor is not kept here. `known` is the id of the
+    /// stream that has the name now.
+    fn set_cursor(&self, set: SetCursor, known: Option<StreamId>) -> PeerAnswer<'_, Result<(), CursorError>>;
+
+    /// A client of another server looks up a cursor. Refused if the cursor is not kept here.
+    fn fetch_cursor(
+        &self,
+        fetch: FetchCursor,
+        known: Option<StreamId>,
+    ) -> PeerAnswer<'_, Result<FoundCursor, CursorError>>;
+
+    /// Members of a group that is coordinated here do not read partitions assigned to them. Must not block.
     fn on_unread(&self, unread: UnreadPartitions);
 
-    /// Another server has a command proposed.
+    /// Another server asks this one to propose a command.
     fn propose(&self, command: Command) -> PeerAnswer<'_, ProposeAnswer>;
 
-    /// Another server hands over a message for a partition that is led here, and never on to a third; it came `at`. Waits while
-    /// nothing is let in, and for a moment while the partition is not led here yet.
+    /// Another server forwards a message for a partition that is led here. It arrived `at`. It is never forwarded to
+    /// a third server. Waits while the partition accepts nothing, and for a moment if this broker does not lead it
+    /// yet.
     fn publish(&self, request: Publish, reply: PublishReply, at: Instant) -> PeerAnswer<'_, ()>;
 }
 
@@ -299,6 +289,14 @@ impl NoPeers {
     }
 }
 
+impl PartitionLinks for NoPeers {
+    fn send(&self, _to: &BrokerId, _message: PartitionMessage) {}
+
+    fn is_linked(&self, _to: &BrokerId) -> bool {
+        false
+    }
+}
+
 impl Peers for NoPeers {
     fn introduce(&self, _id: &BrokerId, _cluster_id: Option<&str>) {}
 
@@ -307,12 +305,6 @@ impl Peers for NoPeers {
     fn set_peers(&self, _peers: &BTreeMap<BrokerId, String>) {}
 
     fn send_metadata(&self, _to: &BrokerId, _message: Bytes) {}
-
-    fn send(&self, _to: &BrokerId, _message: PartitionMessage) {}
-
-    fn is_linked(&self, _to: &BrokerId) -> bool {
-        false
-    }
 
     fn propose(&self, to: &BrokerId, _command: Command, _patience: Duration) -> PeerCall<'_, ProposeAnswer> {
         Self::unreachable(to.as_str())
@@ -336,6 +328,26 @@ impl Peers for NoPeers {
     }
 
     fn correct_position(&self, to: &BrokerId, _correction: PositionCorrection) -> PeerCall<'_, StoredPosition> {
+        Self::unreachable(to.as_str())
+    }
+
+    fn set_cursor(
+        &self,
+        to: &BrokerId,
+        _set: SetCursor,
+        _known: Option<StreamId>,
+        _patience: Duration,
+    ) -> PeerCall<'_, Result<(), CursorError>> {
+        Self::unreachable(to.as_str())
+    }
+
+    fn fetch_cursor(
+        &self,
+        to: &BrokerId,
+        _fetch: FetchCursor,
+        _known: Option<StreamId>,
+        _patience: Duration,
+    ) -> PeerCall<'_, Result<FoundCursor, CursorError>> {
         Self::unreachable(to.as_str())
     }
 

@@ -1,21 +1,20 @@
-//! What can be asked of the broker and what it answers, in the domain's words. Owns the requests; never a wire format.
+//! The requests to the broker and its answers, independent of any wire format.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_commitlog::Record;
+use liftbridge_partition::{EventTimes, StartPosition, StopPosition};
 use liftbridge_types::{
-    AckPolicy, BrokerId, Compression, ConsumerId, GroupEpoch, GroupId, Message, Offset, PartitionId, SettingOverrides,
-    StreamName, StreamSetting, Subject, Timestamp,
+    AckPolicy, BrokerId, ConsumerId, GroupEpoch, GroupId, Message, Offset, PartitionId, SettingOverrides, StreamName,
+    StreamSetting, Subject, Timestamp,
 };
 
-/// How many replicas a stream is to have.
+/// The number of replicas a stream gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationFactor {
     /// One on every broker of the cluster.
     Max,
-    /// This many; a request for 0 has already become 1 at the edge.
+    /// This many. The gRPC server has already turned a requested 0 into 1.
     Count(u32),
 }
 
@@ -24,33 +23,34 @@ pub enum ReplicationFactor {
 pub struct CreateStream {
     /// Its name.
     pub name: StreamName,
-    /// The subject it is attached to; wildcards are legal.
+    /// The subject it is attached to. Wildcards are allowed.
     pub subject: Subject,
-    /// Streams with the same group share the messages that reach more than one of them; `None` gets all.
+    /// Of the streams with the same group, only one stores each message on their subject; `None` = the stream stores
+    /// all messages.
     pub group: Option<String>,
-    /// How many partitions, at least 1.
+    /// The number of partitions, at least 1.
     pub partitions: u32,
-    /// How many replicas of each.
+    /// The number of replicas of each partition.
     pub replication_factor: ReplicationFactor,
     /// Settings that differ from the server's.
     pub overrides: SettingOverrides,
 }
 
-/// Delete a stream. The name may be any text: one that cannot exist is simply not found.
+/// Delete a stream. The name may be any text. A name that no stream can have is simply not found.
 #[derive(Clone, Debug)]
 pub struct DeleteStream {
     /// Its name.
     pub name: String,
 }
 
-/// Pause partitions: their files are closed until somebody publishes to them or subscribes with `resume`.
+/// Pause partitions: their files are closed until a client publishes to them or subscribes with `resume`.
 #[derive(Clone, Debug)]
 pub struct PauseStream {
     /// The stream's name.
     pub name: String,
-    /// Which partitions, as the API numbers them; empty = all.
+    /// The partitions, as the API numbers them; empty = all.
     pub partitions: Vec<i32>,
-    /// Whether resuming one of them resumes every paused partition of the stream.
+    /// Whether resuming one partition resumes every paused partition of the stream.
     pub resume_all: bool,
 }
 
@@ -59,9 +59,9 @@ pub struct PauseStream {
 pub struct AlterStream {
     /// The stream's name.
     pub name: String,
-    /// What is set anew; the rest stays as it is.
+    /// The settings to change. The others stay as they are.
     pub changes: SettingOverrides,
-    /// What is not set any more, so that the server's configuration counts again.
+    /// The settings to remove, so that the server's configuration applies again.
     pub unset: Vec<StreamSetting>,
 }
 
@@ -72,31 +72,31 @@ pub struct TrimPartition {
     pub stream: String,
     /// The partition, as the API numbers it.
     pub partition: i32,
-    /// What stays.
+    /// The first record to keep.
     pub before: TrimPoint,
 }
 
-/// Have a replica lead a partition whenever it can.
+/// Make a replica the preferred leader: it leads the partition whenever it can.
 #[derive(Clone, Debug)]
 pub struct PreferLeader {
     /// The stream's name.
     pub stream: String,
     /// The partition, as the API numbers it.
     pub partition: i32,
-    /// The id of the server. It may be any text: one that cannot exist keeps no replica.
+    /// The id of the server. It may be any text. An id that no server can have keeps no replica.
     pub leader: String,
 }
 
-/// Have other servers keep partitions.
+/// Move replicas to other servers.
 #[derive(Clone, Debug)]
 pub struct MoveReplicas {
-    /// Which.
+    /// Which replicas to move.
     pub change: ReplicaChange,
-    /// Whether it is only to be told what would change.
+    /// Whether to report only what would change.
     pub is_trial: bool,
 }
 
-/// What other servers are to keep. Ids may be any text: there is no server with one that cannot exist.
+/// The replicas to move. Ids may be any text. An id that no server can have is simply not found.
 #[derive(Clone, Debug)]
 pub enum ReplicaChange {
     /// One partition.
@@ -105,29 +105,29 @@ pub enum ReplicaChange {
         stream: String,
         /// The partition, as the API numbers it.
         partition: i32,
-        /// The ids of the servers; the first is to lead.
+        /// The ids of the servers. The first one becomes the leader.
         replicas: Vec<String>,
     },
-    /// Each partition of a stream.
+    /// All partitions of a stream.
     OfStream {
         /// The stream's name.
         stream: String,
-        /// How many servers.
+        /// The number of replicas of each partition.
         count: u32,
     },
-    /// Everything that one server keeps.
+    /// All replicas of one server.
     OfServer {
         /// Its id.
         id: String,
-        /// Whether it is to keep nothing; else it may be given something again.
+        /// Whether the server must keep nothing; `false` = it may get replicas again.
         drained: bool,
     },
-    /// Whatever servers that keep less should take over from others.
+    /// Balance the cluster: servers with fewer replicas take over some of the others.
     OfAll,
 }
 
 impl MoveReplicas {
-    /// The stream that is meant, if it is one.
+    /// The stream that the request names, if it names one.
     pub fn stream(&self) -> Option<&str> {
         match &self.change {
             ReplicaChange::OfPartition { stream, .. } | ReplicaChange::OfStream { stream, .. } => Some(stream),
@@ -136,23 +136,23 @@ impl MoveReplicas {
     }
 }
 
-/// Have a replica lead a partition that nobody leads, though it may lack what is committed.
+/// Elect a leader for a partition that has none, although the new leader may lack committed records.
 #[derive(Clone, Debug)]
 pub struct ElectLeader {
     /// The stream's name.
     pub stream: String,
     /// The partition, as the API numbers it.
     pub partition: i32,
-    /// The id of the server, any text; `None` = any replica that is heard of.
+    /// The id of the server, any text; `None` = any replica that the cluster hears from.
     pub leader: Option<String>,
 }
 
-/// Where a partition is to begin.
+/// The new beginning of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrimPoint {
     /// At this offset.
     Offset(Offset),
-    /// At the first record stored at or after this time; where none is, behind everything committed.
+    /// At the first record stored at or after this time. If there is none, at the high watermark.
     Time(Timestamp),
 }
 
@@ -161,31 +161,21 @@ pub enum TrimPoint {
 pub struct SetStreamReadonly {
     /// The stream's name.
     pub name: String,
-    /// Which partitions, as the API numbers them; empty = all.
+    /// The partitions, as the API numbers them; empty = all.
     pub partitions: Vec<i32>,
     /// Whether they become read-only.
     pub readonly: bool,
 }
 
-/// Store one message in one partition.
+/// Store whole batches in one partition, as a client has encoded them.
 #[derive(Clone, Debug)]
-pub struct Publish {
+pub struct AppendBatches {
     /// The stream's name.
-    pub stream: Arc<str>,
+    pub stream: String,
     /// The partition, as the API numbers it.
     pub partition: i32,
-    /// What to store.
-    pub message: Message,
-    /// The literal subject it was published to, when it was and that is not the partition's own.
-    pub arrived_on: Option<Subject>,
-    /// The subject its sender expects replies on, UTF-8; empty = none.
-    pub reply_subject: Bytes,
-    /// How it is compressed where the stream leaves that to its publishers.
-    pub compression: Compression,
-    /// What to wait for.
+    /// What the answer to each batch waits for.
     pub ack_policy: AckPolicy,
-    /// The offset the message must get on a stream with optimistic concurrency control; -1 = any. Other streams ignore it.
-    pub expected_offset: i64,
 }
 
 /// Store one message in every partition whose subject matches.
@@ -193,79 +183,26 @@ pub struct Publish {
 pub struct PublishToSubject {
     /// The literal subject it is published on.
     pub subject: String,
-    /// What to store.
+    /// The message to store.
     pub message: Message,
-    /// What to wait for.
+    /// What the acknowledgement waits for.
     pub ack_policy: AckPolicy,
 }
 
-/// One message that was published on a subject, for whoever listens there.
+/// A message that was published on a subject, for the partitions that listen there.
 #[derive(Clone, Debug)]
 pub struct SubjectMessage<'a> {
     /// The literal subject.
     pub subject: &'a str,
-    /// What to store.
+    /// The message to store.
     pub message: Message,
-    /// The subject its sender expects replies on, UTF-8; empty = none.
+    /// The subject on which its sender expects replies, UTF-8; empty = none.
     pub reply_subject: Bytes,
-    /// What to wait for.
+    /// What the acknowledgement waits for.
     pub ack_policy: AckPolicy,
-    /// The offset it must get on streams with optimistic concurrency control; -1 = any. Other streams ignore it.
+    /// The offset that the message must get on streams with optimistic concurrency control; -1 = any. Other streams
+    /// ignore it.
     pub expected_offset: i64,
-}
-
-/// Which partition a record went to or came from, shared by everything said about it.
-#[derive(Debug, PartialEq, Eq)]
-pub struct PartitionRoute {
-    /// The stream's name.
-    pub stream: StreamName,
-    /// The partition within it.
-    pub partition: PartitionId,
-    /// The stream's subject, without the partition's suffix.
-    pub stream_subject: Subject,
-    /// The subject the partition itself listens on (`<subject>` or `<subject>.<partition>`).
-    pub partition_subject: Subject,
-}
-
-/// A message was stored to the degree its policy asked for.
-#[derive(Clone, Debug)]
-pub struct Acked {
-    /// Where it went.
-    pub route: Arc<PartitionRoute>,
-    /// Its offset.
-    pub offset: Offset,
-    /// The time it was stored under.
-    pub received_at: Timestamp,
-    /// The time this acknowledgement was given.
-    pub acked_at: Timestamp,
-}
-
-/// Where a subscription begins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StartPosition {
-    /// After the newest record.
-    NewOnly,
-    /// At this offset; a negative one means 0.
-    Offset(i64),
-    /// At the oldest record.
-    Earliest,
-    /// At the newest record.
-    Latest,
-    /// At the first record stored at or after this time.
-    Timestamp(Timestamp),
-}
-
-/// Where a subscription ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StopPosition {
-    /// When the subscriber leaves.
-    OnCancel,
-    /// After this offset; -1 = when the subscriber leaves.
-    Offset(i64),
-    /// After the newest record there is at subscribe time.
-    Latest,
-    /// After the last record stored at or before this time.
-    Timestamp(Timestamp),
 }
 
 /// Read one partition.
@@ -275,17 +212,17 @@ pub struct Subscribe {
     pub stream: String,
     /// The partition, as the API numbers it.
     pub partition: i32,
-    /// Where to begin.
+    /// The first message to deliver.
     pub start: StartPosition,
-    /// Where to end.
+    /// The last message to deliver.
     pub stop: StopPosition,
-    /// Newest to oldest.
+    /// Whether to deliver from the newest message to the oldest.
     pub reverse: bool,
     /// Whether a paused partition is resumed first.
     pub resume: bool,
-    /// Whether any in-sync replica may serve it, not only the leader.
+    /// Whether any in-sync replica may serve the subscription, not only the leader.
     pub read_isr_replica: bool,
-    /// The member of a consumer group that it is for, if it is for one.
+    /// The member of a consumer group that reads, if the subscription is for a group.
     pub group: Option<GroupReader>,
 }
 
@@ -296,14 +233,11 @@ pub struct GroupReader {
     pub group: GroupId,
     /// The consumer.
     pub consumer: ConsumerId,
-    /// The group's epoch as the consumer knows it.
+    /// The group's epoch that the consumer knows.
     pub epoch: GroupEpoch,
 }
 
-/// Records of one partition on their way to a subscriber, in delivery order, never empty.
-pub type Delivery = Vec<Record>;
-
-/// What is known of a broker.
+/// A broker of the cluster, for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerDescription {
     /// Its id.
@@ -312,49 +246,40 @@ pub struct BrokerDescription {
     pub host: String,
     /// The port clients reach it at.
     pub port: u16,
-    /// How many unpaused partitions it keeps.
+    /// The number of unpaused partitions it keeps.
     pub partition_count: u32,
-    /// How many of them it leads.
+    /// The number of those partitions that it leads.
     pub leader_count: u32,
 }
 
-/// The first and the latest time something happened to a partition; `None` = never.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct EventTimes {
-    /// The first time.
-    pub first: Option<Timestamp>,
-    /// The latest time.
-    pub latest: Option<Timestamp>,
-}
-
-/// What is known of a partition.
+/// A partition, for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDescription {
     /// Its number.
     pub id: PartitionId,
-    /// The broker that leads it; `None` while nobody does.
+    /// The broker that leads it; `None` = it has no leader.
     pub leader: Option<BrokerId>,
-    /// The brokers that keep it.
+    /// The brokers that keep a replica.
     pub replicas: Vec<BrokerId>,
-    /// Those of them that have everything committed.
+    /// The replicas that have every committed record.
     pub isr: Vec<BrokerId>,
-    /// The end of what is committed; `None` when this broker has no copy.
+    /// The high watermark; `None` if this broker keeps no replica.
     pub high_watermark: Option<Offset>,
-    /// The end of what is written; `None` when this broker has no copy.
+    /// The log end; `None` if this broker keeps no replica.
     pub log_end: Option<Offset>,
     /// Whether it is paused.
     pub paused: bool,
     /// Whether it refuses publishes.
     pub readonly: bool,
-    /// When messages were received.
+    /// When the first and the latest message was received.
     pub messages_received: EventTimes,
-    /// When it was paused or resumed.
+    /// When it was first and last paused or resumed.
     pub pause_changes: EventTimes,
-    /// When it was made read-only or writable.
+    /// When it was first and last made read-only or writable.
     pub readonly_changes: EventTimes,
 }
 
-/// What is known of a stream.
+/// A stream, for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamDescription {
     /// Its name.
@@ -363,15 +288,15 @@ pub struct StreamDescription {
     pub subject: Subject,
     /// When it was created.
     pub created_at: Timestamp,
-    /// Its partitions, by number.
+    /// Its partitions, ordered by number.
     pub partitions: Vec<PartitionDescription>,
 }
 
-/// How the broker is asked to stop.
+/// How to stop the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shutdown {
-    /// Refuse new work, finish what was accepted within this time, leave clean files behind.
+    /// Refuse new work, finish within this time what was accepted, and leave clean files.
     Graceful(Duration),
-    /// Stop now; recovery sorts it out.
+    /// Stop now. The next start recovers the logs.
     Fast,
 }

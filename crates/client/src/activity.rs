@@ -1,4 +1,5 @@
-//! What happens to the cluster, as it publishes it. Owns that each event is seen once and in order; never what follows from one.
+//! The activity feed: what happens to the cluster, as the cluster itself publishes it. A reader of the feed sees each
+//! event once and in order.
 
 use futures_util::StreamExt;
 use liftbridge_proto::api::{self as wire, ActivityStreamOp as Op, change_broker_op::Change};
@@ -12,22 +13,23 @@ use crate::subscribe::{ReceivedMessage, Start, Stop, Subscribe, Subscription};
 /// The stream that events are published to.
 const ACTIVITY: &str = "__activity";
 
-/// Something that happened to the cluster.
+/// An event of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActivityEvent {
-    /// Grows from event to event.
+    /// The id of the event. Later events have larger ids.
     pub id: u64,
-    /// Where it is stored.
+    /// The offset of the event in the activity stream.
     pub offset: Offset,
     /// When it was published.
     pub time: Timestamp,
     /// What happened.
     pub activity: Activity,
-    /// Partitions that have another leader or other in-sync replicas because of it.
+    /// Partitions whose leader or in-sync replicas changed because of this event.
     pub reassigned: Vec<ReassignedPartition>,
-    /// How many such partitions there are besides.
+    /// How many more partitions changed like that and are not listed in `reassigned`.
     pub reassigned_unnamed: u32,
-    /// How many events before this one are missing, because they could not be published for long.
+    /// How many events before this one are missing. Events are lost when the cluster cannot publish them for a long
+    /// time.
     pub missed: u64,
 }
 
@@ -61,32 +63,32 @@ pub enum Activity {
         group: String,
         /// The consumer.
         consumer: String,
-        /// Whether it was put out because it was silent.
+        /// Whether the group removed it because it was silent for too long.
         expired: bool,
     },
     /// A broker's process started.
     BrokerStarted(String),
-    /// A broker is heard of, and may lead partitions.
+    /// The cluster hears from a broker, which may lead partitions from now on.
     BrokerServing(String),
-    /// A broker took its leave, or is not heard of any more.
+    /// A broker shut down, or the cluster does not hear from it any more.
     BrokerLeft(String),
-    /// A broker will never come back.
+    /// A broker was removed from the cluster and will never come back.
     BrokerRemoved(String),
-    /// Nothing but what the event says of partitions.
+    /// Only partitions changed. [`ActivityEvent::reassigned`] lists them.
     PartitionsReassigned,
-    /// Something this version of the client does not know.
+    /// An event that this version of the client does not know.
     Other {
-        /// Its number on the wire.
+        /// The number of its type on the wire.
         op: i32,
     },
 }
 
-/// Who keeps a partition since an event.
+/// The leader and the in-sync replicas of a partition after an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReassignedPartition {
-    /// Which one.
+    /// The partition.
     pub partition: PartitionName,
-    /// Who leads it; `None` = nobody.
+    /// The broker that leads it; `None` when it has no leader.
     pub leader: Option<String>,
     /// The in-sync replicas.
     pub in_sync: Vec<String>,
@@ -100,10 +102,10 @@ pub struct ActivityFeed {
 }
 
 impl Client {
-    /// Reads what has happened to the cluster, from `start` to `stop`.
+    /// Reads the events of the cluster, from `start` to `stop`.
     ///
     /// # Errors
-    /// When the cluster publishes no activity, or the subscription cannot begin.
+    /// When the cluster publishes no events, or the subscription cannot start.
     pub async fn activity(&self, start: Start, stop: Stop) -> Result<ActivityFeed, SubscribeError> {
         let subscription = self.subscribe(Subscribe::new(ACTIVITY).start(start).stop(stop).resume()).await?;
         Ok(ActivityFeed { subscription, last: None })
@@ -111,10 +113,10 @@ impl Client {
 }
 
 impl ActivityFeed {
-    /// The next event; `None` at the end. What was published twice is passed over. Cancel safe.
+    /// The next event; `None` at the end. Skips events that the cluster published twice. Cancel safe.
     ///
     /// # Errors
-    /// When the stream cannot be read on.
+    /// When the activity stream cannot be read any further.
     pub async fn next(&mut self) -> Option<Result<ActivityEvent, SubscribeError>> {
         loop {
             let event = match self.subscription.next().await? {

@@ -1,55 +1,14 @@
-//! How a client is set up: addresses, TLS and every limit. Owns the defaults; never a connection.
-
-mod tls;
+//! How a client is set up: addresses, TLS and limits.
 
 use std::time::Duration;
 
-use liftbridge_types::{Compression, MESSAGE_BYTES_LIMIT};
-pub use tls::TlsOptions;
+use liftbridge_types::Compression;
 
 use crate::client::Client;
-use crate::cluster::{Address, Connections};
+use crate::cluster::{Address, Connections, TlsOptions};
 use crate::error::ConnectError;
+use crate::limits::Limits;
 use crate::publish::ProducerWindow;
-use crate::retry::{Patience, RetryPlan, Tries};
-
-/// What an answer may have around its message: the names of stream and subjects, and the lengths of headers.
-const MESSAGE_SLACK_BYTES: usize = 4 * 1024 * 1024;
-
-/// Everything that bounds a client, and how it publishes.
-#[derive(Clone, Debug)]
-pub(crate) struct Limits {
-    pub connect_timeout: Duration,
-    pub request_timeout: Duration,
-    pub ack_timeout: Duration,
-    pub resubscribe_window: Duration,
-    pub message_bytes_max: usize,
-    pub window: ProducerWindow,
-    pub compression: Compression,
-    pub retries: RetryPlan,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self {
-            connect_timeout: Duration::from_secs(5),
-            request_timeout: Duration::from_secs(10),
-            ack_timeout: Duration::from_secs(5),
-            resubscribe_window: Duration::from_secs(30),
-            message_bytes_max: MESSAGE_BYTES_LIMIT + MESSAGE_SLACK_BYTES,
-            window: ProducerWindow::default(),
-            compression: Compression::NONE,
-            retries: RetryPlan::DEFAULT,
-        }
-    }
-}
-
-impl Limits {
-    /// The tries of one call.
-    pub(crate) fn tries(&self, patience: Patience) -> Tries {
-        self.retries.within(self.request_timeout, patience)
-    }
-}
 
 /// Sets up a [`Client`].
 #[derive(Clone, Debug)]
@@ -77,50 +36,55 @@ impl ClientBuilder {
         self
     }
 
-    /// How long one call may take with all its tries, and how long a subscription waits for the server's first answer. What was
-    /// certainly not done is tried until then, as after the loss of a leader, which takes a cluster two seconds and more to replace.
-    /// Default: 10 s.
+    /// How long one call may take, all its retries included, and how long a subscription waits for the server's first
+    /// answer. Default: 10 s.
+    ///
+    /// The client repeats a call within this time if the cluster certainly did not carry it out. For example, a
+    /// cluster needs two seconds or more to replace a lost leader.
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.limits.request_timeout = timeout;
         self
     }
 
-    /// How long an ack is waited for. Default: 5 s.
+    /// How long the client waits for an ack. Default: 5 s.
     pub fn ack_timeout(mut self, timeout: Duration) -> Self {
         self.limits.ack_timeout = timeout;
         self
     }
 
-    /// For how long a subscription that lost its server tries to go on elsewhere. Default: 30 s.
+    /// How long a subscription that lost its server tries to continue at another one. Default: 30 s.
     pub fn resubscribe_window(mut self, window: Duration) -> Self {
         self.limits.resubscribe_window = window;
         self
     }
 
-    /// The largest answer that is accepted from a server, in bytes. Default: 68 MiB, enough for every message that a server can be
-    /// configured to take.
+    /// The largest answer that the client accepts from a server, in bytes. Default: 68 MiB, enough for every message
+    /// that a server can be configured to accept.
     pub fn message_bytes_max(mut self, bytes: usize) -> Self {
         self.limits.message_bytes_max = bytes;
         self
     }
 
-    /// How much [`Client::publish`] and producers made without a window of their own may have outstanding.
+    /// How much may be outstanding in [`Client::publish`], and in producers that have no window of their own.
     pub fn window(mut self, window: ProducerWindow) -> Self {
         self.limits.window = window;
         self
     }
 
-    /// How messages that are published to a stream by its name are stored, where the stream leaves that to publishers
-    /// ([`StreamCompression::Producer`](crate::StreamCompression::Producer)). Default: as they are.
+    /// The compression of messages that are published to a stream by its name. It applies to streams that leave the
+    /// choice to publishers ([`StreamCompression::Producer`](crate::StreamCompression::Producer)). Default: none.
+    ///
+    /// It is also the default of [`Client::producer_for`], whose batches stay compressed in streams without a
+    /// compression.
     pub fn compression(mut self, compression: Compression) -> Self {
         self.limits.compression = compression;
         self
     }
 
-    /// Connects to the first of the addresses that answers and learns the cluster from it.
+    /// Connects to the first address that answers, and learns from it which brokers the cluster has.
     ///
     /// # Errors
-    /// When no address answers, or an address or TLS setting makes no sense.
+    /// When no address answers, or an address or TLS setting is invalid.
     pub async fn connect(self) -> Result<Client, ConnectError> {
         let seeds = self.addresses.iter().map(|text| Address::parse(text)).collect::<Result<Vec<_>, _>>()?;
         if seeds.is_empty() {
@@ -132,7 +96,8 @@ impl ClientBuilder {
 
     #[cfg(test)]
     pub(crate) fn impatient(mut self) -> Self {
-        self.limits.retries = RetryPlan { pause_first: Duration::from_millis(1), pause_max: Duration::from_millis(1) };
+        let retries = &mut self.limits.retries;
+        (retries.pause_first, retries.pause_max) = (Duration::from_millis(1), Duration::from_millis(1));
         self
     }
 }

@@ -1,15 +1,13 @@
-//! The handle everything is asked through. Owns what its clones share; each operation has a file of its own.
+//! The handle through which programs use the cluster, and the state that its clones share. Each kind of operation has
+//! its own module.
 
 use std::sync::Arc;
 
-use crate::builder::{ClientBuilder, Limits};
+use crate::builder::ClientBuilder;
 use crate::cluster::{Address, ClusterMetadata, Connections, Router};
 use crate::error::{CallError, ConnectError};
+use crate::limits::Limits;
 use crate::publish::Publisher;
-
-/// The stream asked about when a client connects. A request that names no stream would be answered with all of them, and a
-/// cluster may have tens of thousands.
-const PROBE_STREAM: &str = "__cursors";
 
 /// A connection to a cluster. Cheap to clone; clones share connections, metadata and publish streams.
 #[derive(Clone, Debug)]
@@ -19,7 +17,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Begins to set up a client that finds its cluster through these addresses (`host:port`; the port defaults to 9292).
+    /// Starts to set up a client. It finds its cluster through these addresses (`host:port`; the port defaults to
+    /// 9292).
     pub fn builder<A: Into<String>>(addresses: impl IntoIterator<Item = A>) -> ClientBuilder {
         ClientBuilder::new(addresses)
     }
@@ -33,7 +32,7 @@ impl Client {
         let router = Arc::new(Router::new(seeds.clone(), connections, limits));
         let mut last = None;
         for seed in &seeds {
-            match router.probe(seed, PROBE_STREAM).await {
+            match router.probe(seed).await {
                 Ok(()) => {
                     let publisher = Arc::new(Publisher::new(Arc::clone(&router)));
                     return Ok(Self { router, publisher });
@@ -52,17 +51,17 @@ impl Client {
         &self.publisher
     }
 
-    /// What the cluster says of its brokers and of `streams`; of all streams when none is named. Streams that do not exist
-    /// are missing from the answer.
+    /// Describes the brokers of the cluster and the given `streams`. Without stream names, it describes all streams.
+    /// Streams that do not exist are missing from the answer.
     ///
     /// # Errors
-    /// When no broker answers, or the one that does refuses.
+    /// When no broker answers, or the broker that answers refuses.
     pub async fn fetch_metadata(&self, streams: &[&str]) -> Result<ClusterMetadata, CallError> {
         self.router.fetch_metadata(streams.iter().map(|&name| name.to_owned()).collect()).await
     }
 
-    /// Waits until everything that was published is acknowledged or given up, and ends the connections' publish streams. Messages
-    /// published with [`crate::AckPolicy::None`] are certain to have left this process only after this.
+    /// Waits until every published message is acknowledged or given up, and ends the publish streams. Only after this
+    /// it is certain that messages published with [`crate::AckPolicy::None`] have left this process.
     pub async fn close(self) {
         self.publisher.close().await;
     }

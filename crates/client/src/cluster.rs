@@ -1,26 +1,27 @@
-//! What the client knows of the cluster, and how it reaches it.
+//! What the client knows of the cluster, and how it reaches the brokers.
 //!
-//! Owns brokers, streams and partitions as servers describe them, connections, and which broker is asked what. It never knows
-//! what a call is for.
+//! This module keeps the descriptions of brokers, streams and partitions, opens connections, and chooses the broker
+//! for each call.
 
 mod address;
 mod connections;
 mod connector;
 mod metadata_cache;
 mod routing;
+mod tls_options;
 
 use liftbridge_types::{Offset, PartitionId, Timestamp};
 
 pub(crate) use address::Address;
-pub(crate) use connections::{AdminClient, ApiClient, Connections};
-pub(crate) use connector::{ClientTls, PROTOCOL};
+pub(crate) use connections::{AdminClient, ApiClient, BatchesClient, Connections, Service};
 pub(crate) use metadata_cache::MetadataCache;
 pub(crate) use routing::{Read, Router};
+pub use tls_options::TlsOptions;
 
 /// A cluster as one of its brokers described it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterMetadata {
-    /// The brokers that answered; one that is down is missing.
+    /// The brokers that are up. A broker that is down is missing.
     pub brokers: Vec<BrokerInfo>,
     /// The streams asked for, ordered by name.
     pub streams: Vec<StreamInfo>,
@@ -48,47 +49,47 @@ pub struct StreamInfo {
     pub name: String,
     /// The subject it is attached to.
     pub subject: String,
-    /// When it was created; `None` from servers that do not say.
+    /// When it was created; `None` when the server does not report it.
     pub created_at: Option<Timestamp>,
     /// Its partitions, by number.
     pub partitions: Vec<PartitionInfo>,
 }
 
 impl StreamInfo {
-    /// The partition of this number.
+    /// The partition with this number.
     pub fn partition(&self, id: PartitionId) -> Option<&PartitionInfo> {
         self.partitions.iter().find(|partition| partition.id == id)
     }
 }
 
-/// A partition. Its offsets are those of the copy of the broker that answered, 0 where that broker has none.
+/// A partition. Its offsets are those of the replica on the broker that answered, or 0 when that broker has none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionInfo {
     /// Its number.
     pub id: PartitionId,
-    /// The broker that leads it; `None` while nobody does.
+    /// The broker that leads it; `None` while it has no leader.
     pub leader: Option<String>,
     /// The brokers that keep it, ordered by id.
     pub replicas: Vec<String>,
     /// Those of them that have everything committed, ordered by id.
     pub isr: Vec<String>,
-    /// The end of what is committed: the offset after the newest message that subscribers get.
+    /// The end of the committed messages: the offset after the newest message that subscribers get.
     pub high_watermark: Offset,
-    /// The end of what is written: the offset the next message gets.
+    /// The end of the log: the offset that the next message gets.
     pub log_end: Offset,
-    /// Whether it sleeps until the next publish.
+    /// Whether it is paused until the next publish.
     pub paused: bool,
     /// Whether it refuses publishes.
     pub readonly: bool,
-    /// When messages came in.
+    /// When it received messages.
     pub messages_received: EventTimes,
-    /// When it was paused or woken.
+    /// When it was paused or resumed.
     pub pause_changes: EventTimes,
     /// When it was made read-only or writable.
     pub readonly_changes: EventTimes,
 }
 
-/// The first and the latest time something happened; `None` = never.
+/// The first and the latest time of an event; `None` = it never happened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EventTimes {
     /// The first time.

@@ -1,5 +1,5 @@
-//! Reading streams together with others: a [`Consumer`] is one member of a consumer group, which shares the partitions of some
-//! streams among its members. Owns the order of taking, committing and giving up; never who is assigned what.
+//! Reading streams as part of a consumer group. The group shares the partitions of some streams among its members,
+//! and a [`Consumer`] is one member. The group's coordinator decides which member reads which partition.
 //!
 //! ```no_run
 //! use liftbridge_client::{Client, ConsumerOptions};
@@ -16,8 +16,9 @@
 //! # fn is_over() -> bool { true }
 //! ```
 //!
-//! A message counts as processed when the next one is asked for, or the consumer closed; nothing else is ever committed. So each
-//! message is processed at least once, and again only by whoever takes over from a member that ended without committing.
+//! A consumer commits only messages that are processed. A message counts as processed when the application asks for
+//! the next one or closes the consumer. So each message is processed at least once. It is processed again when a
+//! member ends without committing and another member takes over its partition.
 
 mod membership;
 mod options;
@@ -42,43 +43,45 @@ use crate::subscribe::ReceivedMessage;
 use membership::{Assigned, Membership};
 use readers::{Commit, Committed, PartitionKey, Readers};
 
-/// How long automatic commits may fail before the application hears of it. A failover takes seconds.
+/// How long automatic commits may fail before the application gets the error. A failover takes seconds.
 const COMMIT_PATIENCE: Duration = Duration::from_secs(60);
 
-/// What happens to a member of a consumer group.
+/// An event of a member of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConsumerEvent {
     /// A message to process.
     Message(Box<ReceivedMessage>),
-    /// These partitions are read from now on.
+    /// The consumer reads these partitions from now on.
     Assigned(Vec<PartitionName>),
-    /// These partitions are given up when the next event is asked for. What was processed can still be committed, and state that
-    /// belongs to them stored. A consumer that was silent for too long gives up all of them, commits nothing more, and is assigned
-    /// partitions anew. One that another consumer has replaced, by joining under its id, commits nothing more either, and is not
-    /// assigned any while that is there.
+    /// The consumer gives up these partitions when the application asks for the next event. Before that, the
+    /// application can commit what it has processed, and store its own state for these partitions.
+    ///
+    /// A consumer that was silent for too long gives up all its partitions, commits nothing more, and gets a new
+    /// assignment. A consumer also commits nothing more after another one has replaced it by joining with the same
+    /// id. It gets no partitions as long as the other one is in the group.
     Revoked(Vec<PartitionName>),
 }
 
 /// A member of a consumer group.
 ///
-/// It stays one for as long as it exists, however long a message takes. Dropping it commits nothing, and the others wait for it until
-/// it has been silent for a while: prefer [`Consumer::close`].
+/// It stays a member for as long as it exists, however long the application takes for a message. Dropping it commits
+/// nothing, and its partitions are not read until the group has noticed its silence. So prefer [`Consumer::close`].
 #[derive(Debug)]
 pub struct Consumer {
     readers: Readers,
     assigned: watch::Receiver<Arc<Assigned>>,
-    /// The assignment that was acted on last.
+    /// The number of the assignment that it followed last.
     seen: u64,
-    /// What the application was told is given up next.
+    /// The partitions that it gives up next, as the application was told.
     revoked: Vec<PartitionKey>,
-    /// How far that was processed, while it is committed.
+    /// The commit of their last positions, while it runs.
     giving_up: Option<Commit>,
-    /// The message that is being processed.
+    /// The message that the application is processing.
     current: Option<(PartitionKey, Offset)>,
     commits_at: Option<Instant>,
-    /// Positions that are being committed without a request.
+    /// The automatic commit, while it runs.
     committing: Option<Commit>,
-    /// Since when nothing was committed that was to be.
+    /// Since when automatic commits have failed.
     commits_fail_since: Option<Instant>,
     options: ConsumerOptions,
     membership: Membership,
@@ -86,10 +89,12 @@ pub struct Consumer {
 }
 
 impl Client {
-    /// Joins a consumer group, which begins with its first member and ends with its last. Its positions outlive it.
+    /// Joins a consumer group. A group begins with its first member and ends with its last one. Its positions are
+    /// kept after that.
     ///
     /// # Errors
-    /// When a stream does not exist, another consumer joins under the same id at the same moment, or no broker answers.
+    /// When a stream does not exist, another consumer joins with the same id at the same moment, or no broker
+    /// answers.
     pub async fn join_group(&self, group: &str, options: ConsumerOptions) -> Result<Consumer, ConsumerError> {
         let (membership, joined) = Membership::join(self, group, &options).await.map_err(ConsumerError::Join)?;
         let (sender, assigned) = watch::channel(Arc::new(Assigned::begun(&joined)));
@@ -112,12 +117,12 @@ impl Client {
 }
 
 impl Consumer {
-    /// What it is called in its group.
+    /// Its id in the group.
     pub fn id(&self) -> &str {
         self.membership.consumer()
     }
 
-    /// The next message, whatever happens in between. The one before is processed.
+    /// The next message. Skips all other events. The message before it counts as processed.
     ///
     /// # Errors
     /// As [`Consumer::next_event`].
@@ -129,12 +134,12 @@ impl Consumer {
         }
     }
 
-    /// The next message, or news of what is read here. The message before is processed. Cancel safe: no message is lost with the
-    /// future.
+    /// The next message, or a change of the partitions that this consumer reads. The message before it counts as
+    /// processed. Cancel safe: no message is lost when the future is dropped.
     ///
     /// # Errors
-    /// When a partition cannot be read, or positions were not committed for a minute. Asking on is right in either case: others are
-    /// read, and what failed is tried again.
+    /// When a partition cannot be read, or when positions could not be committed for a minute. The application should
+    /// call this again in both cases: the other partitions go on, and the consumer retries what failed.
     pub async fn next_event(&mut self) -> Result<ConsumerEvent, ConsumerError> {
         self.finish_current();
         loop {
@@ -145,7 +150,8 @@ impl Consumer {
             tokio::select! {
                 biased;
                 changed = self.assigned.changed() => {
-                    // The sender lives as long as the task, and that as long as this.
+                    // This fails only without a sender. The heartbeat task owns the sender and runs as long as this
+                    // consumer exists.
                     if changed.is_err() {
                         std::future::pending::<()>().await;
                     }
@@ -170,8 +176,9 @@ impl Consumer {
         }
     }
 
-    /// The same messages as a stream without an end. Each counts as processed when the next one is asked for, so the stream must not be
-    /// read ahead, as by `buffered`. Drop it to commit or to close the consumer.
+    /// The same messages as an endless stream. Each message counts as processed when the application asks for the
+    /// next one. So do not read ahead, for example with `buffered`. Drop the stream to commit or to close the
+    /// consumer.
     pub fn messages(&mut self) -> BoxStream<'_, Result<ReceivedMessage, ConsumerError>> {
         futures_util::stream::unfold(self, |consumer| async move { Some((consumer.next().await, consumer)) }).boxed()
     }
@@ -179,7 +186,7 @@ impl Consumer {
     /// Commits everything that [`Consumer::next`] has returned, the last message included.
     ///
     /// # Errors
-    /// When a position was not stored. The others may have been.
+    /// When a position was not stored. Other positions may have been stored.
     pub async fn commit(&mut self) -> Result<(), ConsumerError> {
         self.finish_current();
         self.commit_all().await
@@ -191,7 +198,7 @@ impl Consumer {
         self.readers.finish_commit(committed)
     }
 
-    /// Waits until what is being committed is. What was not is committed with the next positions.
+    /// Waits for the end of the automatic commit. Positions that it could not store are part of the next commit.
     async fn end_commit(&mut self) {
         if self.committing.is_some() {
             let committed = ended(&mut self.committing).await;
@@ -202,17 +209,18 @@ impl Consumer {
         }
     }
 
-    /// Commits what was processed, unless that is left to [`Consumer::commit`], and leaves the group: the others go on at once.
+    /// Commits the processed messages and leaves the group, so that the other members take over at once. With
+    /// [`ConsumerOptions::commit_on_request`] it leaves without a commit.
     ///
     /// # Errors
-    /// When that was not stored, or the group was not left.
+    /// When the positions were not stored, or the consumer could not leave the group.
     pub async fn close(mut self) -> Result<(), ConsumerError> {
         self.finish_current();
         let committed = match self.options.commit_interval {
             Some(_) => self.commit_all().await,
             None => Ok(()),
         };
-        // Nobody else is to read what is still subscribed to here.
+        // Stop reading first: other members take over these partitions.
         self.readers.give_up_all();
         self.heartbeats.abort();
         let joined_at = self.assigned.borrow().joined;
@@ -220,13 +228,14 @@ impl Consumer {
         committed.and(left)
     }
 
-    /// Nobody has asked for this commit, and the next one may do better: failures are told once they have lasted.
+    /// Judges the result of an automatic commit. The next one may succeed, so the application gets the error only
+    /// after commits have failed for [`COMMIT_PATIENCE`].
     fn judge_commit(&mut self, committed: Result<(), ConsumerError>) -> Result<(), ConsumerError> {
         let Err(error) = committed else {
             self.commits_fail_since = None;
             return Ok(());
         };
-        // It begins anew as soon as it hears from its coordinator.
+        // The consumer joins again as soon as it reaches the coordinator.
         if error.was_put_out() {
             tracing::warn!(%error, "the group has gone on without this consumer");
             return Ok(());
@@ -246,7 +255,8 @@ impl Consumer {
         }
     }
 
-    /// Begins and ends reading as the group has decided; what there is to say about it.
+    /// Starts and stops reading partitions as the group has decided. Returns the event for the application, if there
+    /// is one.
     async fn follow_assignment(&mut self) -> Result<Option<ConsumerEvent>, ConsumerError> {
         self.give_up_revoked().await;
         if !self.readers.is_beginning() {
@@ -266,7 +276,8 @@ impl Consumer {
         Ok((!gained.is_empty()).then_some(ConsumerEvent::Assigned(gained)))
     }
 
-    /// Gives up exactly what the application was told, whatever was decided since: what it may keep after all it gains anew.
+    /// Gives up exactly the partitions that the application was told about, even if the assignment has changed since.
+    /// A partition that the consumer may keep after all is then assigned to it as a new one.
     async fn give_up_revoked(&mut self) {
         if self.revoked.is_empty() {
             return;
@@ -279,7 +290,8 @@ impl Consumer {
             let committed = ended(&mut self.giving_up).await;
             self.giving_up = None;
             if let Err(error) = self.readers.finish_commit(committed) {
-                // The consumer that reads it now processes some of it again, which is no reason to keep it.
+                // The consumer that takes over the partition processes some messages again. That is no reason to keep
+                // it.
                 tracing::warn!(%error, "a partition is given up without its last position");
             }
         }

@@ -1,5 +1,4 @@
-//! Between the wire and this crate's types: the one place that knows both. Owns the meaning of zeros, -1 and wrappers on the
-//! wire; never decides anything.
+//! Translates between the wire format and the types of this crate: the meaning of zeros, -1 and wrappers on the wire.
 
 mod admin;
 
@@ -18,7 +17,7 @@ pub(crate) use admin::{cluster_status, explained_partition};
 
 /// "Every server" in `CreateStreamRequest.replicationFactor`.
 const REPLICATION_FACTOR_MAX: i32 = -1;
-/// "Whatever offset it gets" in `PublishRequest.expectedOffset`.
+/// "Any offset" in `PublishRequest.expectedOffset`.
 const ANY_OFFSET: i64 = -1;
 
 pub(crate) fn create_stream_request(stream: NewStream) -> wire::CreateStreamRequest {
@@ -126,7 +125,7 @@ fn event_times(times: Option<wire::PartitionEventTimestamps>) -> EventTimes {
     })
 }
 
-/// A message without an id of its own yet.
+/// The request for a message. It has no correlation id yet.
 pub(crate) fn publish_request(stream: &str, partition: PartitionId, message: Outgoing) -> wire::PublishRequest {
     wire::PublishRequest {
         key: message.key.unwrap_or_default(),
@@ -187,7 +186,7 @@ fn publish_error(error: wire::PublishAsyncError) -> PublishError {
     }
 }
 
-/// An ack, or what one with an error says.
+/// Turns an ack into the outcome of its message. An ack can carry an error.
 pub(crate) fn acked(ack: wire::Ack) -> Result<Ack, PublishError> {
     use wire::ack::Error;
     match ack.ack_error() {
@@ -208,7 +207,8 @@ pub(crate) fn acked(ack: wire::Ack) -> Result<Ack, PublishError> {
     }
 }
 
-/// The partition that a message is in, by the subject of that: the one of its stream, and behind that the number unless it is 0.
+/// The partition that stored the message. The message's subject is the stream's subject, followed by the number of
+/// the partition unless that is 0.
 fn partition_of(ack: &wire::Ack) -> PartitionId {
     let number = ack.msg_subject.strip_prefix(ack.partition_subject.as_str()).and_then(|rest| rest.strip_prefix('.'));
     number.and_then(|number| PartitionId::new(number.parse().ok()?)).unwrap_or_default()
@@ -252,7 +252,7 @@ pub(crate) fn subscribe_request(subscribe: &Subscribe) -> wire::SubscribeRequest
     request
 }
 
-/// `None` for numbers no server would send.
+/// `None` if the numbers are invalid. No server sends such a message.
 pub(crate) fn received_message(message: wire::Message) -> Option<ReceivedMessage> {
     Some(ReceivedMessage {
         stream: message.stream,
@@ -267,7 +267,7 @@ pub(crate) fn received_message(message: wire::Message) -> Option<ReceivedMessage
     })
 }
 
-/// The end of a range whose last offset is `last`, where -1 means there is none.
+/// The offset after `last`. A `last` of -1 means that there is no offset.
 fn end_after(last: i64) -> Offset {
     u64::try_from(last).map_or(Offset::ZERO, |last| Offset::new(last).next())
 }
@@ -292,7 +292,7 @@ fn saturated_i32(number: u32) -> i32 {
     i32::try_from(number).unwrap_or(i32::MAX)
 }
 
-/// A shorter time counts as one millisecond: zero would lift the limit.
+/// Rounds times below one millisecond up to one, because zero means that there is no limit.
 fn whole_milliseconds(time: Duration) -> wire::NullableInt64 {
     let milliseconds = if time.is_zero() { 0 } else { time.as_millis().max(1) };
     wire::NullableInt64 { value: saturated_i64(milliseconds) }

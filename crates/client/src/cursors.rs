@@ -1,9 +1,11 @@
-//! Positions that the cluster remembers for whoever reads. Owns where a cursor is kept; never what it means.
+//! Cursors: positions that the cluster remembers for its readers. This module finds the partition that keeps a
+//! cursor.
 
 use liftbridge_proto::api as wire;
 use liftbridge_types::{Offset, PartitionId};
 
 use crate::client::Client;
+use crate::cluster::ApiClient;
 use crate::convert;
 use crate::error::CursorError;
 use crate::publish::partition_of_key;
@@ -12,30 +14,33 @@ use crate::retry::Patience;
 /// The stream that cursors are kept in.
 pub(crate) const CURSORS: &str = "__cursors";
 
-/// Where a cursor is, or is to be.
+/// The position of a cursor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Place {
-    /// -1 = nowhere.
+pub(crate) struct CursorPosition {
+    /// -1 = the cursor has no position.
     pub(crate) offset: i64,
-    /// Which of the streams that have had the name it is in; 0 = not known, or there is none.
+    /// The id of the stream that the offset belongs to, because a deleted stream may be created again under its name;
+    /// 0 = not known, or there is no position.
     pub(crate) stream_id: u64,
-    /// Whether this moves a consumer group without members, also back.
+    /// Whether this resets the position of a consumer group without members. It may then also move back.
     pub(crate) reset: bool,
 }
 
-impl Place {
-    /// An offset in whichever stream has the name now.
+impl CursorPosition {
+    /// An offset in the stream that has the name now.
     pub(crate) fn of(offset: i64) -> Self {
         Self { offset, ..Self::default() }
     }
 }
 
 impl Client {
-    /// Has the cluster remember an offset of a partition under the name `cursor`. By the custom of all clients it is that of the last
-    /// message that was processed. It survives what a message published with [`crate::AckPolicy::All`] survives.
+    /// Stores an offset of a partition in the cluster under the name `cursor`. By convention, clients store the
+    /// offset of the last message that they have processed. A cursor is as durable as a message published with
+    /// [`crate::AckPolicy::All`].
     ///
     /// # Errors
-    /// When the cluster keeps no cursors, refuses, or does not answer. Then it may have been set all the same.
+    /// When the cluster keeps no cursors, refuses, or does not answer. Without an answer the cursor may have been set
+    /// all the same.
     pub async fn set_cursor(
         &self,
         cursor: &str,
@@ -43,18 +48,26 @@ impl Client {
         partition: PartitionId,
         offset: Offset,
     ) -> Result<(), CursorError> {
-        self.place_cursor(cursor, (stream, partition), Place::of(convert::signed(offset)), None, Patience::Full).await
+        self.place_cursor(
+            cursor,
+            (stream, partition),
+            CursorPosition::of(convert::signed(offset)),
+            None,
+            Patience::Full,
+        )
+        .await
     }
 
-    /// Has the cluster forget a cursor.
+    /// Deletes a cursor.
     ///
     /// # Errors
     /// As [`Client::set_cursor`].
     pub async fn delete_cursor(&self, cursor: &str, stream: &str, partition: PartitionId) -> Result<(), CursorError> {
-        self.place_cursor(cursor, (stream, partition), Place::of(-1), None, Patience::Full).await
+        self.place_cursor(cursor, (stream, partition), CursorPosition::of(-1), None, Patience::Full).await
     }
 
-    /// The offset that was remembered last; `None` when there is none, or the stream is a new one of the same name.
+    /// The offset that was stored last; `None` when there is none, or when it belongs to a deleted stream of the same
+    /// name.
     ///
     /// # Errors
     /// When the cluster keeps no cursors, refuses, or does not answer.
@@ -68,31 +81,35 @@ impl Client {
         Ok(u64::try_from(found.offset).ok().map(Offset::new))
     }
 
-    /// Where a cursor is. A member of a consumer group that reads on there says who it is.
+    /// The position of a cursor. `consumer` is the member of a consumer group that continues there, if it is one.
     pub(crate) async fn find_cursor(
         &self,
         cursor: &str,
         (stream, partition): (&str, PartitionId),
         consumer: Option<wire::Consumer>,
         patience: Patience,
-    ) -> Result<Place, CursorError> {
+    ) -> Result<CursorPosition, CursorError> {
         let (cursor_id, stream) = (cursor.to_owned(), stream.to_owned());
         let kept_in = self.partition_of_cursor(&cursor_id, &stream, partition).await?;
         let request = wire::FetchCursorRequest { stream, partition: partition.to_wire(), cursor_id, consumer };
-        let call = self.router().call_leader((CURSORS, kept_in), patience, request, |mut client, request| async move {
-            client.fetch_cursor(request).await
-        });
+        let call = self.router().call_leader(
+            (CURSORS, kept_in),
+            patience,
+            request,
+            |mut client: ApiClient, request| async move { client.fetch_cursor(request).await },
+        );
         let wire::FetchCursorResponse { offset, stream_id } = call.await?;
-        Ok(Place { offset, stream_id, reset: false })
+        Ok(CursorPosition { offset, stream_id, reset: false })
     }
 
-    /// Sets where a cursor is. Where it is not in the stream that has the name now, nothing happens. A member of a consumer group says who
-    /// it is, and is refused when it is none any more.
+    /// Stores the position of a cursor. Does nothing if the position belongs to a deleted stream of the same name.
+    /// For a member of a consumer group, `consumer` is its identity: the server refuses it if it is not a member any
+    /// more.
     pub(crate) async fn place_cursor(
         &self,
         cursor: &str,
         (stream, partition): (&str, PartitionId),
-        Place { offset, stream_id, reset }: Place,
+        CursorPosition { offset, stream_id, reset }: CursorPosition,
         consumer: Option<wire::Consumer>,
         patience: Patience,
     ) -> Result<(), CursorError> {
@@ -100,9 +117,12 @@ impl Client {
         let kept_in = self.partition_of_cursor(&cursor_id, &stream, partition).await?;
         let partition = partition.to_wire();
         let request = wire::SetCursorRequest { stream, partition, cursor_id, offset, stream_id, reset, consumer };
-        let call = self.router().call_leader((CURSORS, kept_in), patience, request, |mut client, request| async move {
-            client.set_cursor(request).await
-        });
+        let call = self.router().call_leader(
+            (CURSORS, kept_in),
+            patience,
+            request,
+            |mut client: ApiClient, request| async move { client.set_cursor(request).await },
+        );
         call.await?;
         Ok(())
     }

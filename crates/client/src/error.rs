@@ -1,5 +1,5 @@
-//! Why the client says no: one enum per operation, made of a few shared parts. Owns the reasons and what to do about them;
-//! never how they looked on the wire (`convert` does).
+//! The errors of the client: one enum per operation, built from a few shared types. `convert` knows how errors look
+//! on the wire.
 
 mod admin;
 mod call;

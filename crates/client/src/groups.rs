@@ -1,5 +1,5 @@
-//! Consumer groups from outside: which there are, who reads what, how far they have come. Owns how a group's position is written as
-//! a cursor; never being a member (`consumer` does).
+//! Consumer groups as an administrator sees them: which groups there are, which member reads which partition, and the
+//! positions. A group's position is stored as a cursor. The module `consumer` implements members.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -10,14 +10,15 @@ use liftbridge_types::{Offset, PartitionId, cursor_of_group};
 use tonic::Code;
 
 use crate::client::Client;
-use crate::cluster::Read;
+use crate::cluster::{AdminClient, Read};
 use crate::convert;
-use crate::cursors::{CURSORS, Place};
+use crate::cursors::{CURSORS, CursorPosition};
 use crate::error::{CallError, CursorError, PartitionName};
 use crate::retry::Patience;
 
-/// The cursor of a group that begins with the first message there ever was. The one before it is -1, which means that there is no
-/// cursor; of any other negative number clients and servers make the beginning.
+/// The cursor of a group that starts at offset 0. A cursor holds the offset before the next message. For offset 0
+/// that would be -1, which means that there is no cursor. Clients and servers take every other negative number as the
+/// beginning.
 const BEFORE_THE_FIRST: i64 = -2;
 
 /// A consumer group that has members.
@@ -25,9 +26,9 @@ const BEFORE_THE_FIRST: i64 = -2;
 pub struct GroupInfo {
     /// Its id.
     pub id: String,
-    /// Which version of its members, coordinator and assignment this is.
+    /// The epoch of its members, coordinator and assignment.
     pub epoch: u64,
-    /// The broker that hears its members; `None` while none can.
+    /// The broker that coordinates it; `None` while no broker can.
     pub coordinator: Option<String>,
     /// How many members it has.
     pub member_count: u32,
@@ -36,7 +37,7 @@ pub struct GroupInfo {
 /// A member of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMemberInfo {
-    /// What it calls itself.
+    /// Its id in the group.
     pub id: String,
     /// The streams it wants to read.
     pub streams: Vec<String>,
@@ -44,27 +45,29 @@ pub struct GroupMemberInfo {
     pub partitions: Vec<PartitionName>,
 }
 
-/// How far a group has come in a partition.
+/// The position of a group in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct GroupPosition {
-    /// The message it processes next; `None` = nothing is committed.
+    /// The next message that it processes; `None` = it has committed nothing.
     pub(crate) next: Option<Offset>,
-    /// Which of the streams that have had the name there is now; 0 = not known.
+    /// The id of the stream that has the name now; 0 = not known.
     pub(crate) stream_id: u64,
 }
 
 impl Client {
-    /// Every consumer group that has members, by id.
+    /// All consumer groups that have members, ordered by id.
     ///
     /// # Errors
-    /// When no broker answers, or the one that does refuses.
+    /// When no broker answers, or the broker that answers refuses.
     pub async fn list_groups(&self) -> Result<Vec<GroupInfo>, CallError> {
         let mut groups: Vec<GroupInfo> = Vec::new();
         loop {
             let after = groups.last().map(|group| group.id.clone()).unwrap_or_default();
-            let call = self.router().reach_any(wire::ListGroupsRequest { after }, |mut admin, request| async move {
-                admin.list_groups(request).await
-            });
+            let call = self
+                .router()
+                .call_any(wire::ListGroupsRequest { after }, |mut admin: AdminClient, request| async move {
+                    admin.list_groups(request).await
+                });
             let (page, _) = call.await?;
             if page.groups.is_empty() {
                 return Ok(groups);
@@ -73,10 +76,10 @@ impl Client {
         }
     }
 
-    /// The ids of the consumer groups that have a position anywhere, with or without members.
+    /// The ids of all consumer groups that have a position in any partition, with or without members.
     ///
     /// # Errors
-    /// When a leader of what positions are kept in does not answer, or refuses.
+    /// When the leader of a partition that keeps cursors does not answer, or refuses.
     pub async fn list_groups_with_positions(&self) -> Result<BTreeSet<String>, CursorError> {
         let mut groups = BTreeSet::new();
         for cursors_partition in self.cursors_partitions().await? {
@@ -92,7 +95,8 @@ impl Client {
         Ok(groups)
     }
 
-    /// Where a consumer group has positions, by stream and partition. The streams may be gone.
+    /// The partitions in which a consumer group has a position, ordered by stream and partition. The streams may have
+    /// been deleted.
     ///
     /// # Errors
     /// As [`list_groups_with_positions`](Self::list_groups_with_positions).
@@ -107,7 +111,7 @@ impl Client {
         Ok(places.into_iter().map(|(stream, partition)| PartitionName { stream, partition }).collect())
     }
 
-    /// The numbers of the partitions that cursors are kept in.
+    /// The numbers of the partitions that keep cursors.
     async fn cursors_partitions(&self) -> Result<Range<u32>, CursorError> {
         let cursors = self.router().stream(CURSORS).await?;
         Ok(0..cursors.map_or(0, |stream| u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX)))
@@ -123,10 +127,12 @@ impl Client {
             let request = request.clone();
             let asked = async {
                 let leader = self.router().read_address(CURSORS, partition, Read::Leader).await?;
-                let call =
-                    self.router().reach_within(tries.time_left(), &leader, request, |mut admin, request| async move {
-                        admin.list_group_positions(request).await
-                    });
+                let call = self.router().call_within(
+                    tries.time_left(),
+                    &leader,
+                    request,
+                    |mut admin: AdminClient, request| async move { admin.list_group_positions(request).await },
+                );
                 Ok::<_, CursorError>(call.await?)
             };
             match asked.await {
@@ -134,19 +140,20 @@ impl Client {
                 answer => return answer,
             }
             tries.pause().await;
-            // When this fails too, the next try says so.
+            // If this fails, the next attempt reports the error.
             let _ = self.router().refresh(CURSORS).await;
         }
     }
 
-    /// A consumer group and its members, by id; `None` when it has none.
+    /// A consumer group and its members, ordered by id; `None` when the group has no members.
     ///
     /// # Errors
-    /// When no broker answers, or the one that does refuses.
+    /// When no broker answers, or the broker that answers refuses.
     pub async fn describe_group(&self, id: &str) -> Result<Option<(GroupInfo, Vec<GroupMemberInfo>)>, CallError> {
         let request = wire::DescribeGroupRequest { id: id.to_owned() };
-        let call =
-            self.router().reach_any(request, |mut admin, request| async move { admin.describe_group(request).await });
+        let call = self
+            .router()
+            .call_any(request, |mut admin: AdminClient, request| async move { admin.describe_group(request).await });
         match call.await {
             Ok((described, _)) => {
                 let members = described.members.into_iter().map(member_info).collect();
@@ -157,7 +164,8 @@ impl Client {
         }
     }
 
-    /// The offset of the message that a consumer group processes next in a partition; `None` where it has committed nothing.
+    /// The offset of the next message that a consumer group processes in a partition; `None` when it has committed
+    /// nothing.
     ///
     /// # Errors
     /// As [`Client::fetch_cursor`].
@@ -170,7 +178,7 @@ impl Client {
         Ok(self.find_group_position(group, (stream, partition), None, Patience::Full).await?.next)
     }
 
-    /// The same, with the stream it is in. A member that reads on there says who it is.
+    /// The same, with the id of the stream. `reader` is the member of the group that continues there, if it is one.
     pub(crate) async fn find_group_position(
         &self,
         group: &str,
@@ -179,7 +187,7 @@ impl Client {
         patience: Patience,
     ) -> Result<GroupPosition, CursorError> {
         let found = self.find_cursor(&cursor_of_group(group), place, reader, patience).await?;
-        let Place { offset: last, stream_id, .. } = found;
+        let CursorPosition { offset: last, stream_id, .. } = found;
         let next = match u64::try_from(last) {
             Ok(last) => Some(Offset::new(last).next()),
             Err(_) if last == -1 => None,
@@ -188,10 +196,11 @@ impl Client {
         Ok(GroupPosition { next, stream_id })
     }
 
-    /// Has a consumer group without members go on with the message at `next`, whether that is ahead or back.
+    /// Sets the position of a consumer group without members: it continues with the message at `next`, which may be
+    /// ahead or back.
     ///
     /// # Errors
-    /// As [`Client::set_cursor`]; also when the group has members, and when the partition ends before `next`.
+    /// As [`Client::set_cursor`]. Also when the group has members, and when the partition ends before `next`.
     pub async fn set_group_position(
         &self,
         group: &str,
@@ -199,12 +208,13 @@ impl Client {
         partition: PartitionId,
         next: Offset,
     ) -> Result<(), CursorError> {
-        let place = Place { offset: last_before(next), stream_id: 0, reset: true };
+        let place = CursorPosition { offset: last_before(next), stream_id: 0, reset: true };
         self.place_cursor(&cursor_of_group(group), (stream, partition), place, None, Patience::Full).await
     }
 
-    /// Commits that a member processes the message at `next` next. Nothing happens where others have come further, or the stream is
-    /// gone that it has read. Who is no member any more is refused.
+    /// Commits that the next message of a member is the one at `next`. Does nothing if the group is further ahead
+    /// already, or if the stream that the member has read was deleted. The server refuses a consumer that is not a
+    /// member any more.
     pub(crate) async fn commit_group_position(
         &self,
         member: Consumer,
@@ -213,26 +223,26 @@ impl Client {
         stream_id: u64,
         patience: Patience,
     ) -> Result<(), CursorError> {
-        let place = Place { offset: last_before(next), stream_id, reset: false };
+        let place = CursorPosition { offset: last_before(next), stream_id, reset: false };
         self.place_cursor(&cursor_of_group(&member.group_id), partition, place, Some(member), patience).await
     }
 
-    /// Has the cluster forget how far a consumer group without members has come in a partition.
+    /// Deletes the position of a consumer group without members in a partition.
     ///
     /// # Errors
-    /// As [`Client::set_cursor`]; also when the group has members.
+    /// As [`Client::set_cursor`]. Also when the group has members.
     pub async fn delete_group_position(
         &self,
         group: &str,
         stream: &str,
         partition: PartitionId,
     ) -> Result<(), CursorError> {
-        let place = Place { reset: true, ..Place::of(-1) };
+        let place = CursorPosition { reset: true, ..CursorPosition::of(-1) };
         self.place_cursor(&cursor_of_group(group), (stream, partition), place, None, Patience::Full).await
     }
 }
 
-/// The cursor of a group that processes the message at `next` next.
+/// The cursor of a group whose next message is the one at `next`.
 fn last_before(next: Offset) -> i64 {
     next.previous().map_or(BEFORE_THE_FIRST, convert::signed)
 }

@@ -17,17 +17,19 @@
 //! # }
 //! ```
 //!
-//! A message goes to partition 0 unless it says otherwise, also when it has a key: [`Outgoing::by_key`] spreads messages by their keys.
-//! To share streams with others, and go on where the last one has stopped, see [`Consumer`].
+//! Without a choice of partition, a message goes to partition 0, even if it has a key. [`Outgoing::by_key`]
+//! distributes messages by their keys. To share streams with other programs, and to continue where the last one
+//! stopped, see [`Consumer`].
 //!
-//! # What it takes care of
-//! * **Routing.** Subscriptions and partition metadata go to the partition's leader, publishes too, and to any other broker
-//!   while none is known. What the client knows of the cluster is refreshed when a broker says that it is out of date.
-//! * **Retries.** A call that was certainly not carried out is tried again until its time is over, so that it outlasts the election of
-//!   a new leader. A publish whose outcome is not known is repeated only on request ([`Outgoing::at_least_once`]).
-//! * **Bounds.** Outstanding publishes, retries, waiting, message sizes and caches are limited; [`ClientBuilder`] names every limit.
-//!
-//! It owns connections and routing. It never knows how a server stores anything.
+//! # What the client does for you
+//! * **Routing.** Subscriptions, metadata requests about a partition and publishes go to the partition's leader.
+//!   While no leader is known, publishes go to any other broker. The client refreshes what it knows of the cluster
+//!   when a broker says that it is out of date.
+//! * **Retries.** The client repeats a call that was certainly not carried out until the call's time is over. So a
+//!   call can outlast the election of a new leader. It repeats a publish with an unknown outcome only on request
+//!   ([`Outgoing::at_least_once`]).
+//! * **Limits.** Outstanding publishes, retries, waiting times, message sizes and caches are limited.
+//!   [`ClientBuilder`] sets the limits.
 
 mod activity;
 mod admin;
@@ -39,7 +41,9 @@ mod convert;
 mod cursors;
 mod error;
 mod groups;
+mod limits;
 mod master_keys;
+mod produce;
 mod publish;
 mod replicas;
 mod retry;
@@ -56,9 +60,9 @@ pub use admin::{
     PartitionCounts, ReplicaStorage, StorageTroubles, Stranger, SurveyedServer, TroubledPage, TroubledPartition,
     TroubledReplica,
 };
-pub use builder::{ClientBuilder, TlsOptions};
+pub use builder::ClientBuilder;
 pub use client::Client;
-pub use cluster::{BrokerInfo, ClusterMetadata, EventTimes, PartitionInfo, StreamInfo};
+pub use cluster::{BrokerInfo, ClusterMetadata, EventTimes, PartitionInfo, StreamInfo, TlsOptions};
 pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};
 pub use error::{
     CallError, ChangeStreamError, ConnectError, ConsumerError, CreateStreamError, CursorError, ElectLeaderError,
@@ -66,14 +70,16 @@ pub use error::{
     RemoveMemberError, RouteError, SubscribeError, TrimError,
 };
 pub use groups::{GroupInfo, GroupMemberInfo};
+pub use liftbridge_commitlog::{OpenBatch, RecordView, RecordViews};
 pub use liftbridge_types::{
     AckPolicy, AppliedSetting, Compression, Header, Offset, PartitionId, SettingOverrides, StreamCompression,
     StreamSetting, SyncPolicy, Timestamp, group_of_cursor,
 };
 pub use master_keys::{KeysChange, ServerKeys};
+pub use produce::{PendingAck, Record, Stored, StreamProducer, StreamProducerBuilder};
 pub use publish::{Ack, AckFuture, Outgoing, Partitioner, Producer, ProducerWindow, RoundRobin, partition_of_key};
 pub use replicas::{ReplicaChange, ReplicaMove};
 pub use streams::{NewStream, Partitions, ReplicationFactor};
-pub use subscribe::{ReceivedMessage, Start, Stop, StreamSubscription, Subscribe, Subscription};
+pub use subscribe::{BatchReader, ReceivedMessage, Start, Stop, StreamSubscription, Subscribe, Subscription};
 pub use tonic::Code;
 pub use trim::TrimPoint;

@@ -1,4 +1,4 @@
-//! The master keys of the servers. Owns that each is asked for its own.
+//! The master keys of the servers. The client asks each server for its own keys.
 
 use std::collections::BTreeMap;
 
@@ -6,41 +6,42 @@ use futures_util::future::join_all;
 use liftbridge_proto::v1 as wire;
 
 use crate::client::Client;
-use crate::cluster::Address;
+use crate::cluster::{Address, AdminClient};
 use crate::error::CallError;
 
-/// What is to be done about master keys.
+/// What the servers do with their master keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum KeysChange {
-    /// Nothing: only tell.
+    /// Nothing. They only report them.
     #[default]
     Nothing,
-    /// Servers read their keys again; the last one is used for what is new.
+    /// The servers read their keys again. They use the last key for new files.
     ReadAgain,
-    /// Everything that takes an older key takes the current one from now on.
+    /// Files that use an older master key switch to the current one.
     Rewrap,
 }
 
 /// The master keys of one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerKeys {
-    /// Which server.
+    /// The id of the server.
     pub server: String,
-    /// What its keys are called; the last one is used for what is new.
+    /// The names of its keys. It uses the last one for new files.
     pub master_keys: Vec<String>,
-    /// How many files each is needed for, also those that are not there.
+    /// How many files need each key. Includes keys that the server does not have.
     pub in_use: BTreeMap<String, u64>,
-    /// How many files take another key now.
+    /// How many files have switched to the current key.
     pub rewrapped: u64,
-    /// What could not be looked at, the first of it.
+    /// The files that the server could not check. Only the first ones are listed.
     pub failures: Vec<String>,
 }
 
 impl Client {
-    /// The master keys of every server, after they were changed as asked; one answer of each, in the order of their ids.
+    /// Reports the master keys of every server, after the given `change`. There is one answer per server, ordered by
+    /// id.
     ///
     /// # Errors
-    /// When no broker says which servers there are.
+    /// When no broker returns the list of servers.
     pub async fn master_keys(&self, change: KeysChange) -> Result<Vec<Result<ServerKeys, CallError>>, CallError> {
         let mut brokers = self.fetch_metadata(&[]).await?.brokers;
         brokers.sort_by(|a, b| a.id.cmp(&b.id));
@@ -55,9 +56,9 @@ impl Client {
             KeysChange::Rewrap => wire::KeysChange::Rewrap,
         };
         let request = wire::MasterKeysRequest { change: change.into() };
-        let call = self
-            .router()
-            .reach(&address, request, |mut admin, request| async move { admin.master_keys(request).await });
+        let call = self.router().call_at(&address, request, |mut admin: AdminClient, request| async move {
+            admin.master_keys(request).await
+        });
         let told = call.await?;
         Ok(ServerKeys {
             server: told.answered_by,

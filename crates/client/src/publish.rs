@@ -1,8 +1,10 @@
-//! Publishing: one message and its ack ([`Client::publish`]), many in flight ([`Producer`]), or to a subject.
+//! Publishing: one message and its ack ([`Client::publish`]), many messages at once ([`Producer`]), or to a subject.
 //!
-//! Messages for a partition are handed to one broker over one stream, in the order of the calls. Another broker takes over when none of
-//! them is outstanding, or with all that the first one certainly did not get.
+//! Messages for a partition go to one broker over one publish stream, in the order of the calls. Another broker takes
+//! over only when no message is outstanding, or together with all messages that the first broker certainly did not
+//! get.
 
+mod ack;
 mod ack_future;
 mod doubt;
 mod outbox;
@@ -12,14 +14,16 @@ mod pending;
 mod producer;
 mod publish_stream;
 mod publisher;
+mod route;
 mod window;
 
 use std::time::Duration;
 
 use liftbridge_proto::api as wire;
-use liftbridge_types::{AckPolicy, Offset, PartitionId, Timestamp};
+use liftbridge_types::AckPolicy;
 use tonic::Code;
 
+pub use ack::Ack;
 pub use ack_future::AckFuture;
 pub(crate) use doubt::may_be_stored;
 pub use outgoing::Outgoing;
@@ -35,30 +39,14 @@ use crate::error::{CallError, PublishError};
 use crate::publish::doubt::Doubt;
 use crate::retry::Patience;
 
-/// A message was stored to the degree its policy asked for.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ack {
-    /// The stream it was stored in.
-    pub stream: String,
-    /// The partition it was stored in.
-    pub partition: PartitionId,
-    /// The subject the partition listens on.
-    pub partition_subject: String,
-    /// The offset it got.
-    pub offset: Offset,
-    /// When the partition's leader received it.
-    pub received_at: Option<Timestamp>,
-    /// When it had met its policy.
-    pub committed_at: Option<Timestamp>,
-}
-
 impl Client {
-    /// Publishes one message to partition 0, whatever its key, unless the message says otherwise ([`Outgoing::by_key`]), and waits for
-    /// its ack. With [`AckPolicy::None`] there is none, and this returns once the message is on its way.
+    /// Publishes one message and waits for its ack. Without a choice of partition ([`Outgoing::by_key`]) it goes to
+    /// partition 0, whatever its key. With [`AckPolicy::None`] there is no ack, and this returns once the message is
+    /// on its way.
     ///
-    /// A message that was certainly not stored is tried again until the time of a request is over
-    /// ([`ClientBuilder::request_timeout`](crate::ClientBuilder::request_timeout)), so that it outlasts the election of a new leader.
-    /// One whose outcome is unknown is repeated only with [`Outgoing::at_least_once`].
+    /// If a message was certainly not stored, the client publishes it again within the request timeout
+    /// ([`ClientBuilder::request_timeout`](crate::ClientBuilder::request_timeout)). So a publish can outlast the
+    /// election of a new leader. A message with an unknown outcome is repeated only with [`Outgoing::at_least_once`].
     ///
     /// # Errors
     /// When the message was refused, was not acknowledged in time, or could not be sent.
@@ -69,7 +57,8 @@ impl Client {
         loop {
             let (time, once) = (tries.time_left(), self.publish_once(stream, message.clone()));
             let published = match tries.number() {
-                // An ack has its own time, and a publisher that waits for room in the window has not sent anything.
+                // The first try is not limited here: the ack has its own timeout, and while the publisher waits for
+                // room in the window, nothing is sent.
                 0 => once.await,
                 _ => tokio::time::timeout(time, once).await.unwrap_or(Err(PublishError::AckTimeout { after: time })),
             };
@@ -79,7 +68,7 @@ impl Client {
             };
             let not_stored = matches!(error, PublishError::NotSent { .. }) || error.is_of_another_leader();
             let repeat = not_stored || (message.repeats && error.outcome_unknown());
-            // A try that is cut short would leave in doubt what is certain now.
+            // Without time for a full try, stop here. A try that is cut short would make a certain outcome uncertain.
             if !repeat || !tries.go_on() || tries.time_left() < limits.ack_timeout / 2 {
                 return Err(error.or_doubt(doubt));
             }
@@ -91,7 +80,8 @@ impl Client {
         }
     }
 
-    /// The same for programs that always want an ack: a message with [`AckPolicy::None`] asks for that of the leader.
+    /// The same for programs that always want an ack. A message with [`AckPolicy::None`] gets [`AckPolicy::Leader`]
+    /// instead.
     ///
     /// # Errors
     /// As [`Client::publish`].
@@ -107,21 +97,22 @@ impl Client {
         self.publisher().send(stream, message, self.publisher().window()).await?.await
     }
 
-    /// A handle to publish many messages without waiting for each ack, with the client's default window.
+    /// A handle to publish many messages without waiting for each ack. It has a window of the client's default size.
     pub fn producer(&self) -> Producer {
         self.producer_with(self.router().limits().window)
     }
 
-    /// A handle to publish many messages without waiting for each ack, with so much outstanding at most.
+    /// A handle to publish many messages without waiting for each ack. `window` limits how much may be outstanding.
     pub fn producer_with(&self, window: ProducerWindow) -> Producer {
         Producer::new(self.publisher().clone(), window)
     }
 
-    /// Publishes to every partition attached to a matching subject and waits for the first ack; there may be several or none.
-    /// Partitioning and the expected offset of `message` mean nothing here.
+    /// Publishes to every partition that is attached to a matching subject, and waits for the first ack. There may be
+    /// several acks or none. The partitioner and the expected offset of `message` have no effect here.
     ///
     /// # Errors
-    /// When no ack came in time, which is also the case when nothing listens on the subject, or the message was refused.
+    /// When no ack came in time, or the message was refused. There is also no ack when no stream is attached to the
+    /// subject.
     pub async fn publish_to_subject(&self, subject: &str, message: Outgoing) -> Result<Option<Ack>, PublishError> {
         let ack_timeout = self.router().limits().ack_timeout;
         let wants_ack = message.ack_policy != AckPolicy::None;
@@ -151,7 +142,8 @@ fn subject_ack(response: wire::PublishToSubjectResponse, wants_ack: bool) -> Res
     }
 }
 
-/// `may_be_stored` says whether one of the brokers that were asked may have stored the message.
+/// The error of a publish to a subject. `may_be_stored` says whether one of the brokers that were asked may have
+/// stored the message.
 fn subject_error(error: CallError, may_be_stored: bool, ack_timeout: Duration) -> PublishError {
     match error.code {
         _ if error.never_sent && !may_be_stored => PublishError::NotSent { cause: error },

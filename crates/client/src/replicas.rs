@@ -1,71 +1,74 @@
-//! Having other servers keep partitions.
+//! Moving replicas of partitions to other servers.
 
 use liftbridge_proto::v1 as wire;
 use tonic::Code;
 
+use crate::cluster::AdminClient;
 use crate::error::{CallError, MoveReplicasError};
 use crate::{Client, PartitionId};
 
-/// What is to be kept elsewhere.
+/// Which replicas to move.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplicaChange {
-    /// One partition, on these servers; the first is to lead.
+    /// Moves one partition to these servers. The first one becomes the preferred leader.
     Partition {
         /// Its stream.
         stream: String,
         /// Its number.
         partition: PartitionId,
-        /// As many servers as the stream has replicas.
+        /// The servers, as many as the stream has replicas.
         servers: Vec<String>,
     },
-    /// Each partition of a stream, on more servers than before, or fewer.
+    /// Changes the number of replicas of each partition of a stream.
     ReplicationFactor {
         /// The stream.
         stream: String,
-        /// How many.
+        /// The new number of replicas.
         factor: u32,
     },
-    /// Everything a server keeps, as far as others can; it gets nothing new.
+    /// Moves all replicas away from a server, as far as other servers can take them. The server gets no new ones.
     Drain {
         /// Its id.
         server: String,
     },
-    /// A drained server may be given partitions again.
+    /// Allows a drained server to get replicas again.
     Undrain {
         /// Its id.
         server: String,
     },
-    /// Whatever servers with fewer partitions should take over from others.
+    /// Moves replicas from servers with many partitions to servers with fewer.
     Rebalance,
 }
 
-/// Who keeps a partition, and who is to.
+/// The servers that keep a partition before and after a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaMove {
     /// The stream.
     pub stream: String,
     /// The partition.
     pub partition: PartitionId,
-    /// Who keeps it.
+    /// The servers that keep it now.
     pub from: Vec<String>,
-    /// Who is to keep it.
+    /// The servers that are to keep it.
     pub to: Vec<String>,
 }
 
 impl Client {
-    /// Has other servers keep partitions, or (`trial`) says what that would change. Returns when it is agreed on. Whoever gives something away
-    /// does so once those who get it have everything, see [`PartitionCounts::moving`](crate::PartitionCounts::moving).
+    /// Moves replicas to other servers. With `trial` it only returns what would change. Returns when the change is
+    /// committed to the metadata log. A server removes its replica only when the new replicas have all messages, see
+    /// [`PartitionCounts::moving`](crate::PartitionCounts::moving).
     ///
     /// # Errors
-    /// When there is no such stream, partition or server, it cannot be, or no broker answers.
+    /// When there is no such stream, partition or server, the change is impossible, or no broker answers.
     pub async fn move_replicas(
         &self,
         change: ReplicaChange,
         trial: bool,
     ) -> Result<Vec<ReplicaMove>, MoveReplicasError> {
         let request = wire::MoveReplicasRequest { trial, change: Some(wire_change(change)) };
-        let call =
-            self.router().reach_any(request, |mut admin, request| async move { admin.move_replicas(request).await });
+        let call = self
+            .router()
+            .call_any(request, |mut admin: AdminClient, request| async move { admin.move_replicas(request).await });
         let (response, _) = call.await.map_err(refused)?;
         Ok(response.moves.into_iter().filter_map(replica_move).collect())
     }

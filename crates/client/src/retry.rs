@@ -1,47 +1,57 @@
-//! How long a call is tried again, and how long the pauses in between are. It never knows what is called.
+//! How long a call is repeated, and the pauses between the tries.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The part of a call's time that a further try has at least: less is not worth beginning.
+/// A further try starts only if at least this part of the call's time is left.
 const SHORTEST_TRY_DIVISOR: u32 = 20;
-/// How long [`Patience::Brief`] calls are tried again.
+/// A broker that cannot decide refuses a call up to 200 ms before the caller's deadline, and names the reason. Another
+/// try in the rest of the time could only replace that answer by a timeout.
+const LEFT_BY_REFUSALS: Duration = Duration::from_millis(250);
+/// If a call has little time, the broker refuses it earlier by a part of that time: the time divided by this.
+const LEFT_BY_REFUSALS_DIVISOR: u32 = 4;
+/// For how long calls with [`Patience::Brief`] are repeated.
 const BRIEF_TIME: Duration = Duration::from_millis(400);
 
-/// Pauses between tries. Each is twice as long as the one before, up to a limit.
+/// The pauses between tries. Each pause is twice as long as the one before, up to a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RetryPlan {
     pub pause_first: Duration,
     pub pause_max: Duration,
 }
 
-/// Until when a call is tried again.
+/// How long a call is repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Patience {
-    /// Until its time is over. A cluster needs two seconds and more to replace a leader that was killed.
+    /// Until its time is over. A cluster needs two seconds or more to replace a leader that was killed.
     Full,
-    /// For a moment only, because others wait for this call. It is made again later.
+    /// Only for a moment, because other operations wait for this call. The caller makes it again later.
     Brief,
 }
 
+/// The time that has to be left for another try, if the caller waits for `time` altogether.
+pub(crate) fn shortest_try(time: Duration) -> Duration {
+    LEFT_BY_REFUSALS.min(time / LEFT_BY_REFUSALS_DIVISOR).max(time / SHORTEST_TRY_DIVISOR)
+}
+
 impl RetryPlan {
-    /// The first pause is short, because another broker is probably up. The longest one adds little to an election, and does not load
-    /// a cluster with many clients that wait for it.
+    /// The first pause is short, because another broker is probably up. The longest pause adds little to the time of
+    /// an election. It is also long enough that many waiting clients do not overload the cluster.
     pub(crate) const DEFAULT: Self =
         Self { pause_first: Duration::from_millis(10), pause_max: Duration::from_millis(250) };
 
-    /// The tries of one call, which may take `time` altogether.
+    /// The tries of one call. All of them together may take `time`.
     pub(crate) fn within(self, time: Duration, patience: Patience) -> Tries {
         let end = Instant::now() + time;
         let last_try = match patience {
-            Patience::Full => end - time / SHORTEST_TRY_DIVISOR,
+            Patience::Full => end - shortest_try(time),
             Patience::Brief => Instant::now() + BRIEF_TIME.min(time),
         };
         Tries { pauses: self.pauses(), number: 0, started: Instant::now(), end, last_try }
     }
 
-    /// The pauses from the first one on.
+    /// The pauses, starting with the first one.
     pub(crate) fn pauses(self) -> Pauses {
         Pauses { plan: self, next: self.pause_first }
     }
@@ -55,13 +65,14 @@ pub(crate) struct Pauses {
 }
 
 impl Pauses {
-    /// Waits, up to half of the time less than planned: clients that lost the same broker should not come back together.
+    /// Waits between half of the planned time and all of it. The random part keeps clients that lost the same broker
+    /// from returning at the same moment.
     pub(crate) async fn pause(&mut self) {
         tokio::time::sleep(self.next.mul_f64(rand::random_range(0.5..1.0))).await;
         self.next = (self.next * 2).min(self.plan.pause_max);
     }
 
-    /// Begins with the first pause again.
+    /// Starts with the first pause again.
     pub(crate) fn reset(&mut self) {
         self.next = self.plan.pause_first;
     }
@@ -74,32 +85,32 @@ pub(crate) struct Tries {
     number: u32,
     started: Instant,
     end: Instant,
-    /// When the last try may begin.
+    /// The latest time at which a try may start.
     last_try: Instant,
 }
 
 impl Tries {
-    /// Which try it is, from 0.
+    /// The number of the current try, from 0.
     pub(crate) fn number(&self) -> u32 {
         self.number
     }
 
-    /// How long it may take.
+    /// How long the current try may take.
     pub(crate) fn time_left(&self) -> Duration {
         self.end.saturating_duration_since(Instant::now())
     }
 
-    /// Whether there is time for another one after it.
+    /// Whether there is time for another try after a pause.
     pub(crate) fn go_on(&self) -> bool {
         Instant::now() + self.pauses.next < self.last_try
     }
 
-    /// The same for a call that is refused because of something that the cluster may hear of in a moment.
+    /// The same for a call that failed because the cluster does not know something yet, but may learn it in a moment.
     pub(crate) fn go_on_briefly(&self) -> bool {
         self.go_on() && self.started.elapsed() < BRIEF_TIME
     }
 
-    /// Waits until the next one is due.
+    /// Waits until the next try is due.
     pub(crate) async fn pause(&mut self) {
         self.pauses.pause().await;
         self.number += 1;
@@ -112,7 +123,7 @@ mod tests {
 
     const TIME: Duration = Duration::from_secs(10);
 
-    /// How many tries there are when each takes so long, and when the last one begins.
+    /// How many tries there are when each takes this long, and when the last one starts.
     async fn count(each: Duration, patience: Patience) -> (u32, Duration) {
         let (mut tries, started) = (RetryPlan::DEFAULT.within(TIME, patience), Instant::now());
         loop {

@@ -1,6 +1,8 @@
-//! A broker for tests: it remembers what it was asked and answers from a script. In-process, on a free port.
+//! A scripted broker for tests. It runs in the test's process on a free port, records the requests, and answers from
+//! a script.
 
 mod admin;
+mod batches;
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
@@ -13,39 +15,41 @@ use futures_util::StreamExt;
 use liftbridge_proto::api as wire;
 use liftbridge_proto::api::api_server::{Api, ApiServer};
 use liftbridge_proto::v1::admin_server::AdminServer;
+use liftbridge_proto::v1::batches_server::BatchesServer;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::testing::admin::AdminScript;
+use crate::testing::batches::BatchesScript;
 use crate::{Client, ClientBuilder};
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// What a subscription gets after its handshake.
+/// What a subscription gets after its first, empty message.
 pub(crate) struct ScriptedRead {
-    /// These, in this order.
+    /// The messages and errors, in order.
     pub(crate) items: Vec<Result<wire::Message, Status>>,
-    /// Whether the stream stays open afterwards.
+    /// Whether the stream stays open after them.
     pub(crate) stays_open: bool,
-    /// Where it is said to begin, if that is not where it was asked to.
+    /// The start that the broker reports, if it differs from the requested one.
     pub(crate) starts_at: Option<u64>,
 }
 
-/// What happens to one message of a publish stream.
+/// What the broker does with one message of a publish stream.
 pub(crate) enum ScriptedAck {
-    /// It is acknowledged with the next offset.
+    /// Acknowledges it with the next offset.
     Ack,
-    /// It is answered like this, under its own correlation id.
+    /// Refuses it with this error, under its correlation id.
     Refuse(wire::publish_async_error::Code, &'static str),
-    /// It is never answered.
+    /// Never answers it.
     Ignore,
-    /// The stream breaks.
+    /// Ends the stream.
     Break(Status),
 }
 
-/// What the broker was asked, and what it will say.
+/// The requests that the broker received, and its answers.
 #[derive(Default)]
 pub(crate) struct Script {
     pub(crate) created: Vec<wire::CreateStreamRequest>,
@@ -58,22 +62,24 @@ pub(crate) struct Script {
     pub(crate) publish_streams: usize,
     pub(crate) published_to_subject: Vec<wire::PublishToSubjectRequest>,
 
-    /// Whether it takes requests for metadata and messages for subjects without ever answering them.
+    /// Whether it accepts metadata requests and publishes to subjects without ever answering them.
     pub(crate) is_frozen: bool,
-    /// Refusals of unary calls, in this order, before they succeed.
+    /// The errors of the next unary calls, in order. After them calls succeed.
     pub(crate) refusals: VecDeque<Status>,
     pub(crate) partition_info: Option<wire::PartitionMetadata>,
     pub(crate) subject_ack: Option<wire::Ack>,
-    /// How subscriptions go: refused at once, or with these messages. Without an entry they stay open and empty.
+    /// The results of the next subscriptions: a refusal, or these messages. Without an entry a subscription stays
+    /// open and empty.
     pub(crate) reads: VecDeque<Result<ScriptedRead, Status>>,
-    /// What happens to published messages; without an entry they are acknowledged.
+    /// What happens to the next published messages. Without an entry a message is acknowledged.
     pub(crate) acks: VecDeque<ScriptedAck>,
     pub(crate) next_offset: i64,
     pub(crate) skips_handshake: bool,
     pub(crate) admin: AdminScript,
+    pub(crate) batches: BatchesScript,
 }
 
-/// What all brokers of a cluster say of it.
+/// The metadata that all brokers of a cluster report.
 #[derive(Default)]
 pub(crate) struct Cluster {
     pub(crate) brokers: Vec<wire::Broker>,
@@ -89,12 +95,12 @@ pub(crate) struct MockBroker {
 }
 
 impl MockBroker {
-    /// Starts a broker, a cluster of its own.
+    /// Starts a broker that is a cluster of its own.
     pub(crate) async fn start() -> Self {
         Self::start_on(tonic::transport::Server::builder(), Arc::default()).await
     }
 
-    /// Starts another broker of this one's cluster.
+    /// Starts another broker in the cluster of this one.
     pub(crate) async fn start_another(&self) -> Self {
         Self::start_on(tonic::transport::Server::builder(), Arc::clone(&self.cluster)).await
     }
@@ -110,6 +116,7 @@ impl MockBroker {
         let broker = Self { address, script: Arc::default(), cluster };
         broker.cluster().brokers.push(broker.description());
         let (api, admin) = (ApiServer::new(broker.clone()), AdminServer::new(broker.clone()));
+        let server = server.add_service(BatchesServer::new(broker.clone()));
         tokio::spawn(server.add_service(api).add_service(admin).serve_with_incoming(TcpListenerStream::new(listener)));
         broker
     }
@@ -136,7 +143,7 @@ impl MockBroker {
         }
     }
 
-    /// Lets the cluster have a stream whose partitions are all led by `leader`.
+    /// Adds a stream to the cluster's metadata. `leader` leads all its partitions.
     pub(crate) fn has_stream_led_by(&self, name: &str, partitions: i32, leader: &Self) {
         let partition = |id| wire::PartitionMetadata {
             id,
@@ -188,15 +195,15 @@ impl MockBroker {
     }
 }
 
-/// A wire between clients and a broker that can be cut, as when the broker is killed.
+/// A proxy between a broker and its clients. Cutting its connections looks like the death of the broker.
 pub(crate) struct Wire {
     connections: Arc<Mutex<Vec<tokio::task::AbortHandle>>>,
-    /// Whether no connection can be made.
+    /// Whether it refuses new connections.
     is_down: Arc<AtomicBool>,
 }
 
 impl Wire {
-    /// Puts itself between the broker and its clients, in the cluster's metadata too.
+    /// Starts a proxy for the broker, and puts its address into the cluster's metadata.
     pub(crate) async fn to(broker: &mut MockBroker) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let target = std::mem::replace(&mut broker.address, listener.local_addr().unwrap());
@@ -218,12 +225,12 @@ impl Wire {
         wire
     }
 
-    /// Cuts every connection there is; new ones can be made.
+    /// Cuts all connections. Clients can make new ones.
     pub(crate) fn cut(&self) {
         self.connections.lock().drain(..).for_each(|connection| connection.abort());
     }
 
-    /// Cuts every connection, and lets none be made until [`Wire::repair`].
+    /// Cuts all connections and refuses new ones until [`Wire::repair`].
     pub(crate) fn take_down(&self) {
         self.is_down.store(true, Ordering::Release);
         self.cut();
@@ -234,7 +241,7 @@ impl Wire {
     }
 }
 
-/// A message as brokers deliver it.
+/// A message as a broker delivers it.
 pub(crate) fn message(offset: i64, value: &'static str) -> wire::Message {
     wire::Message {
         offset,
@@ -246,12 +253,12 @@ pub(crate) fn message(offset: i64, value: &'static str) -> wire::Message {
     }
 }
 
-/// A read that stays open after these messages.
+/// A subscription that stays open after these messages.
 pub(crate) fn open_read(items: Vec<wire::Message>) -> Result<ScriptedRead, Status> {
     Ok(ScriptedRead { items: items.into_iter().map(Ok).collect(), stays_open: true, starts_at: None })
 }
 
-/// A read that ends like this after these messages.
+/// A subscription that ends with `end` after these messages.
 pub(crate) fn read_ending(items: Vec<wire::Message>, end: Status) -> Result<ScriptedRead, Status> {
     let items = items.into_iter().map(Ok).chain([Err(end)]).collect();
     Ok(ScriptedRead { items, stays_open: false, starts_at: None })

@@ -1,4 +1,5 @@
-//! Removing the beginning of a partition. Owns who is asked and how often; what is removed is the cluster's matter.
+//! Removing the oldest messages of a partition. The partition's leader decides and does it; this module sends the
+//! request and retries.
 
 use std::time::Duration;
 
@@ -7,11 +8,11 @@ use liftbridge_types::{Offset, PartitionId, Timestamp};
 use tonic::Code;
 
 use crate::client::Client;
-use crate::cluster::Read;
+use crate::cluster::{AdminClient, Read};
 use crate::error::{PartitionName, TrimError};
 use crate::retry::Patience;
 
-/// What stays of a partition.
+/// The part of a partition that is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrimPoint {
     /// Messages from this offset on.
@@ -21,11 +22,12 @@ pub enum TrimPoint {
 }
 
 impl Client {
-    /// Removes the beginning of a partition for good, on every replica and whatever retention would keep. Returns the oldest offset that
-    /// is kept, from which on readers find messages at once; a later one than asked for if it was so already.
+    /// Removes the oldest messages of a partition for good, on all replicas, even if retention would keep them.
+    /// Returns the oldest offset that is left. Readers that start at the beginning get it at once. It is later than
+    /// the requested one if the partition already started later.
     ///
     /// # Errors
-    /// When there is no such partition, nobody leads it, or not everything before the offset is committed.
+    /// When there is no such partition, it has no leader, or not all messages before the offset are committed.
     pub async fn trim_partition(
         &self,
         stream: &str,
@@ -38,12 +40,12 @@ impl Client {
                 Ok(start) => return Ok(start),
                 Err(error) => error,
             };
-            // Doing it twice does no more than doing it once.
+            // Trimming twice has the same effect as trimming once.
             if !error.retryable() || !tries.go_on() {
                 return Err(error);
             }
             tries.pause().await;
-            // When this fails too, the next try says so.
+            // If this fails, the next try reports the error.
             let _ = self.router().refresh(stream).await;
         }
     }
@@ -62,7 +64,7 @@ impl Client {
         };
         let (stream_name, number) = (stream.to_owned(), partition.to_wire());
         let request = wire::TrimPartitionRequest { stream: stream_name, partition: number, before: Some(before) };
-        let call = self.router().reach_within(time, &leader, request, |mut admin, request| async move {
+        let call = self.router().call_within(time, &leader, request, |mut admin: AdminClient, request| async move {
             admin.trim_partition(request).await
         });
         let name = || PartitionName::new(stream, partition);

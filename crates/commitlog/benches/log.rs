@@ -1,8 +1,10 @@
-//! What the log costs beside the least it could: a loop that checksums the same bytes and hands them to the file system.
+//! Compares the cost of the log with the minimum: a loop that checksums the same bytes and passes them to the file
+//! system.
 //!
-//! Compare within one run only: `append/log` with `append/bare`, `read/*` with `read/bare`, `verify/log` with `verify/bare`, `scrub/log` with
-//! `scrub/bare`, `compact/log` with `compact/bare`. Nothing here syncs; what a sync costs is the device's, and how often one is paid for is measured
-//! on the whole server.
+//! Compare only results of the same run: `append/log` with `append/bare`, `read/*` with `read/bare`, `verify/log`
+//! with `verify/bare`, `scrub/log` with `scrub/bare`, `compact/log` with `compact/bare`. The append benches do not
+//! sync, because the cost of a sync depends on the device. Benches of the whole server measure how often a sync is
+//! needed.
 
 #![expect(clippy::disallowed_methods, reason = "a bench measures real time")]
 
@@ -23,18 +25,18 @@ use tempfile::TempDir;
 
 const VALUE_BYTES: usize = 256;
 const RECORDS_PER_BATCH: usize = 1_000;
-/// A file is begun anew after so many bytes, so that neither side measures the machine running out of page cache.
+/// A file is started again after this many bytes. Otherwise both sides would measure a full page cache.
 const FILE_BYTES_MAX: u64 = 128 * 1024 * 1024;
-/// Size of the log that is read; it fits the page cache.
+/// Size of the log for reading. It fits into the page cache.
 const READ_LOG_BYTES: u64 = 64 * 1024 * 1024;
 const READ_BYTES_MAX: usize = 1024 * 1024;
-/// Size of the log that is compacted, in MiB, where the environment does not say otherwise, and records in each of its batches.
-/// With 1024 it has a million keys.
+/// Default size of the log for compaction, in MiB. An environment variable can change it. With 1024 MiB, the log has
+/// a million keys.
 const COMPACTED_LOG_MIB: u64 = 32;
 const COMPACTED_LOG_MIB_VARIABLE: &str = "COMPACTED_LOG_MIB";
 const RECORDS_PER_COMPACTED_BATCH: usize = 100;
 
-/// A log in a directory of its own.
+/// A log in its own directory.
 struct Scratch {
     log: CommitLog,
     _directory: TempDir,
@@ -57,7 +59,7 @@ impl Scratch {
         self.log.append(builder, LeaderEpoch::new(1), now).expect("the temporary directory is writable");
     }
 
-    /// A log of about `bytes`.
+    /// Creates a log of about `bytes` bytes.
     fn filled(bytes: u64) -> Self {
         let (mut scratch, mut builder) = (Self::new(), BatchBuilder::new());
         while scratch.log.size_bytes() < bytes {
@@ -71,7 +73,7 @@ impl Scratch {
     }
 }
 
-/// Bytes of a batch of so many records.
+/// The size of a batch with `record_count` records, in bytes.
 fn batch_bytes(record_count: usize) -> usize {
     let mut builder = BatchBuilder::new();
     for _ in 0..record_count {
@@ -125,7 +127,7 @@ fn append(criterion: &mut Criterion) {
     }
 }
 
-/// Checksums a file from end to end, in reads of the same size.
+/// Checksums a whole file, in reads of the same size as the log uses.
 fn read_bare(file: &File, bytes: u64, buffer: &mut [u8]) {
     let mut position = 0;
     while position < bytes {
@@ -135,7 +137,7 @@ fn read_bare(file: &File, bytes: u64, buffer: &mut [u8]) {
     }
 }
 
-/// Reads a log from end to end and returns how many records that were.
+/// Reads a whole log and returns the number of records.
 fn read_log(view: &LogView, decode: bool) -> usize {
     let (mut reader, end) = (view.reader(view.log_start()), view.log_end());
     let mut count = 0;
@@ -169,7 +171,7 @@ fn read(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// Verifying every checksum of a log that nobody has open, through the cache, as `liftbridge-admin log verify` does.
+/// Verifies every checksum of a log that no process has open, through the cache, like `liftbridge-admin log verify`.
 fn verify(criterion: &mut Criterion) {
     let scratch = Scratch::filled(READ_LOG_BYTES);
     let bytes = scratch.log.size_bytes();
@@ -195,7 +197,7 @@ fn verify(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// The same past the cache, as a server does in the background.
+/// Verifies every checksum past the cache, as a server does in the background.
 fn scrub(criterion: &mut Criterion) {
     let mut scratch = Scratch::filled(READ_LOG_BYTES);
     scratch.log.sync().expect("the temporary directory is writable");
@@ -302,7 +304,7 @@ fn compact_log(iterations: u64) -> Duration {
     elapsed
 }
 
-/// Reads as many bytes, checksums and writes them, all of them, and syncs at the end.
+/// Reads, checksums and writes the same number of bytes as the log, and syncs at the end.
 fn compact_bare(iterations: u64) -> Duration {
     let mut elapsed = Duration::ZERO;
     let mut buffer = vec![7; READ_BYTES_MAX];

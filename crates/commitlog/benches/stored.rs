@@ -1,4 +1,5 @@
-//! What compression and encryption cost a log: the same readings appended and read as they are, compressed, and encrypted.
+//! Measures the cost of compression and encryption: appends and reads the same sensor readings plain, compressed and
+//! encrypted.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use liftbridge_commitlog::{
 use liftbridge_types::{LeaderEpoch, Offset, Timestamp};
 
 const READINGS: &str = include_str!("../../../tests/data/nyc-weather-sample.csv");
-/// As many readings as a busy partition has in a batch.
+/// The number of readings in a batch of a busy partition.
 const BATCH_MESSAGES: usize = 200;
 const KINDS: [(&str, &str, bool); 6] = [
     ("plain", "none", false),
@@ -63,7 +64,7 @@ fn stored(criterion: &mut Criterion) {
             });
         });
         group.bench_function(BenchmarkId::new("append", name), |bencher| {
-            // A log of its own each time, or it would grow until the memory is full.
+            // Each iteration needs a new log. Otherwise the log would grow until the memory is full.
             bencher.iter(|| append(&mut open(compression, encryption), &mut builder, &readings));
         });
     }

@@ -1,9 +1,8 @@
-//! Reading over what a medium cannot give back any more. Owns that it costs the bytes of its blocks and no others; never whether
-//! anybody may take them for lost.
+//! Reads past sectors that the medium has lost. Only the blocks with lost sectors are missing from the result.
 //!
-//! A disk that has lost a sector says so, rather than giving other bytes. To whoever reads batches that is the same: a checksum is wrong
-//! there, the rest can be read, and another replica has what is missing. Recovery reads without this: what it took for a torn write it
-//! would cut.
+//! A disk reports a lost sector as an error and returns no bytes. Readers treat this like any other damage: a
+//! checksum does not match there, the rest is readable, and another replica has the missing records. Recovery does
+//! not use this module, because it might take a lost sector for a torn write and cut it off.
 
 use std::io;
 
@@ -11,10 +10,10 @@ use rustix::io::Errno;
 
 use crate::storage::{BLOCK_BYTES, StorageFile};
 
-/// What stands for a byte that is lost. Not zero, which is what a write leaves that never came.
+/// Replaces each lost byte. It is not zero, because zeros look like a write that never reached the medium.
 const LOST: u8 = 0xbd;
 
-/// Reads like [`StorageFile::read_at`], with other bytes than were written where the medium has lost them.
+/// Reads like [`StorageFile::read_at`], but fills lost blocks with a wrong value.
 pub(crate) fn read_over(file: &dyn StorageFile, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     match file.read_at(buffer, position) {
         Err(error) if is_lost(&error) => {}

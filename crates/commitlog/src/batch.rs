@@ -1,13 +1,15 @@
-//! The unit on disk, in replication and in the batch API: a fixed header and the records of one append. Owns a batch's
-//! validity; never a file, or where in a log the batch may go.
+//! A batch: a fixed header and the records of one append. Batches are the unit on disk, in replication and in the
+//! batch API. This module checks whether a batch is valid. The log decides whether a batch fits at its end.
 //!
-//! Its first 40 bytes are the leader's and have a checksum of their own, so that a batch encoded elsewhere is appended by
-//! filling them in, and so that a log is walked from batch to batch without reading records. The drawing is in
-//! [`header`], that of a record in [`crate::record`].
+//! The leader writes the first 44 bytes, and they have their own checksum. So the leader can append a batch that was
+//! encoded elsewhere by filling them in, and the log can step from batch to batch without reading records. The layout
+//! of a batch is drawn in [`header`], that of a record in [`crate::record`].
 
 mod builder;
 pub(crate) mod condenser;
+mod encoded;
 mod header;
+mod open_batch;
 mod part;
 mod records;
 pub(crate) mod remains;
@@ -20,105 +22,107 @@ use thiserror::Error;
 
 pub use builder::BatchBuilder;
 pub(crate) use builder::Standing;
+pub use encoded::{EncodedBatch, EncodedBatchError, EncodedBatchRules};
 pub(crate) use header::MAGIC;
 pub use header::{
     BATCH_BYTES_MAX, BatchHeader, FORMAT_VERSION, HEADER_BYTES, LEADER_PART_BYTES, LeaderPart, ProducerStamp,
 };
+pub use open_batch::{OpenBatch, RecordView, RecordViews};
 pub use records::Records;
 
 use crate::compression;
 use crate::record::RecordFault;
 
-/// Why bytes are not a batch that can be read here.
+/// Why bytes are not a batch that this version can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum BatchError {
-    /// Fewer bytes than the batch has.
+    /// The bytes end before the batch does.
     #[error("batch is cut off: {available} of {needed} bytes")]
     Truncated {
-        /// Bytes it needs, as far as known.
+        /// The size of the batch, as far as it is known.
         needed: usize,
-        /// Bytes there are.
+        /// The number of bytes available.
         available: usize,
     },
-    /// The bytes do not begin as a batch does.
+    /// The bytes do not start like a batch.
     #[error("no batch begins here")]
     Magic,
-    /// A batch of a newer format than this version reads.
+    /// The batch has a newer format than this version can read.
     #[error("batch has format version {version}, this version reads up to {FORMAT_VERSION}")]
     Version {
-        /// Its version.
+        /// The format version of the batch.
         version: u8,
     },
-    /// The leader's part is not what was written.
+    /// The leader's part of the header differs from what was written.
     #[error("batch header has checksum {computed:08x}, stored is {stored:08x}")]
     HeaderChecksum {
-        /// The checksum stored.
+        /// The stored checksum.
         stored: u32,
-        /// The checksum of the bytes found.
+        /// The checksum of the actual bytes.
         computed: u32,
     },
-    /// The rest of the batch is not what was written.
+    /// The rest of the batch differs from what was written.
     #[error("batch has checksum {computed:08x}, stored is {stored:08x}")]
     Checksum {
-        /// The checksum stored.
+        /// The stored checksum.
         stored: u32,
-        /// The checksum of the bytes found.
+        /// The checksum of the actual bytes.
         computed: u32,
     },
-    /// A header field that no writer produces, though the checksums are right.
+    /// A header field has a value that no writer produces, although the checksums match.
     #[error("batch header field `{field}` has the impossible value {value}")]
     Field {
-        /// The field.
+        /// The name of the field.
         field: &'static str,
-        /// Its value.
+        /// The value of the field.
         value: u64,
     },
-    /// A feature this version cannot read.
+    /// The batch uses a feature that this version does not support.
     #[error("batch uses {feature}, which this version does not support")]
     Unsupported {
         /// The feature.
         feature: &'static str,
     },
-    /// An encrypted batch where there is no key for it: only whoever stored it can read it.
+    /// The batch is encrypted and no key is at hand. Only the log that stored it can read it.
     #[error("the batch is encrypted")]
     Encrypted,
-    /// An encrypted batch of a segment whose key is missing or damaged: nobody can read it any more.
+    /// The batch is encrypted, and the key of its segment is missing or damaged. It cannot be read any more.
     #[error("the batch is encrypted, and the file with its key is missing or damaged")]
     KeyLost,
-    /// What was there was damaged and given up, and another log may have it.
+    /// The records were damaged and set aside. Another log may still have them.
     #[error("the records were damaged and set aside")]
     SetAside,
-    /// An encrypted batch that does not open with the key of its segment, though the checksums are right.
+    /// The batch is encrypted and cannot be decrypted with the key of its segment, although the checksums match.
     #[error("the batch was changed, or written for another place: it does not open with the key of its segment")]
     Forged,
-    /// Compressed records that no writer produces, though the checksums are right.
-    #[error("the records of the batch are not what {codec} makes of records")]
+    /// The compressed records are something that no writer produces, although the checksums match.
+    #[error("the records of the batch are not valid {codec} data")]
     Compressed {
-        /// How they claim to be compressed.
+        /// The codec that the header names.
         codec: Codec,
     },
-    /// A record that no writer produces, though the checksums are right.
+    /// A record is malformed, although the checksums match.
     #[error("record {index} of the batch is malformed at byte {position}: {fault}")]
     Record {
-        /// Which record, from 0.
+        /// The index of the record in the batch, from 0.
         index: u32,
-        /// The byte of the batch where the record begins.
+        /// The position in the batch where the record starts.
         position: usize,
-        /// What is wrong.
+        /// The error in the record.
         fault: RecordFault,
     },
-    /// A batch that does not continue the log it stands in.
+    /// The batch does not continue the log that contains it.
     #[error("batch starts at offset {base}, where {expected} or later is due")]
     OutOfPlace {
-        /// Where it starts.
+        /// The offset where the batch starts.
         base: Offset,
-        /// The least that would do.
+        /// The lowest offset where it could start.
         expected: Offset,
     },
-    /// Bytes follow the last record.
+    /// The batch has bytes after its last record.
     #[error("{bytes} bytes follow the last record of the batch")]
     LeftOver {
-        /// How many.
+        /// The number of these bytes.
         bytes: usize,
     },
 }
@@ -131,23 +135,24 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Verifies the batch at the start of `bytes` through and through: header, checksums and the structure of every
-    /// record. For bytes from outside; afterwards [`Batch::records`] yields no error. What follows the batch is ignored.
+    /// Verifies the whole batch at the start of `bytes`: the header, the checksums and the structure of every record.
+    /// Use it for bytes from other programs. Afterwards [`Batch::records`] returns no errors. Bytes after the batch
+    /// are ignored.
     ///
     /// # Errors
-    /// The first thing found wrong.
+    /// The first error found.
     pub fn parse(bytes: &Bytes) -> Result<Self, BatchError> {
         let batch = Self::verify(bytes)?;
         records::check_structure(&batch.header, &batch.plain()?)?;
         Ok(batch)
     }
 
-    /// Verifies header and checksums of the batch at the start of `bytes`, but no record. For bytes that were parsed when
-    /// they were appended: with the checksums right, the records are those that were checked then. What follows the batch
-    /// is ignored.
+    /// Verifies the header and the checksums of the batch at the start of `bytes`, but not its records. Use it for
+    /// batches that [`Batch::parse`] checked when they were appended: if the checksums match, the records are still
+    /// the same. Bytes after the batch are ignored.
     ///
     /// # Errors
-    /// The first thing found wrong.
+    /// The first error found.
     pub fn verify(bytes: &Bytes) -> Result<Self, BatchError> {
         let leader = BatchHeader::peek(bytes)?;
         let needed = usize::try_from(leader.bytes).unwrap_or(usize::MAX);
@@ -156,28 +161,28 @@ impl Batch {
         Ok(Self { header, bytes: bytes.slice_ref(batch) })
     }
 
-    /// The batch a builder just sealed, which needs no verifying.
+    /// A batch that a builder just sealed. It needs no verification.
     pub(crate) fn from_sealed(header: BatchHeader, bytes: Bytes) -> Self {
         Self { header, bytes }
     }
 
-    /// Its header.
+    /// The header.
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// Its bytes as stored.
+    /// The bytes of the batch as stored.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// Its bytes by value.
+    /// The bytes of the batch by value.
     pub(crate) fn into_bytes(self) -> Bytes {
         self.bytes
     }
 
-    /// Bytes of its records as they were before they were compressed: reading them takes as much memory beside the batch's own.
-    /// 0 when they are not compressed.
+    /// The size of the records before compression, in bytes. Reading the records takes this much memory in addition
+    /// to the batch itself. 0 when they are not compressed.
     pub fn unpacked_bytes(&self) -> usize {
         match self.header.codec {
             Codec::None => 0,
@@ -185,8 +190,7 @@ impl Batch {
         }
     }
 
-    /// Its records as they were before they were compressed, at the place they have in a batch. What stands before them means
-    /// nothing.
+    /// The uncompressed records, at the position that they have in a batch. The bytes before them have no meaning.
     fn plain(&self) -> Result<Bytes, BatchError> {
         let codec = self.header.codec;
         if self.header.is_encrypted {
@@ -202,10 +206,11 @@ impl Batch {
         unpacked.map(Bytes::from).ok_or(BatchError::Compressed { codec })
     }
 
-    /// Hands the offset and the key of every record to `visit`, in offset order, without making records.
+    /// Calls `visit` with the offset and the key of every record, in offset order. Builds no
+    /// [`Record`](crate::Record) values.
     ///
     /// # Errors
-    /// When a record is malformed; those before it were visited.
+    /// When a record is malformed. The records before it were visited.
     pub fn visit_keys(&self, mut visit: impl FnMut(Offset, Option<&[u8]>)) -> Result<(), BatchError> {
         let plain = self.plain()?;
         let mut walk = records::Walk::new(self.header);
@@ -215,8 +220,8 @@ impl Batch {
         Ok(())
     }
 
-    /// Its records, in offset order. Their keys, values and headers share the batch's memory, or one that all of them were unpacked
-    /// into.
+    /// The records, in offset order. Their keys, values and headers share the memory of the batch, or the buffer into
+    /// which the whole batch was decompressed.
     pub fn records(&self) -> Records {
         Records::new(self.header, self.plain())
     }

@@ -1,15 +1,20 @@
-//! Walks the batches of one log file, verifying each, and finds its way past damage.
+//! Steps through the batches of one log file, verifies each one, and finds the next valid batch after damage.
+//! Recovery and readers decide what the damage means.
 //!
-//! Owns how damage is stepped over. Never decides what damage means: recovery and readers do.
+//! After a batch that does not verify, the scanner looks for the next one in this order:
+//! 1. Where the damaged header says. The header has its own checksum, which can correct one wrong bit. This way the
+//!    scanner never looks inside a value.
+//! 2. If the header cannot be corrected, where its length field says. A valid batch at exactly this place is no
+//!    coincidence.
+//! 3. Where the next magic is found.
 //!
-//! After a batch that does not verify, the next one is looked for behind it: where its header says, which has a checksum of
-//! its own, and by which one wrong bit is put right. So nothing inside a value is ever looked at. Where the header is of no use
-//! the next batch is looked for where it most likely says (a batch at that very place is no accident), else by searching for the next
-//! magic. A candidate only counts when its checksums verify and it continues the offsets and epochs seen so far within what one
-//! segment can span. One found by searching is believed at once when the end of the file or another header follows it:
-//! bytes that merely look like a batch inside somebody's value do not chain. One that chains to nothing is believed if the
-//! search finds nothing better. (Whoever builds a whole chain of batches into a value can still mislead a search, if more than
-//! one bit of the header of the very batch around it rots. A tear cannot be used that way: see [`crate::segment_walk`].)
+//! A candidate counts only if its checksums match and it continues the offsets and epochs seen so far, within the
+//! range of one segment. A candidate found by its magic is accepted at once if the end of the file or another header
+//! follows it. Bytes in a value that only look like a batch are not followed by one. A candidate that nothing follows
+//! is accepted if the search finds no better one.
+//!
+//! A publisher can still mislead the search with a complete chain of batches in a value, but only if more than one
+//! bit of the surrounding header rots. A torn write cannot be exploited like this: see [`crate::segment_walk`].
 
 mod window;
 
@@ -23,40 +28,40 @@ use crate::error::LogError;
 use crate::storage::StorageFile;
 use window::Window;
 
-/// Bytes read from the file at once.
+/// How many bytes are read from the file at once.
 const WINDOW_BYTES: u64 = 1024 * 1024;
 
-/// A segment is rolled before it spans more offsets than its index can address.
+/// The most offsets that a segment covers. A new segment begins before the index can no longer address them.
 pub(crate) const OFFSETS_IN_SEGMENT_MAX: u64 = u32::MAX as u64;
 
-/// One step of a walk.
+/// The result of one step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Scanned {
     /// A batch that verifies.
     Batch {
-        /// Where it begins in the file.
+        /// Position of the batch in the file.
         file_position: u64,
         /// The batch.
         batch: Batch,
     },
-    /// Bytes that do not.
+    /// Bytes that do not verify.
     Damaged {
-        /// Where they begin.
+        /// Position of the damaged bytes in the file.
         file_position: u64,
-        /// Where the next good batch begins, with its base offset; `None` when there is none up to the end.
+        /// Position and base offset of the next valid batch. `None` if there is none up to the limit.
         resume: Option<(u64, Offset)>,
-        /// What was wrong with them.
+        /// The error found in the damaged bytes.
         error: BatchError,
     },
 }
 
-/// A batch that may be where damage ends.
+/// A batch that may be the end of the damage.
 struct Candidate {
     base: Offset,
     chains: bool,
 }
 
-/// Walks the batches of a file from a position up to a limit.
+/// Steps through the batches of a file from a position up to a limit.
 #[derive(Debug)]
 pub(crate) struct BatchScanner<'a> {
     file: &'a dyn StorageFile,
@@ -67,12 +72,12 @@ pub(crate) struct BatchScanner<'a> {
     newest_epoch: LeaderEpoch,
     window_bytes: u64,
     window: Window,
-    /// Whether what the medium has lost is an error, and not damage.
+    /// Whether unreadable places of the medium are returned as errors instead of damage.
     refuses_loss: bool,
 }
 
 impl<'a> BatchScanner<'a> {
-    /// A walk over `file[position..limit]`, which begins with a batch at or after `expected`.
+    /// Scans `file[position..limit]`. The first batch has the offset `expected` or a later one.
     pub(crate) fn new(
         file: &'a dyn StorageFile,
         file_name: &'a str,
@@ -93,35 +98,36 @@ impl<'a> BatchScanner<'a> {
         }
     }
 
-    /// The same walk failing where the medium has lost something, for whoever may cut what does not verify.
+    /// Makes unreadable places of the medium an error. For callers that may cut off bytes that do not verify.
     pub(crate) fn refusing_loss(mut self) -> Self {
         self.refuses_loss = true;
         self
     }
 
-    /// The same walk reading about `bytes` at once.
+    /// Sets how many bytes are read at once.
     pub(crate) fn with_window(mut self, bytes: u64) -> Self {
         self.window_bytes = bytes.max(HEADER_BYTES as u64);
         self
     }
 
-    /// Where the next step begins.
+    /// Position of the next step in the file.
     pub(crate) fn file_position(&self) -> u64 {
         self.position
     }
 
-    /// The epoch of the last batch that verified.
+    /// The epoch of the last valid batch.
     pub(crate) fn newest_epoch(&self) -> LeaderEpoch {
         self.newest_epoch
     }
 
-    /// Whether the next step needs no read of the file.
+    /// Whether the next batch is already in memory.
     pub(crate) fn holds_next(&self) -> bool {
         let held = self.window.after(self.position);
         BatchHeader::peek(&held).is_ok_and(|part| part.bytes as usize <= held.len())
     }
 
-    /// Goes on from the limit to another one with a batch at or after `expected`; false when that is no further.
+    /// Raises the limit. The next batch has the offset `expected` or a later one. Returns false if the limit did not
+    /// grow.
     pub(crate) fn extend(&mut self, limit: u64, expected: Offset) -> bool {
         let further = limit > self.limit;
         self.limit = self.limit.max(limit);
@@ -129,7 +135,7 @@ impl<'a> BatchScanner<'a> {
         further
     }
 
-    /// The next step; `None` at the limit.
+    /// The next step. `None` at the limit.
     pub(crate) fn step(&mut self) -> Result<Option<Scanned>, LogError> {
         if self.position >= self.limit {
             return Ok(None);
@@ -156,7 +162,7 @@ impl<'a> BatchScanner<'a> {
         self.newest_epoch = header.leader_epoch;
     }
 
-    /// The batch at `position`, if it verifies and continues what was seen so far.
+    /// The batch at `position`, if it verifies and continues the batches seen so far.
     fn batch_at(&mut self, position: u64) -> Result<Result<Batch, BatchError>, LogError> {
         let part = match BatchHeader::peek(&self.bytes_at(position, HEADER_BYTES as u64)?) {
             Ok(part) => part,
@@ -184,8 +190,9 @@ impl<'a> BatchScanner<'a> {
         {
             return Ok(Some((next, candidate.base)));
         }
-        // The last batch before a torn tail chains to nothing. It is only believed if nothing better is found, or it could
-        // be one that somebody stored in a value; given up, it would take everything before it along.
+        // The last batch before a torn tail has no valid batch after it. It is accepted only if the search finds
+        // nothing better, because it could also be part of a value. If it were ignored, all batches before it would
+        // be lost, too.
         let mut unchained = None;
         let mut from = damaged + 1;
         while let Some(position) = self.next_magic(from)? {
@@ -220,21 +227,22 @@ impl<'a> BatchScanner<'a> {
             if let Some(found) = bytes.windows(MAGIC.len()).position(|window| window == MAGIC) {
                 return Ok(Some(from + found as u64));
             }
-            // The magic may straddle two windows.
+            // The magic may lie across two windows.
             let step = bytes.len().saturating_sub(MAGIC.len() - 1).max(1);
             from += step as u64;
         }
         Ok(None)
     }
 
-    /// What is held from `position` on, and at least a magic's worth of it: searching loads no byte twice.
+    /// The bytes in memory from `position` on. Loads more only if they are shorter than a magic, so that a search
+    /// reads no byte twice.
     fn window_from(&mut self, position: u64) -> Result<Bytes, LogError> {
         let held = self.window.after(position).len() as u64;
         let wanted = if held >= MAGIC.len() as u64 { held } else { self.window_bytes };
         self.bytes_at(position, wanted)
     }
 
-    /// Up to `count` bytes at `position`; fewer only at the limit.
+    /// Up to `count` bytes at `position`. Fewer only at the limit.
     fn bytes_at(&mut self, position: u64, count: u64) -> Result<Bytes, LogError> {
         let end = position.saturating_add(count.min(u64::from(BATCH_BYTES_MAX))).min(self.limit);
         if position >= end {

@@ -1,8 +1,8 @@
-//! How far a log is known to be good. Owns the file's layout and its checksum; never the decision when one is written.
+//! Stores how far a log is known to be valid.
 //!
-//! A checkpoint is a claim about the past that stays true: everything before its recovery point was on stable storage
-//! when it was written. Recovery scans from there, and takes damage before it for rot, never for a torn write. A
-//! missing or garbled one only means that more is scanned (cases `C1` and `C2` of [`crate::recovery`]).
+//! A checkpoint stays true: everything before its recovery point was on stable storage when it was written. Recovery
+//! scans from there. It treats damage before this point as rot and never as a torn write. If the checkpoint is
+//! missing or garbled, recovery only scans more (cases `C1` and `C2` of [`crate::recovery`]).
 //!
 //! ```text
 //!  0  magic               4   "LBK" and the format version, 1
@@ -28,20 +28,20 @@ use crate::storage::Storage;
 const MAGIC: [u8; 4] = *b"LBK\x01";
 const BYTES: usize = 64;
 
-/// The newest point up to which a log needs no scanning.
+/// The newest point up to which a log needs no scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
-    /// Base offset of the segment the recovery point is in.
+    /// Base offset of the segment that contains the recovery point.
     pub(crate) segment: Offset,
-    /// Bytes of that segment's file known to be durable and valid.
+    /// How many bytes of that segment's file are known to be durable and valid.
     pub(crate) file_position: u64,
     /// The log end at that position.
     pub(crate) recovery_offset: Offset,
-    /// The first offset kept.
+    /// The first offset that the log keeps.
     pub(crate) log_start: Offset,
-    /// The high watermark then.
+    /// The high watermark at the checkpoint.
     pub(crate) high_watermark: Offset,
-    /// Time of the newest record then; `None` when there never was one.
+    /// Time of the newest record at the checkpoint. `None` if the log never had a record.
     pub(crate) newest_time: Option<Timestamp>,
 }
 
@@ -66,7 +66,7 @@ impl Checkpoint {
         bytes
     }
 
-    /// The checkpoint in these bytes; `None` when they are not one.
+    /// Decodes a checkpoint. `None` if the bytes are not one.
     fn decode(bytes: &[u8]) -> Option<Self> {
         let mut cursor = Cursor::new(bytes);
         let magic = cursor.take(4).ok()?;
@@ -87,12 +87,12 @@ impl Checkpoint {
         Some(checkpoint)
     }
 
-    /// Writes this checkpoint in the place of the one before.
+    /// Writes this checkpoint and replaces the previous one.
     pub(crate) fn write(&self, storage: &dyn Storage) -> Result<(), LogError> {
         small_file::replace(storage, file_names::CHECKPOINT, &self.encode())
     }
 
-    /// The checkpoint in `storage`: `Ok(None)` when there is none, `Ok(Some(None))` when there is one that cannot be read.
+    /// Loads the checkpoint in `storage`. `Ok(None)` if there is none, `Ok(Some(None))` if it is unreadable.
     pub(crate) fn load(storage: &dyn Storage) -> Result<Option<Option<Self>>, LogError> {
         let content = small_file::read(storage, file_names::CHECKPOINT, u64::MAX)?;
         Ok(content.map(|bytes| Self::decode(&bytes)))
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn a_written_checkpoint_is_read() {
         for newest_time in [None, Some(Timestamp::from_nanos(-5)), Some(Timestamp::MAX)] {
             let checkpoint = Checkpoint { newest_time, ..sample() };
             assert_eq!(Checkpoint::decode(&checkpoint.encode()), Some(checkpoint));

@@ -1,12 +1,12 @@
-//! CRC-32C (Castagnoli, as in iSCSI), the one checksum of everything this crate stores. Owns the choice of polynomial;
-//! never what is covered by a checksum or what a wrong one means.
+//! CRC-32C (Castagnoli, as in iSCSI), the only checksum in this crate.
 
 /// The CRC-32C of `bytes`.
 pub(crate) fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
 
-/// The CRC-32C of bytes of which `crc` is that, and `more` behind them. For a few bytes: it goes bit by bit.
+/// Extends a CRC-32C: `crc` is the checksum of the earlier bytes, and `more` follows them. Only for a few bytes,
+/// because it works bit by bit.
 pub(crate) fn crc32c_append(crc: u32, more: &[u8]) -> u32 {
     let mut state = !crc;
     for byte in more {
@@ -29,7 +29,7 @@ mod tests {
         assert_eq!(crc32c(bytes), expected, "{} bytes", bytes.len());
     }
 
-    /// The check value of the catalogue of CRCs, and those of RFC 3720, appendix B.4.
+    /// The check value from the catalogue of CRCs, and those of RFC 3720, appendix B.4.
     #[test]
     fn checksums_are_those_of_iscsi() {
         check(b"", 0);
@@ -39,7 +39,7 @@ mod tests {
         check(&std::array::from_fn::<u8, 32, _>(|i| u8::try_from(i).unwrap()), 0x46dd_794e);
     }
 
-    /// Long inputs take other code paths (wide folds) than short ones; a bitwise loop takes none.
+    /// Long inputs use other code paths (wide folds) than short ones. A bitwise loop checks both.
     #[test]
     fn every_length_agrees_with_the_definition() {
         let bytes: Vec<u8> = (0..2_000_u32).map(|i| i.wrapping_mul(0x9e37_79b1).to_le_bytes()[3]).collect();

@@ -1,35 +1,36 @@
-//! Numbers as bytes: little-endian integers, varints, and a cursor that takes them back out of bytes nobody vouches for.
-//! Owns bounds checks and the varint rule; never what a number means.
+//! Encodes numbers as bytes: little-endian integers and varints. A cursor decodes them from untrusted bytes and
+//! checks all bounds.
 //!
 //! # Varints
-//! LEB128: seven bits a byte, the lowest first, the top bit set on every byte but the last. At most 10 bytes, for a
-//! `u32` at most 5. Every number has one encoding: a longer one than needed is refused, so that equal records are equal
-//! bytes. Signed numbers are zigzagged first (0, -1, 1, -2, ... become 0, 1, 2, 3, ...).
+//! LEB128: seven bits per byte, the lowest first. The top bit is set on every byte except the last. A varint has at
+//! most 10 bytes, for a `u32` at most 5. Every number has exactly one valid encoding: a longer one is refused, so
+//! that equal records are equal bytes. Signed numbers are zigzag-encoded first (0, -1, 1, -2, ... become 0, 1, 2, 3,
+//! ...).
 
 use thiserror::Error;
 
-/// The longest varint, in bytes.
+/// The maximum length of a varint in bytes.
 pub(crate) const VARINT_BYTES_MAX: usize = 10;
 
-/// Why a number or a run of bytes could not be taken.
+/// Why a value could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum CodecError {
-    /// Fewer bytes are left than asked for.
+    /// Fewer bytes are left than needed.
     #[error("bytes end too early")]
     End,
-    /// A varint is longer than it needs to be, or than its type can be.
+    /// A varint is longer than necessary or too long for its type.
     #[error("varint is malformed")]
     Varint,
 }
 
-/// Takes values off the front of bytes, never beyond their end.
+/// Takes values from the front of a slice and never reads beyond its end.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cursor<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Cursor<'a> {
-    /// A cursor before the first of `bytes`.
+    /// A cursor at the start of `bytes`.
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
@@ -84,6 +85,11 @@ impl<'a> Cursor<'a> {
             self.rest = rest;
             return Ok(u64::from(first));
         }
+        // Two bytes are the length of most records. A second byte of zero would make the varint longer than necessary.
+        if let [first, second @ 1..0x80, rest @ ..] = self.rest {
+            self.rest = rest;
+            return Ok(u64::from(first & 0x7f) | u64::from(*second) << 7);
+        }
         self.long_varint()
     }
 
@@ -115,7 +121,7 @@ impl<'a> Cursor<'a> {
         self.varint_u64().map(unzigzag)
     }
 
-    /// A varint length and that many bytes.
+    /// A varint length, followed by that many bytes.
     #[inline]
     pub(crate) fn prefixed(&mut self) -> Result<&'a [u8], CodecError> {
         let count = self.varint_u32()?;
@@ -135,13 +141,13 @@ pub(crate) fn put_varint(target: &mut Vec<u8>, mut value: u64) {
     target.push(last);
 }
 
-/// How many short varints are put together at most.
+/// The maximum number of varints that are encoded together.
 const RUN_MAX: usize = 5;
-/// Varints below this have at most three bytes, so that a run of them fits 128 bits.
+/// Varints below this value have at most three bytes, so that several of them fit into 128 bits.
 const SHORT_END: u64 = 1 << 21;
 
-/// Appends several varints. Short ones, which nearly all are, are put together in a register and stored at once: byte by
-/// byte they would cost more than copying a small record.
+/// Appends several varints. Short ones, which are by far the most common, are assembled in a register and stored at
+/// once. Byte by byte, they would cost more than copying a small record.
 #[inline]
 pub(crate) fn put_varints<const N: usize>(target: &mut Vec<u8>, values: [u64; N]) {
     const { assert!(N <= RUN_MAX) };
@@ -161,7 +167,7 @@ pub(crate) fn put_varints<const N: usize>(target: &mut Vec<u8>, values: [u64; N]
     target.truncate(end);
 }
 
-/// How many bytes the varint of `value` has.
+/// The length of the varint of `value` in bytes.
 #[inline]
 pub(crate) const fn varint_bytes(value: u64) -> usize {
     if value < SHORT_END {
@@ -249,7 +255,7 @@ mod tests {
         }
 
         #[test]
-        fn what_decodes_encodes_to_the_same_bytes(bytes in prop::collection::vec(any::<u8>(), 0..12)) {
+        fn a_decoded_integer_encodes_to_the_same_bytes(bytes in prop::collection::vec(any::<u8>(), 0..12)) {
             let mut cursor = Cursor::new(&bytes);
             if let Ok(value) = cursor.varint_u64() {
                 let used = bytes.len() - cursor.remaining();

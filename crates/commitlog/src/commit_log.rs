@@ -1,8 +1,8 @@
-//! The log itself: one appender, any number of readers.
+//! The log itself: one appender and any number of readers.
 //!
-//! Owns the order in which things become true: bytes are written, then readers may see them, then they are durable, then
-//! a checkpoint says so. Never knows who may read up to where (that is the high watermark, which the caller keeps), nor
-//! what time it is.
+//! An append goes through four states in this order: its bytes are written, readers can see them, they are durable, a
+//! checkpoint covers them. The caller keeps the high watermark, which limits what readers may see, and passes in the
+//! current time.
 
 mod alone;
 mod append;
@@ -48,13 +48,17 @@ use crate::shared::Shared;
 use crate::small_file;
 use crate::storage::{Storage, StorageFile};
 
-/// The appending side of a log. There is one for each directory, and a second one is refused; readers come from [`CommitLog::view`].
+/// The appending side of a log. A directory has only one; opening a second one fails. Readers come from
+/// [`CommitLog::view`].
 ///
 /// Invariants:
-/// - offsets are given densely from the log end and never twice, whatever was cut, damaged or deleted;
-/// - times of records strictly increase within a segment, and go back only where a clock was ahead before;
-/// - `log start <= durable end <= log end`;
-/// - after a failed write or sync that leaves the medium in doubt, nothing is appended until the log is opened again.
+/// - The log assigns offsets without gaps, starting at the log end. It never assigns an offset twice, even after
+///   records were truncated, damaged or deleted.
+/// - Record times strictly increase within a segment. From one segment to the next they go back only if a clock had
+///   been ahead.
+/// - `log start <= durable end <= log end`.
+/// - After a failed write or sync that leaves the state of the medium unknown, the log refuses appends until it is
+///   opened again.
 ///
 /// ```
 /// use std::time::SystemTime;
@@ -84,79 +88,84 @@ pub struct CommitLog {
     keys: Option<LogKeys>,
     epochs: LeaderEpochs,
     epochs_dirty: bool,
-    /// The file that is appended to; `None` before the first append and while parked.
+    /// The file that receives appends. `None` before the first append and while the log is parked.
     active: Option<Active>,
     newest_time: Option<Timestamp>,
-    /// The end of what is known to be committed, at most the log end.
+    /// Every record before this offset is known to be committed. At most the log end.
     high_watermark: Offset,
-    /// What of that the next opening would know.
+    /// The high watermark that the next opening would find on disk.
     noted_high_watermark: Offset,
-    /// Whether there are notes of it beside the checkpoint.
+    /// Whether the high watermark is also noted in a file beside the checkpoint.
     has_committed_notes: bool,
-    /// What the checkpoint on disk says: its recovery offset and high watermark.
+    /// The recovery offset and the high watermark in the checkpoint on disk.
     checkpointed: Option<(Offset, Offset)>,
     bytes_since_checkpoint: u64,
-    /// From where on batches may claim what is not true here, as a file beside the log says.
+    /// Batches from this offset on may claim a durable end that this log did not have. A file beside the log stores
+    /// the offset.
     void_from: Option<Offset>,
-    /// Grows with every truncation, so that a sync that was under way meanwhile is not believed.
+    /// Grows with every truncation. A sync that started before a truncation does not count as a sync of what was
+    /// written after it.
     truncation_count: u64,
-    /// Memory of a batch that left the tail, for the next builder that hands its memory over.
+    /// Memory of a batch that left the tail cache. The next builder that gives its own memory away gets it.
     spare: Vec<u8>,
-    /// Files let go of and not yet unlinked.
+    /// Files that were renamed for removal and are not unlinked yet.
     released: Vec<String>,
-    /// Whether a crash leaves the files that there are now: what an earlier life created, renamed or removed may not have
-    /// been synced, though it shows.
+    /// Whether the current file names survive a crash. An earlier process may have created, renamed or removed files
+    /// without syncing the directory.
     names_durable: bool,
-    /// Whether a crash leaves the end of the newest file where it is now.
+    /// Whether the length of the newest file survives a crash.
     end_durable: bool,
     failed: Option<String>,
-    /// That of the compaction under way, if there is one.
+    /// The workbench of the running compaction, if there is one.
     workbench: Weak<Workbench>,
-    /// Old segments of which another one has the records by now, and whose files may still be there.
+    /// Old segments whose records were merged into another segment. Their files may still exist.
     merged: VecDeque<Arc<Segment>>,
-    /// Up to where the log was compacted, once that was looked up.
+    /// The log is compacted up to this offset. `None` until it is looked up.
     compacted_end: Option<Offset>,
-    /// Whether the last pass of compaction had no memory for more keys, and left the rest to the next one.
+    /// Whether the last compaction pass ran out of memory for keys and left the rest to the next pass.
     lacked_key_memory: bool,
-    /// What is written down as unreadable.
+    /// The offsets that the file of known damage lists as unreadable.
     noted_damage: Damage,
-    /// What was given up here, as a file beside the log says.
+    /// The damaged offsets that were set aside here. A file beside the log lists them.
     set_aside: Damage,
-    /// Whether that counts as damaged, because another log may have it.
+    /// Whether the offsets that were set aside count as damaged, because another log may still have their records.
     misses_set_aside: bool,
-    /// Keeps others from opening the log; the last thing that is let go of.
+    /// Keeps other users from opening the log. It is released last.
     lock: Option<LogLock>,
 }
 
-/// The open file of the segment that is appended to.
+/// The segment that receives appends, with its open file.
 #[derive(Clone, Debug)]
 struct Active {
     segment: Arc<Segment>,
     file: Arc<dyn StorageFile>,
-    /// Bytes of it that are durable.
+    /// How many bytes of the file are durable.
     durable_bytes: u64,
-    /// Whether a sync of it failed; held while one runs.
+    /// Whether a sync of the file failed. A running sync holds this mutex.
     sync_failed: Arc<Mutex<bool>>,
 }
 
 impl CommitLog {
-    /// Opens the log in `storage`, recovering it if its last user did not close it. A directory without a log is an empty
-    /// log; no file is created before the first append. See [`crate::recovery`] for what is done about what is found.
+    /// Opens the log in `storage` and recovers it if its last user did not close it. A directory without a log counts
+    /// as an empty log, and no file is created before the first append. [`crate::recovery`] lists what recovery does
+    /// in each case.
     ///
-    /// A directory on a disk is made if need be, and locked until the log is closed or dropped, or fails: that takes one file
-    /// descriptor, also while the log is parked. An empty log leaves no directory behind.
+    /// On disk, the directory is created if it does not exist. It stays locked until the log is closed, dropped or
+    /// fails. The lock takes one file descriptor, also while the log is parked. An empty log leaves no directory
+    /// behind.
     ///
     /// # Errors
-    /// [`OpenError::InUse`] when the log is open already, here or in another process. Others when the storage fails, or the log was
-    /// written by a newer version. Damaged contents are no error.
+    /// [`OpenError::InUse`] when the log is already open in this process or another one. Other errors when the
+    /// storage fails or when a newer version wrote the log. Damaged contents are not an error.
     pub fn open(storage: Arc<dyn Storage>, options: LogOptions) -> Result<(Self, RecoveryReport), OpenError> {
         Self::open_with_keys(storage, options, None)
     }
 
-    /// The same for a log that is encrypted, or may be.
+    /// Opens a log that is encrypted or may become encrypted. See [`CommitLog::open`].
     ///
     /// # Errors
-    /// As [`CommitLog::open`], and when there is no key for something in it, or for what is to come.
+    /// As [`CommitLog::open`]. Also when the key of an encrypted segment, or the master key for new segments, is
+    /// missing.
     pub fn open_with_keys(
         storage: Arc<dyn Storage>,
         options: LogOptions,
@@ -188,7 +197,7 @@ impl CommitLog {
             spare: Vec::new(),
             released: Vec::new(),
             names_durable: false,
-            // An opening that scans syncs what it keeps.
+            // An opening that scans the newest segment also syncs it.
             end_durable: !recovered.report.clean,
             failed: None,
             workbench: Weak::new(),
@@ -202,7 +211,7 @@ impl CommitLog {
         };
         log.set_aside.trim(log.log_start());
         if log.options.compaction.is_some() {
-            // Readers go by it from the beginning.
+            // Readers need this value from the beginning.
             log.compacted_end();
         }
         let mut report = recovered.report;
@@ -211,8 +220,7 @@ impl CommitLog {
         Ok((log, report))
     }
 
-    /// Whether there is anything of a log in `storage`: a segment, or a checkpoint that says that there was one. Changes
-    /// nothing.
+    /// Whether `storage` holds a log: a segment, or a checkpoint of an earlier one. Changes nothing.
     ///
     /// # Errors
     /// When the medium cannot be read.
@@ -222,27 +230,27 @@ impl CommitLog {
         Ok(files.iter().any(|file| is_of_log(&file.name)))
     }
 
-    /// The reading side; cheap to clone and to send to other threads.
+    /// The reading side. It is cheap to clone and can be sent to other threads.
     pub fn view(&self) -> LogView {
         LogView::new(self.shared.clone())
     }
 
-    /// The first offset kept.
+    /// The first offset that the log still keeps.
     pub fn log_start(&self) -> Offset {
         self.shared.log_start()
     }
 
-    /// The offset the next record gets.
+    /// The offset that the next record gets.
     pub fn log_end(&self) -> Offset {
         self.shared.log_end()
     }
 
-    /// The end of what is on stable storage.
+    /// The end of the records that are on stable storage.
     pub fn durable_end(&self) -> Offset {
         self.shared.durable_end()
     }
 
-    /// Every leader epoch with records in the log and the offset it starts at, ascending.
+    /// Every leader epoch with records in the log, with the offset where it starts. Ascending.
     pub fn leader_epochs(&self) -> Vec<(LeaderEpoch, Offset)> {
         self.epochs.entries().to_vec()
     }
@@ -252,61 +260,63 @@ impl CommitLog {
         self.view().size_bytes()
     }
 
-    /// Time of the newest record, or the one at which it was noticed that this is [ahead](CommitLog::note_time_ahead) of the clock; `None`
-    /// when there never was a record.
+    /// The time of the newest record. After [`CommitLog::note_time_ahead`] found that time ahead of the clock, the
+    /// time of that call. `None` if the log never had a record.
     pub fn newest_time(&self) -> Option<Timestamp> {
         self.newest_time
     }
 
-    /// The high watermark as far as this log was told, in this life or an earlier one; never above the log end. What a crash
-    /// takes of it is at most what was not told before the newest batch was appended.
+    /// The newest high watermark that this log was told, also before it was last opened. Never above the log end. A
+    /// crash loses at most the high watermarks that the log was told after the newest batch was appended.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// Everything before `end` is committed: batches appended from now on say so, and so does the log when it is opened again.
+    /// Notes that everything before `end` is committed. Later batches carry this high watermark, so the log still
+    /// knows it when it is opened again.
     pub fn note_high_watermark(&mut self, end: Offset) {
         self.high_watermark = self.high_watermark.max(end.min(self.log_end()));
     }
 
-    /// Whether it holds files open or batches in memory, so that parking it would free something.
+    /// Whether the log has no file open for appends, as after [`CommitLog::park`] or before the first append.
     pub fn is_parked(&self) -> bool {
         self.active.is_none()
     }
 
-    /// Bytes of batches kept in memory for readers near the end.
+    /// Bytes of the batches kept in memory for readers near the end.
     pub fn tail_bytes(&self) -> usize {
         self.shared.tail.read().bytes()
     }
 
-    /// Lets go of the batches kept in memory; readers go on from the files.
+    /// Frees the batches kept in memory. Readers continue from the files.
     pub fn clear_tail(&mut self) {
         self.spare = Vec::new();
         self.shared.tail.write().clear();
     }
 
-    /// When what is appended is forced to the medium.
+    /// When appended records are forced to the medium.
     pub fn sync_policy(&self) -> SyncPolicy {
         self.options.sync
     }
 
-    /// How what is appended is compressed.
+    /// How appended records are compressed.
     pub fn compression(&self) -> StreamCompression {
         self.options.compression
     }
 
-    /// Changes limits and sizes from now on.
+    /// Replaces the options. They apply from now on.
     pub fn set_options(&mut self, options: LogOptions) {
         self.options = options;
     }
 
-    /// Tells every reader that the log is gone. The caller removes the directory.
+    /// Tells every reader that the log was deleted, and refuses further appends. The caller removes the directory.
     pub fn mark_deleted(&mut self) {
         self.shared.mark_deleted();
         self.end("the log was deleted".to_owned());
     }
 
-    /// Refuses every append from now on, for this reason, and lets others open the log: nothing of it is written any more.
+    /// Refuses every later append with this reason. Nothing more is written, so the lock is released and the log can
+    /// be opened again.
     fn end(&mut self, reason: String) {
         self.end_compaction();
         self.active = None;
@@ -314,11 +324,11 @@ impl CommitLog {
         self.lock = None;
     }
 
-    /// Has it remembered, over crashes too, that just this cannot be read: the next opening looks there, and tells what it finds. Costs
-    /// nothing where that is known.
+    /// Notes on disk which offsets are unreadable. The next opening checks them again and reports those that are
+    /// still damaged. Does nothing if exactly this damage is already noted.
     ///
     /// # Errors
-    /// When the storage fails. The log stays usable, and the same is not tried again.
+    /// When the storage fails. The log stays usable, and the same damage is not written again.
     pub fn note_damage(&mut self, damage: &Damage) -> Result<(), LogError> {
         if self.noted_damage == *damage {
             return Ok(());
@@ -338,8 +348,8 @@ impl CommitLog {
         }
     }
 
-    /// Refuses every append from now on and passes the cause on; not as a plain shortage, which would promise that the log can be
-    /// used again as it is when it has passed.
+    /// Refuses every later append and returns the cause. The cause is never a plain shortage: that would promise that
+    /// the log works again, without being reopened, once the shortage is over.
     fn fail(&mut self, error: LogError) -> AppendError {
         let reason = error.to_string();
         self.end(reason.clone());
@@ -356,14 +366,14 @@ impl CommitLog {
                 self.names_durable = true;
                 Ok(())
             }
-            // The directory could not be opened: nothing was tried that could not be tried again.
+            // The directory could not be opened, so nothing was attempted and the caller can retry.
             Err(error) if error.shortage() == Some(Shortage::Files) => Err(error.into()),
             Err(error) => Err(self.fail(error)),
         }
     }
 }
 
-/// Gives each segment that is encrypted its key.
+/// Gives each encrypted segment its key.
 fn hand_out_keys(recovered: &Recovered, keys: Option<&LogKeys>) -> Result<(), KeyFileError> {
     for segment in recovered.segments.iter() {
         let Some(wrapped) = recovered.keys.get(&segment.base()) else { continue };
@@ -375,7 +385,7 @@ fn hand_out_keys(recovered: &Recovered, keys: Option<&LogKeys>) -> Result<(), Ke
     Ok(())
 }
 
-/// Whoever uses the directory next has it alone.
+/// Stops a running compaction, so that it does not write into the directory when the next user opens it.
 impl Drop for CommitLog {
     fn drop(&mut self) {
         self.end_compaction();

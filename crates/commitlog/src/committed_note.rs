@@ -1,9 +1,12 @@
-//! How far a log is committed, noted as that grows: 24 bytes at the end of a small file, which nobody waits for.
+//! Notes the high watermark of a log as it grows. Each note is 24 bytes at the end of a small file. The file is not
+//! synced.
 //!
-//! Batches say what was committed when they were appended, and checkpoints when they were written. What was committed since, a log that
-//! is opened after a crash would not know, and readers would miss messages that they have seen, until the other replicas are there
-//! again. Owns that a note is believed only of the records it was made of: its epoch is that of the last one, and two records with one
-//! offset and one epoch are the same, with everything before them.
+//! Batches store the high watermark at their append, and checkpoints store it when they are written. After a crash,
+//! the log would not know about later commits. Until the other replicas return, readers would then miss messages that
+//! they have already seen.
+//!
+//! A note counts only for the records that it was made for. It stores the epoch of the last committed record. Two
+//! records with the same offset and the same epoch are identical, and so is everything before them.
 
 use std::io::{self, IoSlice};
 
@@ -17,10 +20,10 @@ use crate::small_file;
 use crate::storage::Storage;
 
 const NOTE_BYTES: usize = 24;
-/// The file begins anew when it is as long as that.
+/// The file starts again from the beginning when it reaches this size.
 const FILE_BYTES_MAX: u64 = 170 * NOTE_BYTES as u64;
 
-/// Notes that everything before `end` is committed. After a crash of the machine that may be forgotten.
+/// Notes that everything before `end` is committed. A crash of the machine may lose the note.
 pub(crate) fn write(storage: &dyn Storage, epochs: &LeaderEpochs, end: Offset) -> Result<(), LogError> {
     let Some(epoch) = end.previous().and_then(|last| epochs.at(last)) else { return Ok(()) };
     let file = match storage.open(COMMITTED_END) {
@@ -38,7 +41,7 @@ pub(crate) fn write(storage: &dyn Storage, epochs: &LeaderEpochs, end: Offset) -
     written.map_err(|error| LogError::new("write", COMMITTED_END, error))
 }
 
-/// Up to where the log with these epochs was committed by the notes that are about it; `None` = there is no file of them.
+/// The high watermark according to the notes that match `epochs`. `None` if there is no file of notes.
 pub(crate) fn read(storage: &dyn Storage, epochs: &LeaderEpochs, log_end: Offset) -> Result<Option<Offset>, LogError> {
     let Some(content) = small_file::read(storage, COMMITTED_END, FILE_BYTES_MAX)? else { return Ok(None) };
     let notes = content.chunks_exact(NOTE_BYTES).filter_map(decode);
@@ -70,7 +73,7 @@ mod tests {
     use super::*;
     use crate::storage::{MemoryVolume, Volume};
 
-    /// Epoch 1 from 0 on, epoch 3 from 10 on.
+    /// Epoch 1 from offset 0 on, epoch 3 from offset 10 on.
     fn epochs() -> LeaderEpochs {
         let mut epochs = LeaderEpochs::default();
         epochs.note(LeaderEpoch::new(1), Offset::ZERO);
@@ -94,7 +97,7 @@ mod tests {
             write(&*storage, &epochs(), Offset::new(end)).unwrap();
         }
         assert_eq!(read(&epochs(), 20), Some(Offset::new(15)));
-        assert_eq!(read(&epochs(), 14), Some(Offset::new(10)), "what was not synced is lost");
+        assert_eq!(read(&epochs(), 14), Some(Offset::new(10)), "the log lost unsynced records");
         let mut others = epochs();
         others.truncate(Offset::new(7));
         others.note(LeaderEpoch::new(4), Offset::new(7));

@@ -1,21 +1,27 @@
-//! Compaction: of each key only the newest record stays. Owns one pass over a log, done aside while the log goes on; never when
-//! one is due, how fast it may go, or the files that the log uses.
+//! Compaction: only the newest record of each key stays. This module does one pass over a log while the log stays in
+//! use. The caller decides when a pass starts and how fast it runs.
 //!
-//! 1. [`plan`] says which segments may be written anew, and from where on records were not compared with older ones yet.
-//! 2. [`survey`] reads those, and notes the newest offset of each key in [`newest_keys`], as far as memory for keys goes.
-//! 3. [`rewrite`] writes each segment anew without the records that have a newer one, small neighbours into one file.
-//! 4. The log puts that file in the place of the old ones ([`CommitLog::take_compacted`](crate::CommitLog::take_compacted)).
+//! 1. [`plan`] selects the segments to rewrite and finds the first record that was not compared with older ones yet.
+//! 2. [`survey`] reads the records from there on and notes the newest offset of each key in [`newest_keys`], as far
+//!    as the memory for keys allows.
+//! 3. [`rewrite`] writes each segment again without the records that have a newer one. It merges small neighbours
+//!    into one file.
+//! 4. The log replaces the old files with the new one
+//!    ([`CommitLog::take_compacted`](crate::CommitLog::take_compacted)).
 //!
-//! What holds, whatever happens in between:
-//! - A record with a key goes only when a newer one of it is committed and on stable storage. The newest of each key stays, whatever
-//!   its value: an empty one is a value like any other.
-//! - One without a key goes when it has outlived what its publisher said it is good for. Of the newest of a key its key stays then,
-//!   hidden from readers: a replica that was away may still have what it replaced, and would keep that for good. It is left whole for as
-//!   long as this log may have what it replaced.
-//! - Offsets do not change, and every one stays spanned by a batch of its epoch ([`crate::batch::condenser`]). So logs that were
-//!   compacted differently, or not at all, are one log to those who compare them.
-//! - A segment for whose copy the disk has no room is left for the next pass. Others may need less, and make some.
-//! - A segment with bytes that do not verify is left as it is. Its records count as newer ones all the same.
+//! These rules hold even if a crash interrupts a pass:
+//! - A record with a key is removed only when a newer record of the key is committed and durable. The newest record
+//!   of each key stays, even if its value is empty.
+//! - A record without a key is removed once its time to live has passed. If the newest record of a key has expired,
+//!   compaction keeps only its key, hidden from readers. The key must stay, because a replica that was offline may
+//!   still have the older value and would otherwise keep it forever. As long as this log itself may have the older
+//!   value, the expired record stays complete.
+//! - Offsets do not change, and every offset stays covered by a batch of its leader epoch
+//!   ([`crate::batch::condenser`]). Replicas can therefore compare their logs even if only some of them are
+//!   compacted.
+//! - If the disk has no room for the copy of a segment, the next pass rewrites it. Other segments may need less room
+//!   and may free some.
+//! - A segment with bytes that do not verify stays unchanged. Its records still replace older ones in other segments.
 
 pub(crate) mod newest_keys;
 pub(crate) mod plan;
@@ -42,88 +48,89 @@ use crate::segment::Segment;
 use crate::storage::{Storage, StorageFile};
 use crate::stored_times::StoredTimes;
 
-/// Why a pass over a log ended early. What it has done so far stays; the next pass does the rest.
+/// Why a pass over a log ended early. The work done so far stays, and the next pass does the rest.
 #[derive(Debug, Error)]
 pub enum CompactionError {
-    /// The storage failed. The log is as usable as it was before.
+    /// The storage failed. The log is as usable as before.
     #[error(transparent)]
     Storage(#[from] LogError),
-    /// What was read cannot be encrypted again.
+    /// The rewritten records cannot be encrypted.
     #[error("cannot encrypt: {0}")]
     Key(KeyError),
-    /// The log was closed or let go of what was being compacted, or the caller wanted it.
+    /// The caller stopped the pass, or the log was closed or removed a segment that the pass needs.
     #[error("compaction was stopped")]
     Stopped,
 }
 
-/// What a pass has done so far.
+/// The work that a pass has done so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CompactionTotals {
-    /// Records removed, or emptied because they expired.
+    /// Records that were removed, or reduced to their key because they expired.
     pub records: u64,
-    /// Bytes of log files that became free.
+    /// Bytes of log files that were freed.
     pub bytes: u64,
-    /// Segments left as they are, because something in them does not verify.
+    /// Segments left unchanged because some of their bytes do not verify.
     pub damaged_segments: u64,
 }
 
-/// One pass over a log, from [`CommitLog::begin_compaction`](crate::CommitLog::begin_compaction). It is run without the log, and
-/// handed to [`CommitLog::take_compacted`](crate::CommitLog::take_compacted) after each run until that says that there is no more.
-/// Dropped before, it leaves a log that is compacted in part.
+/// One pass over a log, created by [`CommitLog::begin_compaction`](crate::CommitLog::begin_compaction).
+/// [`Compaction::run`] works without the log. After each run, pass the value to
+/// [`CommitLog::take_compacted`](crate::CommitLog::take_compacted), until that returns false. If the value is dropped
+/// earlier, the log stays partly compacted.
 #[derive(Debug)]
 pub struct Compaction {
     pub(crate) storage: Arc<dyn Storage>,
     pub(crate) workbench: Arc<Workbench>,
-    /// The segments there were when it began. The last ones are read for newer records only.
+    /// The segments that existed when the pass began. The last ones are only read, to find newer records.
     pub(crate) segments: Vec<Arc<Segment>>,
-    /// When the records of each were stored.
+    /// When the records of each segment were stored.
     pub(crate) stored_times: Vec<Option<StoredTimes>>,
-    /// How many of them may be written anew.
+    /// How many of the segments may be rewritten, counted from the first.
     pub(crate) ready_count: usize,
-    /// Records that were not compared with older ones yet, as far as they are committed and durable.
+    /// The committed and durable records that were not compared with older ones yet.
     pub(crate) dirty: Range<Offset>,
     pub(crate) keys: NewestKeys,
-    /// When it began.
+    /// The time when the pass began.
     pub(crate) now: Timestamp,
-    /// Up to where the keys of dirty records are known; `None` before the first run.
+    /// The survey has read the keys up to this offset. `None` before the first run.
     pub(crate) surveyed_end: Option<Offset>,
-    /// The segment that comes next.
+    /// The index of the next segment to rewrite.
     pub(crate) next: usize,
     pub(crate) limits: OutputLimits,
     pub(crate) done: Option<CompactedSegment>,
-    /// Where the first segment begins that was left as it is, though something in it may be replaced.
+    /// The base offset of the first segment that stayed unchanged although some of its records may be replaced.
     pub(crate) left_from: Option<Offset>,
-    /// That there was no room to write a segment anew, and which file was in the way.
+    /// The error of a segment that could not be rewritten because the disk was full.
     pub(crate) no_room: Option<LogError>,
-    /// Whether the log had changed where something was to be put in place.
+    /// Whether the log changed so that a rewritten segment could not be put in place.
     pub(crate) is_outdated: bool,
     pub(crate) totals: CompactionTotals,
 }
 
-/// How segments are written.
+/// Limits for the files that the pass writes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OutputLimits {
-    /// Most bytes of one that several are merged into.
+    /// Maximum size of a merged segment in bytes.
     pub(crate) segment_bytes_max: u64,
-    /// Most time between the first and the newest record of one.
+    /// Maximum time between the first and the newest record of a merged segment.
     pub(crate) merged_age_max: Option<Duration>,
-    /// Distance of index entries.
+    /// Distance between index entries, in bytes.
     pub(crate) index_interval_bytes: u32,
 }
 
-/// A segment written anew, which takes the place of one or several neighbours.
+/// A rewritten segment that replaces one segment or several neighbours.
 #[derive(Debug)]
 pub(crate) struct CompactedSegment {
-    /// Ascending, at least one.
+    /// The replaced segments, ascending. At least one.
     pub(crate) replaced: Vec<Arc<Segment>>,
     pub(crate) segment: Segment,
-    /// Its file, durable under the name of the workbench.
+    /// The file of the new segment. It is durable under its temporary name in the workbench.
     pub(crate) file: Arc<dyn StorageFile>,
     pub(crate) file_name: String,
     pub(crate) dropped_count: u64,
 }
 
-/// Whom a pass tells how much it has read, and asks whether to go on.
+/// Receives the number of bytes that a pass reads, and decides whether the pass continues.
 pub(crate) struct Watch<'a> {
     pub(crate) workbench: &'a Workbench,
     pub(crate) on_bytes: &'a mut dyn FnMut(u64) -> ControlFlow<()>,
@@ -140,12 +147,14 @@ impl Watch<'_> {
 }
 
 impl Compaction {
-    /// Works until there is something for the log to take, or nothing left to do. Blocks on file I/O, for as long as it takes to read
-    /// and write a segment or, the first time, to read all that is new. `on_bytes` hears of every batch read, by its size in bytes;
-    /// it may take its time, and it may end the pass.
+    /// Works until the log can take a rewritten segment or nothing is left to do. Blocks on file I/O. The first run
+    /// reads all new records; every run reads and writes about one segment.
+    ///
+    /// `on_bytes` is called after every batch read, with its size in bytes. It may sleep to slow the pass down, and
+    /// it can end the pass.
     ///
     /// # Errors
-    /// When the pass cannot go on; then it is to be dropped.
+    /// When the pass cannot continue. Drop it then.
     pub fn run(&mut self, mut on_bytes: impl FnMut(u64) -> ControlFlow<()>) -> Result<(), CompactionError> {
         let workbench = Arc::clone(&self.workbench);
         let result = self.go_on(&mut Watch { workbench: &workbench, on_bytes: &mut on_bytes });
@@ -155,7 +164,7 @@ impl Compaction {
         result
     }
 
-    /// What it has done so far.
+    /// The work done so far.
     pub fn totals(&self) -> CompactionTotals {
         self.totals
     }
@@ -179,14 +188,15 @@ impl Compaction {
                 written => self.done = written?,
             }
         }
-        // The caller is to come back later, not at once, as it would for what is left.
+        // Returns an error, so that the caller retries later. For segments that are merely left over it would retry
+        // at once.
         match self.no_room.take_if(|_| self.done.is_none()) {
             Some(error) => Err(error.into()),
             None => Ok(()),
         }
     }
 
-    /// Writes the next segment anew, small ones behind it into the same file.
+    /// Rewrites the next segment. Adds the small segments after it to the same file.
     fn write_next(&mut self, watch: &mut Watch<'_>) -> Result<Option<CompactedSegment>, CompactionError> {
         let storage = Arc::clone(&self.storage);
         let mut rewrite = Rewrite::new(&*storage, self.limits);
@@ -203,32 +213,32 @@ impl Compaction {
         rewrite.finish(watch)
     }
 
-    /// The next segment that may be written anew and holds records whose newer ones are known.
+    /// The next segment that may be rewritten and whose keys the survey has read.
     fn next_segment(&self) -> Option<Arc<Segment>> {
         let ready = self.segments.get(..self.ready_count)?;
         let surveyed_end = self.surveyed_end?;
         ready.get(self.next).filter(|segment| segment.base() < surveyed_end).cloned()
     }
 
-    /// What records before this have replaced is gone by the time that they are written anew.
+    /// Older records that were replaced by records before this offset are gone by the time the latter are rewritten.
     pub(crate) fn compared_end(&self) -> Offset {
         let surveyed_end = self.surveyed_end.filter(|_| !self.is_outdated).unwrap_or_default();
         self.left_from.map_or(surveyed_end, |left_from| surveyed_end.min(left_from))
     }
 
-    /// Everything before this was compared with what is older, once all of it was taken.
+    /// Every record before this offset was compared with older ones. Only true once the log has taken all results.
     pub(crate) fn compacted_end(&self) -> Option<Offset> {
         let ready_end = self.ready_end()?;
         self.surveyed_end.filter(|_| !self.is_outdated).map(|end| end.min(ready_end))
     }
 
-    /// The end of what may be written anew.
+    /// The end of the segments that may be rewritten.
     pub(crate) fn ready_end(&self) -> Option<Offset> {
         self.ready_count.checked_sub(1).and_then(|last| self.segments.get(last)).map(|segment| segment.end())
     }
 }
 
-/// The log file of a segment; [`CompactionError::Stopped`] where the log has let go of it.
+/// Opens the log file of a segment. Returns [`CompactionError::Stopped`] if the log has removed it.
 pub(crate) fn open(storage: &dyn Storage, segment: &Segment) -> Result<Arc<dyn StorageFile>, CompactionError> {
     segment.open_file(storage).map_err(|error| match error.source.kind() {
         std::io::ErrorKind::NotFound => CompactionError::Stopped,

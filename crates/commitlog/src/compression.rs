@@ -1,13 +1,13 @@
-//! Making the records of a batch smaller, and whole again. Owns the codecs, what is worth compressing and how large the result of
-//! unpacking may be; never a header.
+//! Compresses and decompresses the records of a batch. Decides what is worth compressing, and limits the decompressed
+//! size.
 //!
 //! ```text
 //! plain bytes   u32     bytes of the records before they were compressed
 //! packed        bytes   gzip: one member; snappy: a raw block; lz4: a block; zstd: one frame
 //! ```
 //!
-//! Each codec is a feature of the crate. Without it records stay as they are, and those that another program compressed with it are
-//! refused.
+//! Each codec is a feature of the crate. Without the feature, the crate stores records uncompressed and refuses
+//! records that another program compressed with this codec.
 
 #[cfg(feature = "zstd")]
 use std::cell::RefCell;
@@ -19,27 +19,29 @@ use liftbridge_types::{Codec, Compression};
 
 use crate::batch::{BATCH_BYTES_MAX, HEADER_BYTES};
 
-/// Fewer bytes of records gain nothing that is worth the time.
+/// Compressing fewer bytes of records is not worth the time.
 const PLAIN_BYTES_MIN: usize = 128;
-/// What does not become smaller by this part at least stays as it is: it would cost every reader time for nothing.
+/// Compressed records must be smaller by at least this fraction of their size. Otherwise they stay uncompressed,
+/// because every reader would spend time on decompression for nothing.
 const GAIN_DIVISOR: usize = 16;
-/// The length before the packed bytes.
+/// The uncompressed length before the compressed bytes.
 const PREFIX_BYTES: usize = 4;
-/// No records are longer, compressed or not.
+/// The maximum size of the records of a batch, compressed or not.
 const PLAIN_BYTES_MAX: usize = BATCH_BYTES_MAX as usize - HEADER_BYTES;
 
-/// What Zstandard works with, and its level. Making it costs as much as compressing a small batch.
+/// The Zstandard compressor with its level. Creating it takes as long as compressing a small batch.
 #[cfg(feature = "zstd")]
 type ZstdCompressor = Option<(u8, zstd::bulk::Compressor<'static>)>;
 #[cfg(not(feature = "zstd"))]
 type ZstdCompressor = ();
 
-/// Compresses the records of one batch after the other, in memory of its own.
+/// Compresses the records of one batch after another in its own buffer.
 #[derive(Default)]
 pub(crate) struct Packer {
-    /// Room for a header, then the compressed records of the last batch. It only grows, so that it is not cleared for each.
+    /// Space for a header, followed by the compressed records of the last batch. The buffer only grows, so that it
+    /// need not be cleared for each batch.
     buffer: Vec<u8>,
-    /// Bytes of the last batch in it; 0 = it was not worth compressing.
+    /// Size of the last batch in the buffer. 0 = it was not worth compressing.
     packed_bytes: usize,
     zstd: ZstdCompressor,
 }
@@ -51,7 +53,7 @@ impl fmt::Debug for Packer {
 }
 
 impl Packer {
-    /// Compresses `records`. The result is in [`Packer::batch`]; false when there is none, because it would not be worth it.
+    /// Compresses `records`. The result is in [`Packer::batch`]. Returns false if compression is not worth it.
     pub(crate) fn pack(&mut self, compression: Compression, records: &[u8]) -> bool {
         self.packed_bytes = 0;
         if compression.codec() == Codec::None || !(PLAIN_BYTES_MIN..=PLAIN_BYTES_MAX).contains(&records.len()) {
@@ -73,18 +75,18 @@ impl Packer {
         true
     }
 
-    /// The last batch: room for a header, then its compressed records. Empty when it was not worth compressing.
+    /// The last batch: space for a header, then its compressed records. Empty if it was not worth compressing.
     pub(crate) fn batch(&mut self) -> &mut [u8] {
         self.buffer.get_mut(..self.packed_bytes).unwrap_or_default()
     }
 
-    /// Forgets the last batch.
+    /// Discards the last batch.
     pub(crate) fn clear(&mut self) {
         self.packed_bytes = 0;
     }
 }
 
-/// Whether records that are compressed like this can be read here.
+/// Whether this build can read records compressed with `codec`.
 pub(crate) fn is_supported(codec: Codec) -> bool {
     match codec {
         Codec::None => true,
@@ -95,19 +97,19 @@ pub(crate) fn is_supported(codec: Codec) -> bool {
     }
 }
 
-/// The room a codec asks for, whatever the result takes.
+/// The size of the buffer that a codec needs, which can be larger than the result.
 fn packed_bytes_max(codec: Codec, plain_bytes: usize) -> usize {
     match codec {
         #[cfg(feature = "snappy")]
         Codec::Snappy => snap::raw::max_compress_len(plain_bytes),
         #[cfg(feature = "lz4")]
         Codec::Lz4 => lz4_flex::block::get_maximum_output_size(plain_bytes),
-        // What takes more is not wanted.
+        // A larger result is not used.
         _ => plain_bytes,
     }
 }
 
-/// Compresses into `target` and returns how much of it that takes; `None` where it does not fit.
+/// Compresses into `target` and returns the size of the result. `None` if it does not fit.
 #[cfg_attr(not(feature = "zstd"), expect(unused_variables, reason = "only Zstandard has memory and levels of its own"))]
 fn compress(zstd: &mut ZstdCompressor, compression: Compression, records: &[u8], target: &mut [u8]) -> Option<usize> {
     let level = compression.level();
@@ -137,15 +139,15 @@ fn compress(zstd: &mut ZstdCompressor, compression: Compression, records: &[u8],
     }
 }
 
-/// How long compressed records say that they are once unpacked; `None` when no records are so long.
+/// The uncompressed length that compressed records claim. `None` if it exceeds the maximum.
 pub(crate) fn plain_bytes(packed: &[u8]) -> Option<usize> {
     let claimed = packed.first_chunk::<PREFIX_BYTES>().copied().map(u32::from_le_bytes)?;
     usize::try_from(claimed).ok().filter(|bytes| *bytes <= PLAIN_BYTES_MAX)
 }
 
-/// The records behind room for a header; `None` when the bytes are nothing that this codec made, or not as many as they claim.
+/// The decompressed records after space for a header. `None` if the bytes are invalid or the claimed length is wrong.
 ///
-/// What they claim costs no memory before it is there: pages that nothing was written to take none.
+/// A large claimed length alone costs no memory, because the system provides memory pages only when they are written.
 pub(crate) fn unpack(codec: Codec, packed: &[u8]) -> Option<Vec<u8>> {
     let mut batch = vec![0; HEADER_BYTES + plain_bytes(packed)?];
     let (source, target) = (packed.get(PREFIX_BYTES..)?, batch.get_mut(HEADER_BYTES..)?);
@@ -153,7 +155,7 @@ pub(crate) fn unpack(codec: Codec, packed: &[u8]) -> Option<Vec<u8>> {
     (decompress(codec, source, target)? == expected).then_some(batch)
 }
 
-/// Fills `target` and returns how many bytes that would take.
+/// Fills `target` and returns the full decompressed size.
 #[cfg_attr(
     not(any(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd")),
     expect(unused_variables, reason = "there is no codec")
@@ -165,7 +167,7 @@ fn decompress(codec: Codec, source: &[u8], target: &mut [u8]) -> Option<usize> {
         Codec::Gzip => {
             let mut decoder = flate2::read::GzDecoder::new(source);
             decoder.read_exact(target).ok()?;
-            // Its checksum is looked at where it ends.
+            // The decoder checks the checksum only when it reaches the end.
             Some(target.len() + decoder.read(&mut [0]).ok()?)
         }
         #[cfg(feature = "snappy")]
@@ -192,7 +194,7 @@ fn decompress(codec: Codec, source: &[u8], target: &mut [u8]) -> Option<usize> {
 
 #[cfg(feature = "zstd")]
 thread_local! {
-    /// What Zstandard unpacks with: making it costs as much as unpacking a small batch.
+    /// The Zstandard decompressor of this thread. Creating one takes as long as decompressing a small batch.
     static ZSTD: RefCell<Option<zstd::bulk::Decompressor<'static>>> = const { RefCell::new(None) };
 }
 
@@ -204,13 +206,13 @@ mod tests {
 
     const ALL: [&str; 6] = ["gzip:1", "gzip:9", "snappy", "lz4", "zstd:1", "zstd:19"];
 
-    /// The compressed records; `None` when they stay as they are.
+    /// The compressed records. `None` if they stay uncompressed.
     fn pack(packer: &mut Packer, compression: Compression, records: &[u8]) -> Option<Vec<u8>> {
         packer.pack(compression, records).then(|| packer.batch()[HEADER_BYTES..].to_vec())
     }
 
     #[test]
-    fn what_was_packed_is_unpacked_by_every_codec() {
+    fn every_codec_unpacks_the_records_it_packed() {
         let records: Vec<u8> = (0..40_000_u32).flat_map(|number| (number / 9).to_le_bytes()).collect();
         let mut packer = Packer::default();
         for compression in ALL.map(|text| text.parse::<Compression>().unwrap()) {
@@ -224,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_become_smaller_stays_as_it_is() {
+    fn records_that_do_not_become_smaller_stay_as_they_are() {
         let mut state = 1_u64;
         let mut noise = || {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

@@ -1,4 +1,4 @@
-//! One user at a time for a data directory. Owns the lock file; never what is kept beside it.
+//! Locks a data directory, so that only one program uses it at a time.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -14,59 +14,59 @@ use thiserror::Error;
 
 use crate::paths_to::paths_to;
 
-/// The file that is locked, in the directory it stands for. It stays when the lock is let go of, but see
+/// The lock file in the locked directory. It stays after the lock is released, except in the case of
 /// [`DirectoryLock::acquire_on_trial`].
 const LOCK_FILE: &str = "LOCK";
 
-/// How often a lock is asked for while others only look whether it is held.
+/// How often locking is retried while other processes only check the lock.
 const ATTEMPTS_MAX: usize = 1000;
 
 /// Device and inode of a lock file.
 type FileId = (u64, u64);
 
-/// The lock files that this process has locked. The system does not tell which process has a lock.
+/// The lock files that this process has locked. The system does not tell which process holds a lock.
 static OWN: Mutex<Vec<FileId>> = Mutex::new(Vec::new());
 
 /// Why a directory could not be locked.
 #[derive(Debug, Error)]
 pub enum DirectoryLockError {
-    /// Another process, or another part of this one, has it.
+    /// Another process, or another part of this one, holds the lock.
     #[error("`{}` is in use by another process", directory.display())]
     InUse {
         /// The directory.
         directory: PathBuf,
     },
-    /// The lock file could not be made or locked.
+    /// The lock file could not be created or locked.
     #[error("cannot lock `{}`: {source}", directory.display())]
     Storage {
         /// The directory.
         directory: PathBuf,
-        /// What the system said.
+        /// The error of the system.
         #[source]
         source: io::Error,
     },
 }
 
-/// The exclusive use of a directory, for as long as this value lives; a process that dies lets go of it, however it dies.
+/// The exclusive use of a directory while this value exists. If the process dies in any way, the lock is released.
 ///
-/// The lock is advisory: it keeps out those who ask for it. On network file systems it may keep out nobody.
+/// The lock is advisory: it only keeps out programs that ask for it. On a network file system it may have no effect.
 ///
-/// [`CommitLog::open`](crate::CommitLog::open) locks the directory of its log by itself. This lock is for a directory of several
-/// logs: while a process has it, other processes can open none of them.
+/// [`CommitLog::open`](crate::CommitLog::open) locks the directory of its log itself. Use this lock for a directory
+/// with several logs: while a process holds it, other processes cannot open any of them.
 #[derive(Debug)]
 pub struct DirectoryLock {
     file: File,
     id: FileId,
     directory: PathBuf,
-    /// What was in the directory, where the lock file was made for this lock, on trial.
+    /// The other files in the directory, if [`DirectoryLock::acquire_on_trial`] created the lock file.
     found: Option<BTreeSet<OsString>>,
 }
 
 impl DirectoryLock {
-    /// Takes the lock of `directory`, which must exist, without waiting.
+    /// Locks `directory`, which must exist. Does not wait.
     ///
     /// # Errors
-    /// [`DirectoryLockError::InUse`] when someone else has it.
+    /// [`DirectoryLockError::InUse`] when another user holds the lock.
     pub fn acquire(directory: &Path) -> Result<Self, DirectoryLockError> {
         let owned = directory.to_owned();
         let mut own = OWN.lock();
@@ -82,8 +82,9 @@ impl DirectoryLock {
         }
     }
 
-    /// The same for a program that may yet refuse the directory, and then leaves it as it was: before [`DirectoryLock::keep_file`] is
-    /// called, a lock file that was made for this lock goes with it, unless something else has come into the directory.
+    /// Locks `directory` for a program that may still decide not to use it. Until [`DirectoryLock::keep_file`] is
+    /// called, dropping the lock also removes the lock file, so that the directory is unchanged. The lock file stays
+    /// if it existed before, or if other files in the directory have changed.
     ///
     /// # Errors
     /// As [`DirectoryLock::acquire`].
@@ -94,18 +95,18 @@ impl DirectoryLock {
         Ok(lock)
     }
 
-    /// The directory is used: the lock file stays, so that others find it.
+    /// Keeps the lock file after the lock is dropped. Call it once the program has decided to use the directory.
     pub fn keep_file(&mut self) {
         self.found = None;
     }
 
-    /// Whether anybody ever asked for the lock of `directory`.
+    /// Whether `directory` has a lock file, which shows that a program has locked it before.
     pub fn is_asked_for(directory: &Path) -> bool {
         directory.join(LOCK_FILE).exists()
     }
 
-    /// Whether a process has the lock of `directory`; false where none ever asked for it. Looking takes it for a moment, shared, and
-    /// keeps no process from getting it.
+    /// Whether a process holds the lock of `directory`. False if there is no lock file. The check takes a shared lock
+    /// for a moment, which does not make [`DirectoryLock::acquire`] fail in another process.
     ///
     /// # Errors
     /// When the lock file cannot be read.
@@ -120,13 +121,14 @@ impl DirectoryLock {
         }
     }
 
-    /// The directory it locks.
+    /// The locked directory.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 }
 
-/// A process that was being started at this moment has a copy of the descriptor, and closing this one alone would not unlock it.
+/// Unlocks explicitly. A child process that is starting at this moment has a copy of the descriptor, so closing this
+/// one alone would not release the lock.
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
         let mut own = OWN.lock();
@@ -138,8 +140,8 @@ impl Drop for DirectoryLock {
     }
 }
 
-/// Whether another process has the lock of `directory` or of one above it, by any path that leads there. Where this process has one of
-/// them itself, those above that one do not matter.
+/// Whether another process holds the lock of `directory` or of a directory above it, by any path that leads there. If
+/// this process itself holds one of these locks, the directories above that one are not checked.
 pub(crate) fn is_held_by_another_process(directory: &Path) -> bool {
     let own = OWN.lock();
     paths_to(directory).iter().any(|path| is_held_above(path, &own))
@@ -147,7 +149,7 @@ pub(crate) fn is_held_by_another_process(directory: &Path) -> bool {
 
 fn is_held_above(path: &Path, own: &[FileId]) -> bool {
     for ancestor in path.ancestors() {
-        // Other programs have files of this name, too, and not all of them can be opened without waiting.
+        // Other programs also use files of this name. Some kinds, such as pipes, block when they are opened.
         let lock_file = ancestor.join(LOCK_FILE).metadata().ok().filter(|metadata| metadata.is_file());
         let Some(lock_file) = lock_file else { continue };
         if own.contains(&file_id(&lock_file)) {
@@ -164,7 +166,8 @@ fn file_id(metadata: &std::fs::Metadata) -> FileId {
     (metadata.dev(), metadata.ino())
 }
 
-/// The lock file, made if need be, and locked. One that another process has removed meanwhile locks nothing.
+/// Opens and locks the lock file, and creates it if it does not exist. Tries again if another process removed the
+/// file meanwhile, because a lock on a removed file has no effect.
 fn open_and_lock(path: &Path) -> io::Result<(File, FileId)> {
     for _ in 0..ATTEMPTS_MAX {
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
@@ -179,13 +182,14 @@ fn open_and_lock(path: &Path) -> io::Result<(File, FileId)> {
     Err(io::ErrorKind::WouldBlock.into())
 }
 
-/// What is in a directory besides the lock file.
+/// The names in a directory, without the lock file.
 fn names_beside_lock(directory: &Path) -> io::Result<BTreeSet<OsString>> {
     let names = fs::read_dir(directory)?.map(|entry| entry.map(|entry| entry.file_name()));
     names.filter(|name| !matches!(name, Ok(name) if name == LOCK_FILE)).collect()
 }
 
-/// Locks `file` without waiting for a process that has it; one that only looks has a shared lock for a moment.
+/// Locks `file` without waiting for a process that holds the lock. Retries if another process only checks the lock,
+/// which takes a shared lock for a moment.
 fn lock_exclusively(file: &File) -> io::Result<()> {
     for _ in 0..ATTEMPTS_MAX {
         match flock(file, FlockOperation::NonBlockingLockExclusive) {

@@ -1,16 +1,18 @@
-//! Encryption at rest: AES-256-GCM, with a data key for each segment that is wrapped by a named master key.
+//! Encryption at rest with AES-256-GCM. Each segment has its own data key, which is encrypted (wrapped) with a named
+//! master key.
 //!
-//! - [`master_keys`]: the keys that somebody outside gives, by name; they encrypt data keys and nothing else.
-//! - [`key_list`]: how people write them down.
-//! - [`wrapped_key`]: a data key as it is stored.
-//! - [`data_key`]: what encrypts batches.
-//! - [`segment_key`]: the file beside a segment's log file with its data key.
-//! - [`sealed_file`]: files that are written as a whole, each with a data key of its own.
+//! - [`master_keys`]: the keys that the operator provides, by name. They only encrypt data keys.
+//! - [`key_list`]: the text format for master keys.
+//! - [`wrapped_key`]: a data key in its stored form.
+//! - [`data_key`]: encrypts batches.
+//! - [`segment_key`]: the file with the data key of a segment, beside its log file.
+//! - [`sealed_file`]: files that are written as a whole, each with its own data key.
 //!
-//! Owns that no key ever shows, and that what was moved to another place does not open there. Each server encrypts for itself:
-//! batches travel between servers as they were before, on a connection that is encrypted itself, so that servers need not share
-//! keys, and one that is lost or stolen is replaced without touching the others. An encrypted batch has a header and a checksum like
-//! any other, so recovery, indexes and retention need no key.
+//! Keys never appear in any output. Encrypted data that was moved to another place cannot be decrypted there.
+//!
+//! Each server encrypts for itself. Batches travel between servers unencrypted, over connections that are encrypted
+//! themselves. So servers need not share keys, and a lost or stolen key can be replaced on one server alone. An
+//! encrypted batch has a normal header and checksum, so recovery, indexes and retention need no key.
 
 pub(crate) mod data_key;
 mod key_list;
@@ -30,48 +32,48 @@ pub use key_list::InvalidKeyLine;
 pub use master_keys::{InvalidMasterKey, KeyNameTaken, KeyRing, MasterKey};
 pub use segment_key::master_keys_in_use;
 
-/// Bytes of a nonce. Nonces are drawn by chance: a data key is used for the batches of one segment, far fewer than could make two of
-/// them alike.
+/// Size of a nonce in bytes. Nonces are random. A data key encrypts only the batches of one segment, so few that two
+/// equal nonces are practically impossible.
 const NONCE_BYTES: usize = 12;
-/// Bytes of the tag behind what is encrypted.
+/// Size of the authentication tag after the encrypted bytes.
 const TAG_BYTES: usize = 16;
-/// Bytes of a data key.
+/// Size of a data key in bytes.
 const DATA_KEY_BYTES: usize = 32;
 
-/// Why something cannot be encrypted or decrypted.
+/// Why data cannot be encrypted or decrypted.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum KeyError {
-    /// There is no master key at all.
-    #[error("it takes a master key, and there is none")]
+    /// No master key was provided.
+    #[error("it requires a master key, and there is none")]
     NoMasterKey,
-    /// The master key that is needed is not among those there are.
-    #[error("it takes the master key `{id}`, which is not among those that were given")]
+    /// The required master key was not provided.
+    #[error("it requires the master key `{id}`, which is not among those that were given")]
     UnknownMasterKey {
-        /// What it is called.
+        /// The name of the key.
         id: String,
     },
-    /// What was encrypted does not open with the key of that name.
+    /// The data cannot be decrypted with the key of that name.
     #[error(
         "the master key `{id}` is not the one that this was encrypted under, or this was encrypted for another place"
     )]
     Refused {
-        /// What the key is called.
+        /// The name of the key.
         id: String,
     },
-    /// The wrapped data key is not what was written.
+    /// The wrapped data key differs from what was written.
     #[error("the key in it is damaged")]
     Damaged,
-    /// The system has no random numbers to make a key of.
+    /// The system provides no random numbers for a new key.
     #[error("the system gives no random numbers")]
     NoRandomNumbers,
 }
 
-/// The keys of one log: the master keys there are, and what the log is called, which its data keys are bound to.
+/// The keys of one log: the master keys, and the name of the log, to which its data keys are bound.
 #[derive(Clone, Debug, Default)]
 pub struct LogKeys {
     /// The master keys.
     pub ring: KeyRing,
-    /// What the log is called. It must stay the same for as long as there is the log, and be no other one's.
+    /// The name of the log. It must be unique and must not change while the log exists.
     pub place: Arc<str>,
 }
 

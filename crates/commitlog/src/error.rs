@@ -1,4 +1,4 @@
-//! Why a log says no, one enum per operation.
+//! The errors of a log, one enum per operation.
 
 use std::io;
 use std::ops::Range;
@@ -16,11 +16,11 @@ use crate::encryption::KeyError;
 #[derive(Debug, Error)]
 #[error("cannot {operation} `{file}`: {source}")]
 pub struct LogError {
-    /// What was tried.
+    /// The operation, such as `open` or `sync`.
     pub operation: &'static str,
-    /// On which file of the log's directory.
+    /// The name of the file in the directory of the log.
     pub file: String,
-    /// What the storage said.
+    /// The error of the storage.
     #[source]
     pub source: io::Error,
 }
@@ -30,18 +30,19 @@ impl LogError {
         Self { operation, file: file.to_owned(), source }
     }
 
-    /// Whether the medium had no space left (or a quota was used up): freeing space mends it.
+    /// Whether the medium is full or a quota is used up. Freeing space solves it.
     pub fn is_disk_full(&self) -> bool {
         self.shortage() == Some(Shortage::Space)
     }
 
-    /// What there was too little of, if that is all: then nothing is broken, and the same succeeds when there is more.
+    /// The resource that was missing, if a shortage is the only cause. Then nothing is broken, and the same operation
+    /// succeeds once the resource is available.
     pub fn shortage(&self) -> Option<Shortage> {
         match self.source.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Some(Shortage::Space),
-            // For want of memory other operations may fail halfway.
+            // Other operations may fail halfway when memory runs out.
             io::ErrorKind::OutOfMemory if matches!(self.operation, "open" | "create") => Some(Shortage::Files),
-            // Only opening says so, and nothing was done then.
+            // Only an open reports these codes, and it did nothing then.
             _ => {
                 let code = self.source.raw_os_error().map(Errno::from_raw_os_error);
                 matches!(code, Some(Errno::MFILE | Errno::NFILE)).then_some(Shortage::Files)
@@ -50,58 +51,60 @@ impl LogError {
     }
 }
 
-/// What a storage operation can fail for want of, without anything being broken.
+/// A resource whose lack makes a storage operation fail although nothing is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortage {
-    /// Space on the medium, or of a quota.
+    /// Space on the medium, or in a quota.
     Space,
-    /// Descriptors, in this process or in the system, or memory for one more: no other file can be opened until some are closed.
+    /// File descriptors of this process or of the system, or memory for another one. No further file can be opened
+    /// until some are closed.
     Files,
 }
 
-/// The data key of a segment could not be had.
+/// The data key of a segment is not available.
 #[derive(Debug, Error)]
 pub enum KeyFileError {
     /// The storage failed.
     #[error(transparent)]
     Storage(#[from] LogError),
-    /// The key does not open, or none can be made.
+    /// The key cannot be unwrapped, or a new key cannot be created.
     #[error("cannot use `{file}`: {source}")]
     Key {
-        /// Which file it is in, or is to be.
+        /// The key file.
         file: String,
-        /// Why.
+        /// The cause.
         source: KeyError,
     },
 }
 
-/// A log could not be opened. Damaged contents are no reason: they are recovered from or served around.
+/// A log could not be opened. Damaged contents do not cause this: recovery repairs them, or the log skips them when
+/// reading.
 #[derive(Debug, Error)]
 pub enum OpenError {
     /// The storage failed.
     #[error(transparent)]
     Storage(#[from] LogError),
-    /// Two users of one log would destroy each other's records.
+    /// The log is already in use. Two users of one log would destroy each other's records.
     #[error("the log in `{}` is in use: it is open in this process or another one, or a server has the directory", directory.display())]
     InUse {
         /// The directory of the log.
         directory: PathBuf,
     },
-    /// It is encrypted, or is to be, and a key for that is missing. The files are as they were.
+    /// The log is encrypted, or is to be encrypted, and the key is missing. The files are unchanged.
     #[error(transparent)]
     Key(KeyFileError),
-    /// The files were written by a newer version of this software.
+    /// A newer version of this software wrote the files.
     #[error("`{file}` has format version {version}, this version reads up to {supported}: upgrade before starting")]
     NewerFormat {
-        /// Which file.
+        /// The file.
         file: String,
-        /// Its version.
+        /// The format version of the file.
         version: u8,
-        /// The newest version known here.
+        /// The newest version that this software can read.
         supported: u8,
     },
-    /// What was durable at the end of the log cannot be read, and [`LogOptions::refuse_damaged_end`](crate::LogOptions) is set. The
-    /// files are as they were.
+    /// Durable records at the end of the log are unreadable, and
+    /// [`LogOptions::refuse_damaged_end`](crate::LogOptions) is set. The log files are unchanged.
     #[error("the newest records are damaged or missing (offsets {start} to {end})")]
     EndDamaged {
         /// The first damaged offset.
@@ -120,33 +123,35 @@ impl From<DirectoryLockError> for OpenError {
     }
 }
 
-/// Nothing was appended.
+/// An append failed, and nothing was appended.
 #[derive(Debug, Error)]
 pub enum AppendError {
-    /// The storage failed. When for a [`LogError::shortage`], the log stays usable; else it is read-only until reopened.
+    /// The storage failed. After a [`LogError::shortage`] the log stays usable. After any other error it is read-only
+    /// until it is opened again.
     #[error(transparent)]
     Storage(#[from] LogError),
-    /// An earlier write or sync failed, so what is on the medium is unknown: reopen the log. Or the log was closed or deleted.
+    /// An earlier write or sync failed, so the state of the medium is unknown: open the log again. Also returned
+    /// after the log was closed or deleted.
     #[error("log is read-only until it is opened again: {reason}")]
     Failed {
-        /// The earlier failure, or what was done with the log.
+        /// The earlier failure, or that the log was closed or deleted.
         reason: String,
-        /// What there was too little of, if that is all: reopened when there is more, the log can be used. `None` also where that
-        /// was said before.
+        /// The resource that was missing, if a shortage is the only cause. The log works again if it is reopened once
+        /// the resource is available. Only the first error after the shortage carries it; later ones have `None`.
         shortage: Option<Shortage>,
     },
     /// The records cannot be encrypted.
     #[error("cannot encrypt: {0}")]
     Key(KeyError),
-    /// A batch from another log does not continue this one.
+    /// A batch from another log does not start where this log ends.
     #[error("batch starts at offset {base}, the log ends at {end}")]
     NotContiguous {
-        /// Where the batch starts.
+        /// The offset where the batch starts.
         base: Offset,
-        /// Where the log ends.
+        /// The offset where the log ends.
         end: Offset,
     },
-    /// A batch from another log is of an earlier leadership than the log's newest batch.
+    /// A batch from another log has an older leader epoch than the newest batch of this log.
     #[error("batch has leader epoch {epoch}, the log has seen {newest}")]
     StaleEpoch {
         /// The batch's epoch.
@@ -154,7 +159,7 @@ pub enum AppendError {
         /// The newest epoch in the log.
         newest: LeaderEpoch,
     },
-    /// Bytes handed in as batches are not.
+    /// The bytes passed in are not valid batches.
     #[error(transparent)]
     Malformed(BatchError),
 }
@@ -174,14 +179,14 @@ pub enum ReadError {
     /// The storage failed.
     #[error(transparent)]
     Storage(#[from] LogError),
-    /// The stored bytes are not what was written. Reading can go on at the end of the range.
+    /// The stored bytes differ from what was written. Reading can continue at the end of the range.
     #[error("offsets {}..{} are damaged in `{file}` at byte {file_position}", offsets.start, offsets.end)]
     Damaged {
         /// The offsets that cannot be read.
         offsets: Range<Offset>,
-        /// Where: the file.
+        /// The damaged file.
         file: String,
-        /// Where: the byte the damage starts at.
+        /// The position in the file where the damage starts.
         file_position: u64,
     },
     /// The log was deleted.
@@ -189,16 +194,16 @@ pub enum ReadError {
     Deleted,
 }
 
-/// A time could not be turned into an offset.
+/// The look-up of an offset by time failed.
 #[derive(Debug, Error)]
 pub enum TimeLookupError {
-    /// The log could not be read there.
+    /// The log could not be read at that place.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// Every record is later than the time asked for.
+    /// Every record is later than the requested time.
     #[error("timestamp is before the beginning of the log")]
     BeforeBeginning,
-    /// There is no record at all.
+    /// The log has no records.
     #[error("log is empty")]
     Empty,
 }

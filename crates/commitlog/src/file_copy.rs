@@ -1,4 +1,4 @@
-//! Copying from one file of a log to another. Owns the buffer and its size; never what is copied, or why.
+//! Copies bytes from one file of a log to another.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -10,7 +10,8 @@ use crate::storage::StorageFile;
 /// Bytes copied at once.
 const COPY_BYTES: usize = 1024 * 1024;
 
-/// Appends a range of one file to another, which ends at `at`. What the medium has lost of it is damaged in the copy, too.
+/// Appends a range of one file to another file, which ends at `at`. Bytes that the medium has lost are damaged in the
+/// copy, too.
 pub(crate) fn copy_range(
     from: &dyn StorageFile,
     name: &str,

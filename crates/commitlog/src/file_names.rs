@@ -1,4 +1,4 @@
-//! The names of a log's files. Owns their spelling; never their content.
+//! The names of the files of a log.
 
 use liftbridge_types::Offset;
 
@@ -8,62 +8,62 @@ use crate::small_file::TEMPORARY_SUFFIX;
 pub(crate) const CHECKPOINT: &str = "checkpoint";
 /// The table of leader epochs.
 pub(crate) const LEADER_EPOCHS: &str = "leader-epochs";
-/// The note that batches claim what is not true here.
+/// Marks that batches may claim a durable end that this log did not have.
 pub(crate) const VOID_CLAIMS: &str = "void-claims";
-/// The note up to where the log was compacted.
+/// The offset up to which the log was compacted.
 pub(crate) const COMPACTED_END: &str = "compacted-end";
-/// Notes up to where the log is committed.
+/// Notes of the high watermark.
 pub(crate) const COMMITTED_END: &str = "committed-end";
-/// What was found to be unreadable.
+/// Offsets that were found unreadable.
 pub(crate) const KNOWN_DAMAGE: &str = "known-damage";
-/// What was given up here, though another log may have it.
+/// Damaged offsets that this log gave up, although another log may still have the records.
 pub(crate) const SET_ASIDE: &str = "set-aside";
-/// Suffix of a file that retention let go of; it is unlinked later, at the latest by the next open.
+/// Suffix of a file that is marked for removal. It is unlinked later, at the latest by the next opening.
 pub(crate) const RELEASED_SUFFIX: &str = ".deleted";
 
 const LOG_SUFFIX: &str = ".log";
 const KEY_SUFFIX: &str = ".key";
 const BASE_DIGITS: usize = 20;
 
-/// The file that holds a segment's batches.
+/// The file with the batches of a segment.
 pub(crate) fn log(base: Offset) -> String {
     format!("{:0BASE_DIGITS$}{LOG_SUFFIX}", base.get())
 }
 
-/// The file that holds a segment's index.
+/// The file with the index of a segment.
 pub(crate) fn index(base: Offset) -> String {
     format!("{:0BASE_DIGITS$}.index", base.get())
 }
 
-/// The file that holds a segment's data key, if it is encrypted.
+/// The file with the data key of a segment, if it is encrypted.
 pub(crate) fn key(base: Offset) -> String {
     format!("{:0BASE_DIGITS$}{KEY_SUFFIX}", base.get())
 }
 
-/// The files that are there for a segment's log file, and go after it.
+/// The files that belong to the log file of a segment. They are removed after it.
 pub(crate) fn beside_log(base: Offset) -> [String; 2] {
     [index(base), key(base)]
 }
 
-/// The file that a compaction writes, until it takes the place of the log file of the segment at `base`.
+/// The file that a compaction writes. It later replaces the log file of the segment at `base`.
 pub(crate) fn compacted(base: Offset) -> String {
     format!("{:0BASE_DIGITS$}.compacted{TEMPORARY_SUFFIX}", base.get())
 }
 
-/// The base offset of a segment's log file; `None` for any other file.
+/// The base offset in the name of a log file. `None` for any other file.
 pub(crate) fn parse_log(name: &str) -> Option<Offset> {
     let digits = name.strip_suffix(LOG_SUFFIX)?;
     let canonical = digits.len() == BASE_DIGITS && digits.bytes().all(|b| b.is_ascii_digit());
     if canonical { digits.parse().ok().map(Offset::new) } else { None }
 }
 
-/// The base offset of the segment that a file is there for; `None` for any other file.
+/// The base offset in the name of an index or key file. `None` for any other file.
 pub(crate) fn parse_beside_log(name: &str) -> Option<Offset> {
     let digits = name.strip_suffix(".index").or_else(|| name.strip_suffix(KEY_SUFFIX))?;
     parse_log(&format!("{digits}{LOG_SUFFIX}"))
 }
 
-/// The base offset of the segment that a file holds the data key of; `None` for any other file.
+/// The base offset in the name of a key file. `None` for any other file.
 pub(crate) fn parse_key(name: &str) -> Option<Offset> {
     parse_beside_log(name).filter(|_| name.ends_with(KEY_SUFFIX))
 }

@@ -1,4 +1,4 @@
-//! Many threads, one log, few syncs. Owns which thread syncs for the others; never what is appended.
+//! A log shared by many threads. One thread syncs for all threads that wait.
 
 #[cfg(test)]
 mod tests;
@@ -20,11 +20,11 @@ use crate::record::Record;
 use crate::recovery::RecoveryReport;
 use crate::storage::{DiskVolume, Volume};
 
-/// A log that many threads append to and read, for programs without replicas. Each append returns when its records are durable.
-/// Threads share it by reference, or in an `Arc`.
+/// A log that many threads append to and read, for programs that do not replicate it. Each append returns when its
+/// records are durable. Threads share the log by reference or in an `Arc`.
 ///
-/// Appends that arrive while one sync runs share the next one, so all waiting threads share the cost of a sync:
-/// with `n` threads the log does about two syncs for every `n` appends, however slow the medium is.
+/// Appends that arrive while a sync runs share the next sync. With `n` threads, the log does about two syncs for
+/// every `n` appends, however slow the medium is.
 ///
 /// A reader that follows the log:
 ///
@@ -72,7 +72,8 @@ struct SyncState {
 }
 
 impl GroupCommitLog {
-    /// Opens the log in `directory`, which is made if need be. The report says what was recovered after a crash.
+    /// Opens the log in `directory`, which is created if it does not exist. The report lists what was recovered after
+    /// a crash.
     ///
     /// # Errors
     /// As [`CommitLog::open`].
@@ -82,17 +83,17 @@ impl GroupCommitLog {
         Ok((Self::new(log), report))
     }
 
-    /// Shares `log` among threads.
+    /// Wraps `log` so that threads can share it.
     pub fn new(log: CommitLog) -> Self {
         let sync = SyncState { durable_end: log.durable_end(), ..SyncState::default() };
         Self { log: Mutex::new(log), sync: Mutex::new(sync), synced: Condvar::new() }
     }
 
-    /// Appends the builder's records as one batch, empties the builder and returns once they are durable.
+    /// Appends the builder's records as one batch, empties the builder, and returns once the records are durable.
     ///
     /// # Errors
-    /// When they could not be appended or not be made durable; after the latter the log is read-only until it is opened
-    /// again.
+    /// When the records could not be appended or could not be made durable. In the second case the log is read-only
+    /// until it is opened again.
     pub fn append(
         &self,
         builder: &mut BatchBuilder,
@@ -107,7 +108,7 @@ impl GroupCommitLog {
     /// Appends one record and returns its offset once it is durable.
     ///
     /// # Errors
-    /// When the record is too large; else as [`GroupCommitLog::append`].
+    /// When the record is too large. Otherwise as [`GroupCommitLog::append`].
     pub fn append_record(
         &self,
         key: Option<&[u8]>,
@@ -119,7 +120,7 @@ impl GroupCommitLog {
         Ok(offset)
     }
 
-    /// The record at `offset`, as [`LogView::get`] has it.
+    /// The record at `offset`. See [`LogView::get`].
     ///
     /// # Errors
     /// As [`LogView::get`].
@@ -127,13 +128,14 @@ impl GroupCommitLog {
         self.view().get(offset)
     }
 
-    /// The records from `start` on, as [`LogView::records`] has them, but only those that are durable.
+    /// The durable records from `start` on. See [`LogView::records`], which also returns records that are not durable
+    /// yet.
     pub fn records(&self, start: Offset) -> LogRecords {
         LogRecords::new(self.view(), start, true)
     }
 
-    /// Waits until there is a durable record at `offset` or behind it, for at most `timeout`. False when there is none: the time is over,
-    /// or the log was closed or failed.
+    /// Waits up to `timeout` for a durable record at `offset` or later. Returns false if there is none because the
+    /// time is over or the log was closed or failed.
     pub fn wait_for(&self, offset: Offset, timeout: Duration) -> bool {
         let mut state = self.sync.lock();
         let is_missing =
@@ -142,12 +144,12 @@ impl GroupCommitLog {
         state.durable_end > offset
     }
 
-    /// The reading side. It also shows records that are written and not yet durable.
+    /// The reading side. It also shows records that are written but not durable yet.
     pub fn view(&self) -> LogView {
         self.log.lock().view()
     }
 
-    /// Gives the log back.
+    /// Returns the log for use by one owner.
     pub fn into_inner(self) -> CommitLog {
         self.log.into_inner()
     }
@@ -178,11 +180,11 @@ impl GroupCommitLog {
         }
     }
 
-    /// Syncs what is appended by now, with the log free for more appends meanwhile.
+    /// Syncs everything appended so far. Other threads can append meanwhile.
     fn sync_once(&self) -> Result<Offset, AppendError> {
         let pending = {
             let log = self.log.lock();
-            // Closing the log syncs, too, and nothing can be synced afterwards.
+            // Closing the log syncs it, too. After that, no further sync is possible.
             if log.durable_end() == log.log_end() {
                 return Ok(log.durable_end());
             }
@@ -192,7 +194,8 @@ impl GroupCommitLog {
         let outcome = pending.run();
         let mut log = self.log.lock();
         let durable_end = log.finish_sync(&pending, outcome)?;
-        // What is durable stays so without a checkpoint. If the failure is serious, the next append reports it.
+        // Durable records stay durable even if the checkpoint fails. If the failure is serious, the next append
+        // reports it.
         let high_watermark = log.high_watermark();
         let _ = log.maybe_checkpoint(high_watermark);
         Ok(durable_end)

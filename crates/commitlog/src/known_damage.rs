@@ -1,9 +1,10 @@
-//! Small files that say which offsets have something the matter with them. Owns their layout; never whether they are still right.
+//! Small files that list offsets with a problem.
 //!
-//! - `known-damage`: what was found to be unreadable. A log that was closed cleanly is not read when it is opened, and damage amid it
-//!   would be forgotten until somebody met it again. The file only says where to look: a crash may leave one that is too old, and what was
-//!   repaired since, or can be read again, is whole.
-//! - `set-aside`: what was given up here, though another log may have it, see [`crate::commit_log`].
+//! - `known-damage`: offsets that were found unreadable. Opening a cleanly closed log does not read its records, so
+//!   damage in the middle would be forgotten until a reader reached it again. The file only shows where to check
+//!   again. After a crash it may be outdated, and the offsets may have been repaired or become readable since.
+//! - `set-aside`: damaged offsets that this log gave up, although another log may still have the records. See
+//!   [`crate::commit_log`].
 //!
 //! ```text
 //!  0  magic                4   "LBD" or "LBG" and the format version, 1
@@ -23,30 +24,30 @@ use crate::reader::LogView;
 use crate::small_file;
 use crate::storage::Storage;
 
-/// What is known to be unreadable. Its magic is persisted, never reuse.
+/// The file that lists unreadable offsets. Its magic is stored on disk: never reuse it.
 pub const KNOWN_DAMAGE: DamageNote = DamageNote { name: file_names::KNOWN_DAMAGE, magic: *b"LBD\x01" };
-/// What was set aside. Its magic is persisted, never reuse.
+/// The file that lists the offsets that were set aside. Its magic is stored on disk: never reuse it.
 pub(crate) const SET_ASIDE: DamageNote = DamageNote { name: file_names::SET_ASIDE, magic: *b"LBG\x01" };
 
 const PREFIX_BYTES: usize = 8;
 const RANGE_BYTES: usize = 16;
-/// Ranges that are written down. Of a log with more the first are enough to have somebody look after it.
+/// The maximum number of ranges in a file. If a log has more, the first ones are enough to alert the operator.
 const RANGES_MAX: usize = 4096;
 const FILE_BYTES_MAX: u64 = (PREFIX_BYTES + RANGES_MAX * RANGE_BYTES) as u64;
-/// How much is read at once when it is looked again.
+/// Bytes read at once when the damage is checked again.
 const READ_BYTES: usize = 1024 * 1024;
 
-/// One kind of note.
+/// One kind of file.
 #[derive(Clone, Copy, Debug)]
 pub struct DamageNote {
-    /// Its file.
+    /// The name of the file.
     name: &'static str,
-    /// What it begins with.
+    /// The first bytes of the file.
     magic: [u8; 4],
 }
 
 impl DamageNote {
-    /// What it says of the log in `storage`. A file that cannot be believed says nothing.
+    /// Reads the list for the log in `storage`. Empty if the file is missing or damaged.
     ///
     /// # Errors
     /// When the medium cannot be read.
@@ -55,7 +56,7 @@ impl DamageNote {
         Ok(content.and_then(|content| self.decode(&content)).unwrap_or_default())
     }
 
-    /// Writes it down beside the log in `storage`, durably, in the place of what it said before.
+    /// Durably replaces the list for the log in `storage`.
     ///
     /// # Errors
     /// When the storage fails.
@@ -88,7 +89,8 @@ impl DamageNote {
     }
 }
 
-/// What of this still cannot be read. Costs one look at each damaged stretch: behind the first of a range all of it counts as it did.
+/// The part of `damage` that is still unreadable. To save time, the check of a range stops at its first unreadable
+/// offset, and everything from there on counts as damaged.
 pub(crate) fn look_again(damage: &Damage, view: &LogView) -> Damage {
     let still = |range: &Range<Offset>| {
         let end = range.end.min(view.log_end());
@@ -98,7 +100,7 @@ pub(crate) fn look_again(damage: &Damage, view: &LogView) -> Damage {
                 Ok(batches) if batches.is_empty() => break,
                 Ok(_) => {}
                 Err(ReadError::Damaged { offsets, .. }) => return Some(offsets.start..end.max(offsets.end)),
-                // A medium that gives no answer gives none to readers.
+                // If the medium returns an error here, readers get the same error.
                 Err(_) => return Some(reader.next_offset()..end),
             }
         }
@@ -136,7 +138,7 @@ mod tests {
         }
     }
 
-    /// A closed log with a flipped bit in its first segment, where no opening looks.
+    /// A closed log with a flipped bit in its first segment, which opening the log does not read.
     fn rotten() -> (FaultyVolume, Range<Offset>) {
         let volume = FaultyVolume::new(1);
         let (mut log, _) = CommitLog::open(volume.directory("log"), options()).unwrap();
@@ -147,16 +149,16 @@ mod tests {
     }
 
     #[test]
-    fn what_was_noted_is_known_at_the_next_opening_until_it_can_be_read() {
+    fn noted_damage_is_known_at_the_next_opening_until_the_records_can_be_read() {
         let (volume, damaged) = rotten();
         let open = || CommitLog::open(volume.directory("log"), options()).unwrap();
         let (mut log, report) = open();
-        assert_eq!(report.damaged, [], "nobody has looked");
+        assert_eq!(report.damaged, [], "no damage has been noted yet");
         log.note_damage(&[damaged.clone(), range(20, 22)].into_iter().collect()).unwrap();
         drop(log);
         volume.crash();
         let (log, report) = open();
-        assert_eq!(report.damaged, [damaged], "what can be read is not damaged, whatever was noted");
+        assert_eq!(report.damaged, [damaged], "readable records are not damaged, whatever was noted");
         drop(log);
         volume.flip_bit(&format!("log/{}", file_names::log(Offset::ZERO)), 60, 1).unwrap();
         let (mut log, report) = open();
@@ -167,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_set_aside_is_not_noted_any_more() {
+    fn records_that_were_set_aside_are_not_noted_as_damage_any_more() {
         let (volume, damaged) = rotten();
         let (mut log, _) = CommitLog::open(volume.directory("log"), options()).unwrap();
         log.note_damage(&std::iter::once(damaged.clone()).collect()).unwrap();

@@ -1,7 +1,7 @@
-//! Which leadership wrote which part of a log. Owns the table and its file; never who leads.
+//! The table of leader epochs: which epoch wrote which part of a log.
 //!
-//! A follower compares this table with its leader's to find where their logs part (KIP-101). The file is derived from
-//! the batch headers: missing or garbled, it is rebuilt from them.
+//! A follower compares this table with that of its leader to find where their logs diverge (KIP-101). The file is
+//! derived from the batch headers. If it is missing or garbled, it is rebuilt from them.
 //!
 //! ```text
 //!  0  magic                4   "LBE" and the format version, 1
@@ -18,7 +18,7 @@ const MAGIC: [u8; 4] = *b"LBE\x01";
 const PREFIX_BYTES: usize = 8;
 const ENTRY_BYTES: usize = 16;
 
-/// Every leader epoch with records in the log and the offset its first record has.
+/// Every leader epoch with records in the log, with the offset of its first record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LeaderEpochs {
     entries: Vec<(LeaderEpoch, Offset)>,
@@ -35,7 +35,7 @@ impl LeaderEpochs {
         self.entries.last().map(|(epoch, _)| *epoch)
     }
 
-    /// The epoch that the record at `offset` is of, if the log has one there.
+    /// The epoch of the record at `offset`, if the log has one there.
     pub(crate) fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let next = self.entries.partition_point(|(_, start)| *start <= offset);
         next.checked_sub(1).and_then(|index| self.entries.get(index)).map(|(epoch, _)| *epoch)
@@ -45,7 +45,7 @@ impl LeaderEpochs {
     pub(crate) fn note(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         match self.entries.last_mut() {
             Some((newest, begins)) if epoch > *newest && start == *begins => {
-                // What began here before has lost all its records to retention.
+                // Retention has removed all records of the epoch that started here before.
                 *newest = epoch;
                 true
             }
@@ -53,7 +53,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// Adds an entry behind the last one, if it comes after it in every way.
+    /// Adds an entry if both its epoch and its start are after those of the last entry.
     fn push(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         let new = self.entries.last().is_none_or(|(newest, newest_start)| epoch > *newest && start > *newest_start);
         if new {
@@ -62,7 +62,8 @@ impl LeaderEpochs {
         new
     }
 
-    /// Notes that a batch of `epoch` that could not be read before starts at `start`. Returns whether the table changed.
+    /// Notes that a batch of `epoch`, which was unreadable before, starts at `start`. Returns whether the table
+    /// changed.
     pub(crate) fn note_repaired(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         let next = self.entries.partition_point(|(_, begins)| *begins <= start);
         let before = next.checked_sub(1).and_then(|index| self.entries.get(index));
@@ -77,7 +78,7 @@ impl LeaderEpochs {
         true
     }
 
-    /// Forgets epochs that start at or after `end`. Returns whether the table changed.
+    /// Removes epochs that start at or after `end`. Returns whether the table changed.
     pub(crate) fn truncate(&mut self, end: Offset) -> bool {
         let kept = self.entries.partition_point(|(_, start)| *start < end);
         let changed = kept < self.entries.len();
@@ -85,8 +86,8 @@ impl LeaderEpochs {
         changed
     }
 
-    /// Forgets epochs that end at or before `start`; the one that `start` lies in then starts there. Returns whether the
-    /// table changed.
+    /// Removes epochs that end at or before `start`. The epoch that contains `start` then starts there. Returns
+    /// whether the table changed.
     pub(crate) fn trim(&mut self, start: Offset) -> bool {
         let gone = self.entries.partition_point(|(_, begins)| *begins <= start).saturating_sub(1);
         self.entries.drain(..gone);
@@ -110,7 +111,7 @@ impl LeaderEpochs {
         bytes
     }
 
-    /// The table in these bytes; `None` when they are not one.
+    /// Decodes a table. `None` if the bytes are not one.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut cursor = Cursor::new(bytes);
         let magic = cursor.take(4).ok()?;
@@ -169,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_repaired_shows_epochs_that_were_hidden_or_begin_earlier() {
+    fn repaired_records_show_epochs_that_were_hidden_or_begin_earlier() {
         let mut epochs = table(&[(1, 0), (4, 20)]);
         assert!(!epochs.note_repaired(LeaderEpoch::new(1), Offset::new(5)));
         assert!(epochs.note_repaired(LeaderEpoch::new(3), Offset::new(10)));

@@ -1,4 +1,4 @@
-//! One durable, ordered, append-only log in a directory, for programs that must not lose a record that was acknowledged.
+//! A durable, ordered, append-only log in a directory. A record that was acknowledged survives a power cut.
 //!
 //! ```
 //! use std::time::SystemTime;
@@ -22,21 +22,26 @@
 //! # }
 //! ```
 //!
-//! Two types have the same log below:
+//! Two types give access to a log:
 //!
-//! - [`GroupCommitLog`] is shared by threads. Each append returns when its records are durable, and appends share syncs. It waits for
-//!   new records, and takes care of retention, compaction and checkpoints in one call each.
-//! - [`CommitLog`] has one owner, who decides when to sync. Its functions that take a [`LeaderEpoch`] and a high watermark are for
-//!   programs with replicas. Others pass `LeaderEpoch::new(1)` always, and the log end or [`CommitLog::durable_end`] as the high
-//!   watermark: what is durable is committed there.
+//! - [`GroupCommitLog`] is shared by threads. Each append returns when its records are durable, and concurrent
+//!   appends share syncs. A reader can wait for new records. Retention, compaction and checkpoints take one call
+//!   each.
+//! - [`CommitLog`] has one owner, which decides when to sync. Some of its functions take a [`LeaderEpoch`] and a high
+//!   watermark. They are for programs that replicate the log. A program without replicas always passes
+//!   `LeaderEpoch::new(1)` as the epoch. As the high watermark it passes the log end or [`CommitLog::durable_end`],
+//!   because without replicas a durable record is committed.
 //!
-//! Any number of readers go by a [`LogView`]. A directory has one log, and a log is open once: a second opening is refused
-//! ([`OpenError::InUse`]). A process that only reads a log which another one has open goes by a [`Rehearsal`], which shows the log as
-//! it is at that moment and changes nothing. On a network file system, only programs on the same machine are refused.
+//! Any number of readers use a [`LogView`].
 //!
-//! The crate owns batches, segments, indexes, leader epochs, recovery, retention, compaction, compression and encryption of one log. It
-//! never knows replicas, leaders, stream names, networks or what time it is; it starts no thread and needs no async runtime. The formats on
-//! disk are drawn in `docs/log-format.md`, what opening does about every kind of damage is the table in [`recovery`].
+//! A directory holds one log, and a log can be open only once: a second opening fails with [`OpenError::InUse`]. On a
+//! network file system, this only works between programs on the same machine. To read a log that another process has
+//! open, use a [`Rehearsal`]. It shows the log as it is at that moment and changes nothing.
+//!
+//! The crate handles batches, segments, indexes, leader epochs, recovery, retention, compaction, compression and
+//! encryption of one log. It does no replication and no networking, and it reads no clock. It starts no threads and
+//! needs no async runtime. `docs/log-format.md` describes the file formats. The table in [`recovery`] lists every
+//! kind of damage and what opening a log does about it.
 
 mod bad_sectors;
 mod batch;
@@ -53,6 +58,7 @@ mod encryption;
 mod error;
 mod file_copy;
 mod file_names;
+mod foreign_files;
 mod group_commit;
 mod known_damage;
 mod leader_epochs;
@@ -85,8 +91,9 @@ mod testing;
 mod time_lookup;
 
 pub use batch::{
-    BATCH_BYTES_MAX, Batch, BatchBuilder, BatchError, BatchHeader, FORMAT_VERSION, HEADER_BYTES, LEADER_PART_BYTES,
-    LeaderPart, ProducerStamp, Records,
+    BATCH_BYTES_MAX, Batch, BatchBuilder, BatchError, BatchHeader, EncodedBatch, EncodedBatchError, EncodedBatchRules,
+    FORMAT_VERSION, HEADER_BYTES, LEADER_PART_BYTES, LeaderPart, OpenBatch, ProducerStamp, RecordView, RecordViews,
+    Records,
 };
 pub use commit_log::{AppendRecordError, Appended, CommitLog, PendingSync, Repair, SetAside};
 pub use compaction::{Compaction, CompactionError, CompactionTotals};
@@ -95,6 +102,7 @@ pub use encryption::{
     InvalidKeyLine, InvalidMasterKey, KeyError, KeyNameTaken, KeyRing, LogKeys, MasterKey, master_keys_in_use,
 };
 pub use error::{AppendError, KeyFileError, LogError, OpenError, ReadError, Shortage, TimeLookupError};
+pub use foreign_files::{has_go_metadata, is_foreign_log};
 pub use group_commit::GroupCommitLog;
 pub use known_damage::{DamageNote, KNOWN_DAMAGE};
 pub use liftbridge_types::{
@@ -112,6 +120,7 @@ pub use recovery::RecoveryReport;
 pub use rehearsal::Rehearsal;
 pub use reverse_reader::ReverseReader;
 pub use scrub::Scrubbed;
+pub use small_file::replace_file;
 pub use storage::{DiskVolume, FaultyVolume, FileEntry, MemoryVolume, Storage, StorageFile, Volume};
 
 /// Compiles the example of the README.

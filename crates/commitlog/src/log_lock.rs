@@ -1,9 +1,9 @@
-//! One appender for the directory of a log. Owns how a second opening is noticed, in this process and in others; never what the log
-//! does with its files.
+//! Ensures that only one appender uses the directory of a log, in this process and in others.
 //!
-//! The directory itself is locked (`flock`), so there is no lock file to create, and a log on a full disk is locked as well. On a
-//! network file system such as NFS that keeps out only processes of the same machine. Another process that has the
-//! [`DirectoryLock`](crate::DirectoryLock) of the directory or of one above it, as a server has, also counts as its user.
+//! The directory itself is locked with `flock`. No lock file has to be created, so the lock also works on a full
+//! disk. On a network file system such as NFS, it only keeps out processes on the same machine. The directory also
+//! counts as in use if another process, such as a server, holds the [`DirectoryLock`](crate::DirectoryLock) of the
+//! directory or of one above it.
 
 use std::fs::{self, File};
 use std::io;
@@ -15,26 +15,27 @@ use rustix::io::Errno;
 
 use crate::directory_lock::{DirectoryLockError, is_held_by_another_process};
 
-/// How often a directory is made anew that another opening removes.
+/// How often the directory is created again if another opening removes it.
 const ATTEMPTS_MAX: usize = 100;
 
-/// The exclusive use of a log's directory, for as long as this value lives. It takes one file descriptor.
+/// The exclusive use of the directory of a log while this value exists. It takes one file descriptor.
 #[derive(Debug)]
 pub struct LogLock {
     file: File,
-    /// The directory, if it was made for this lock. It goes with the lock if nothing was stored in it.
+    /// The directory, if it was created for this lock. It is removed with the lock if it is still empty.
     made: Option<PathBuf>,
 }
 
 impl LogLock {
-    /// Locks `directory` without waiting; `None` where the file system has no locks. `make` makes the directory where there is none.
+    /// Locks `directory` without waiting. `make` creates the directory if it does not exist. Returns `None` if the
+    /// file system has no locks.
     pub(crate) fn acquire(
         directory: &Path,
         make: impl Fn() -> io::Result<()>,
     ) -> Result<Option<Self>, DirectoryLockError> {
         let failed = |source| DirectoryLockError::Storage { directory: directory.to_owned(), source };
         let in_use = || DirectoryLockError::InUse { directory: directory.to_owned() };
-        // Asked first, so that nothing is made or locked beside a server that is at work.
+        // Checked first, so that nothing is created or locked while a server uses the directory.
         if is_held_by_another_process(directory) {
             return Err(in_use());
         }
@@ -55,14 +56,15 @@ impl LogLock {
             if lock.as_ref().is_some_and(|lock| !lock.is_of(directory)) {
                 continue;
             }
-            // A server that takes the data directory from now on finds this lock when it opens the partition, see `check_unlocked`.
+            // A server that locks the data directory after this check finds this lock when it opens the partition:
+            // see `check_unlocked`.
             return if is_held_by_another_process(directory) { Err(in_use()) } else { Ok(lock) };
         }
         let reason = "the directory is not there after it was made; is it a link to a disk that is not mounted?";
         Err(failed(io::Error::new(io::ErrorKind::NotFound, reason)))
     }
 
-    /// Whether what is locked is still there under its name: its last user may have removed it before it was locked.
+    /// Whether the locked directory still has this path. Its last user may have removed it before it was locked.
     fn is_of(&self, directory: &Path) -> bool {
         let id = |metadata: &fs::Metadata| (metadata.dev(), metadata.ino());
         let Ok(locked) = self.file.metadata() else { return false };
@@ -70,20 +72,21 @@ impl LogLock {
     }
 }
 
-/// A process that was being started at this moment has a copy of the descriptor, and closing this one alone would not unlock it.
+/// Unlocks explicitly. A child process that is starting at this moment has a copy of the descriptor, so closing this
+/// one alone would not release the lock.
 impl Drop for LogLock {
     fn drop(&mut self) {
-        // Where another opening has made a directory of this name since, that one is not ours.
+        // If another opening has created a directory of this name since, that directory is not ours.
         if let Some(directory) = self.made.as_ref().filter(|directory| self.is_of(directory)) {
-            // Refused where there is a file in it.
+            // Fails if the directory is not empty.
             let _ = fs::remove_dir(directory);
         }
         let _ = flock(&self.file, FlockOperation::Unlock);
     }
 }
 
-/// Makes sure that no log in `directory` is open, in this process or another one, and keeps nothing locked. A directory that is not
-/// there, or cannot be read, has no such log.
+/// Checks that no log in `directory` is open, in this process or another one. Holds no lock afterwards. A directory
+/// that is missing or unreadable has no open log.
 pub(crate) fn check_unlocked(directory: &Path) -> Result<(), DirectoryLockError> {
     let failed = |source| DirectoryLockError::Storage { directory: directory.to_owned(), source };
     let file = match File::open(directory) {
@@ -102,7 +105,7 @@ pub(crate) fn check_unlocked(directory: &Path) -> Result<(), DirectoryLockError>
     }
 }
 
-/// False where the file system has no locks.
+/// Returns false if the file system has no locks.
 fn lock_at_once(file: &File, operation: FlockOperation) -> Result<bool, Errno> {
     match flock(file, operation) {
         Err(Errno::NOLCK | Errno::NOSYS | Errno::OPNOTSUPP | Errno::INVAL | Errno::BADF) => Ok(false),
@@ -209,7 +212,7 @@ mod tests {
         }
     }
 
-    /// `flock` of util-linux takes the lock as another process that uses [`DirectoryLock`] does.
+    /// The `flock` program of util-linux takes the lock like another process that uses [`DirectoryLock`].
     #[test]
     fn a_process_that_has_the_data_directory_has_its_logs_on_other_disks_too() {
         let (data, disk) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

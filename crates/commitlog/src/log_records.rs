@@ -1,4 +1,4 @@
-//! A log read record by record. Owns the way from batches to records; batches are found and checked by the reader.
+//! Reads a log record by record.
 
 use std::vec;
 
@@ -14,16 +14,17 @@ use crate::shared::segment_for;
 const READ_BYTES: usize = 64 * 1024;
 
 impl LogView {
-    /// The records from `start` on, or from the oldest one kept when that is later, in the order of their offsets.
+    /// The records from `start` on, in offset order. Starts with the oldest remaining record if that is later.
     ///
-    /// The iterator ends where the log ends at that moment; called again later, it continues with the records that were appended since.
-    /// Damage is one error with its offsets, and the records behind it follow. Any other error ends the iterator. Blocks on file I/O.
+    /// The iterator ends at the current end of the log. If it is called again later, it continues with newly appended
+    /// records. Damage is reported as one error with its offsets, and the records after it follow. Any other error
+    /// ends the iterator. Blocks on file I/O.
     pub fn records(&self, start: Offset) -> LogRecords {
         LogRecords::new(self.clone(), start, false)
     }
 
-    /// The record at `offset`; `None` when the log has none there: it is not written yet, or retention or compaction removed it.
-    /// Blocks on file I/O.
+    /// The record at `offset`. `None` if it is not written yet, or retention or compaction removed it. Blocks on file
+    /// I/O.
     ///
     /// # Errors
     /// When the record is damaged, the storage fails, or the log was deleted.
@@ -33,20 +34,20 @@ impl LogView {
     }
 }
 
-/// The records of a log, from [`LogView::records`].
+/// An iterator over the records of a log, from [`LogView::records`].
 #[derive(Debug)]
 pub struct LogRecords {
     view: LogView,
     reader: ForwardReader,
     next: Offset,
-    /// No batch from here on is read.
+    /// Batches that begin at or after this offset are not read.
     end: Offset,
-    /// Whether records are left out that a power cut may still take.
+    /// Whether to leave out records that are not durable yet.
     is_durable_only: bool,
     batches: vec::IntoIter<Batch>,
-    /// The batch being read.
+    /// The current batch.
     current: Option<(BatchHeader, Records)>,
-    /// Whether an error ended it.
+    /// Whether an error ended the iterator.
     is_over: bool,
 }
 
@@ -57,12 +58,12 @@ impl LogRecords {
         Self { view, reader, next: start, end: Offset::MAX, is_durable_only, batches, current: None, is_over: false }
     }
 
-    /// The offset that the next record will have, or a later one where records were removed.
+    /// The offset of the next record. It may be later if records were removed.
     pub fn next_offset(&self) -> Offset {
         self.next
     }
 
-    /// Reads more batches. False when there are none.
+    /// Reads more batches. Returns false if there are none.
     fn fill(&mut self) -> Result<bool, ReadError> {
         let shared = &self.view.shared;
         let log_end = if self.is_durable_only { shared.durable_end() } else { shared.log_end() };
@@ -85,7 +86,8 @@ impl LogRecords {
         Ok(self.batches.len() > 0)
     }
 
-    /// That a batch with the right checksums has records that no writer produces. The rest of it is passed over.
+    /// The error for a batch whose records are malformed although its checksums match. The rest of the batch is
+    /// skipped.
     fn malformed(&mut self, header: &BatchHeader) -> ReadError {
         let offsets = self.next..header.end_offset();
         self.next = offsets.end;
@@ -108,7 +110,7 @@ impl Iterator for LogRecords {
             if let Some((header, records)) = &mut self.current {
                 let header = *header;
                 match records.next() {
-                    // The batch may begin before the offset that was asked for.
+                    // The batch may begin before the requested offset.
                     Some(Ok(record)) if record.offset < self.next => {}
                     Some(Ok(record)) => {
                         self.next = record.offset.next();
@@ -151,7 +153,7 @@ mod tests {
     use crate::options::LogOptions;
     use crate::storage::{FaultyVolume, Volume};
 
-    /// Batches of one, two, three … records, each with its offset as its value, in small segments.
+    /// Appends batches of one, two, three … records to small segments. The value of each record is its offset.
     fn fill(log: &mut CommitLog, batch_count: u64) {
         for record_count in 1..=batch_count {
             let mut builder = BatchBuilder::new();

@@ -1,4 +1,4 @@
-//! A small file that says one offset. Owns its layout and checksum; never what the offset means.
+//! A small file that stores one offset.
 //!
 //! ```text
 //!  0  magic                4   three letters that say which note it is, and the format version, 1
@@ -15,28 +15,28 @@ use crate::storage::Storage;
 
 const BYTES: usize = 16;
 
-/// One kind of note.
+/// One kind of file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OffsetNote {
-    /// Its file.
+    /// The name of the file.
     pub(crate) name: &'static str,
-    /// What it begins with.
+    /// The first bytes of the file.
     pub(crate) magic: [u8; 4],
 }
 
 impl OffsetNote {
-    /// Writes the note in the place of the one before. Durable like [`small_file::replace`].
+    /// Writes the offset and replaces the previous one. As durable as [`small_file::replace`].
     pub(crate) fn write(&self, storage: &dyn Storage, offset: Offset) -> Result<(), LogError> {
         small_file::replace(storage, self.name, &self.encode(offset))
     }
 
-    /// What the note says; `None` when there is none, or it cannot be read.
+    /// Reads the offset. `None` if the file is missing or damaged.
     pub(crate) fn read(&self, storage: &dyn Storage) -> Result<Option<Offset>, LogError> {
         let content = small_file::read(storage, self.name, BYTES as u64)?;
         Ok(content.and_then(|bytes| self.decode(&bytes)))
     }
 
-    /// Removes the note. That there is none is no error.
+    /// Removes the file. It is no error if the file does not exist.
     pub(crate) fn remove(&self, storage: &dyn Storage) -> Result<(), LogError> {
         small_file::remove(storage, self.name)
     }

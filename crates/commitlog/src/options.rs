@@ -1,35 +1,38 @@
-//! How a log behaves. Owns sizes, limits and their defaults; never where they were configured.
+//! The options of a log, with their defaults.
 
 use std::time::Duration;
 
 use liftbridge_types::{StreamCompression, SyncPolicy};
 
-/// How much a log keeps. Whole sealed segments go, oldest first; the active one never does.
+/// How much a log keeps. Retention removes whole sealed segments, oldest first. It never removes the active segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetentionLimits {
-    /// Most bytes of batches; `None` = no limit.
+    /// Maximum bytes of batches. `None` = no limit.
     pub bytes: Option<u64>,
-    /// Most records; `None` = no limit.
+    /// Maximum number of records. `None` = no limit.
     pub messages: Option<u64>,
-    /// Greatest age of a segment's newest record; `None` = no limit.
+    /// A segment is removed once its newest record is older than this. `None` = no limit.
     pub age: Option<Duration>,
 }
 
-/// How a log is compacted: of each key only the newest record stays. The defaults compact every record, once half of what can be
-/// compacted is new.
+/// How a log is compacted. Compaction keeps only the newest record of each key. With the defaults, every record can
+/// be compacted, and a pass starts once half of the compactable bytes are new.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionOptions {
-    /// How long every record stays at least. Default: zero.
+    /// Every record stays at least this long. Default: zero.
     pub lag_min: Duration,
-    /// How long a record may wait to be compared with older ones, however few others do; `None` = for ever, the default.
+    /// A record waits at most this long for compaction, even if too few new records exist to start a pass. `None` =
+    /// no limit, the default.
     pub lag_max: Option<Duration>,
-    /// A pass over the log begins once so many percent of what can be compacted are new since the last one. Default: 50.
+    /// A pass starts once this percentage of the compactable log is new since the last pass. Default: 50.
     pub dirty_percent_min: u8,
-    /// Memory for the keys of one pass, in bytes: each takes its own length and about 40. Where there are more, the pass ends before
-    /// the first one that has no room, and the next one goes on from there. Default: 96 MiB.
+    /// Memory for the keys of one pass, in bytes. Each key takes its own length plus about 40 bytes. If the keys do
+    /// not fit, the pass ends before the first key without room, and the next pass continues from there. Default: 96
+    /// MiB.
     pub keys_bytes_max: usize,
-    /// Most time between the first and the newest record of a segment that several are merged into; `None` = any, the default.
-    /// Retention by age lets go of no record before the newest one of its segment.
+    /// Maximum time between the first and the newest record of a merged segment. Retention by age removes a segment
+    /// only when its newest record is too old, so a long span keeps old records longer. `None` = no limit, the
+    /// default.
     pub merged_age_max: Option<Duration>,
 }
 
@@ -45,35 +48,38 @@ impl Default for CompactionOptions {
     }
 }
 
-/// How a log behaves. The defaults are for a log that keeps everything.
+/// The options of a log. With the defaults, the log keeps every record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogOptions {
-    /// Size at which a segment is rolled, in bytes. A batch is never split, so a segment may be larger by one batch. Default: 256 MiB.
+    /// When a segment reaches this size in bytes, the log starts a new one. A batch is never split, so a segment can
+    /// exceed the size by one batch. Default: 256 MiB.
     pub segment_bytes_max: u64,
-    /// Age of a segment's first record at which it is rolled; `None` = never, the default.
+    /// When the first record of a segment reaches this age, the log starts a new segment. `None` = never, the
+    /// default.
     pub segment_age_max: Option<Duration>,
-    /// A sparse index entry is made about every so many bytes. Default: 4 KiB.
+    /// The sparse index gets an entry about every this many bytes. Default: 4 KiB.
     pub index_interval_bytes: u32,
-    /// [`CommitLog::maybe_checkpoint`](crate::CommitLog::maybe_checkpoint) writes a checkpoint once so many bytes were appended
-    /// since the last one: about as many are scanned when the log is opened after a crash. Default: 32 MiB.
+    /// [`CommitLog::maybe_checkpoint`](crate::CommitLog::maybe_checkpoint) writes a checkpoint once this many bytes
+    /// were appended since the last one. Opening the log after a crash scans about as many bytes. Default: 32 MiB.
     pub checkpoint_interval_bytes: u64,
-    /// Newest batches kept in memory for readers near the end, in bytes; 0 = none. Default: 1 MiB.
+    /// How many bytes of the newest batches stay in memory for readers near the end. 0 = none. Default: 1 MiB.
     pub tail_bytes_max: usize,
-    /// Whether a log of which the newest records are damaged is not opened. Else it goes on behind them, and leaves a file that says
-    /// so: a backup may be put in its place, and must not find files there. Default: false.
+    /// Whether opening fails if the newest records are damaged. If false, the log continues after the damage, and
+    /// opening creates a new segment file there. Set it if you may want to restore a backup first, because a backup
+    /// must not find new files in the directory. Default: false.
     pub refuse_damaged_end: bool,
-    /// When appends are forced to the medium. [`GroupCommitLog`](crate::GroupCommitLog) does that for every append, whatever this says.
-    /// Default: [`SyncPolicy::Commit`].
+    /// When appends are forced to the medium. [`GroupCommitLog`](crate::GroupCommitLog) ignores this option and syncs
+    /// every append. Default: [`SyncPolicy::Commit`].
     pub sync: SyncPolicy,
-    /// How much is kept. Default: everything.
+    /// How much the log keeps. Default: everything.
     pub retention: RetentionLimits,
-    /// How the log is compacted; `None`, the default = every record stays until retention lets go of it.
+    /// How the log is compacted. `None` = no compaction, the default: every record stays until retention removes it.
     pub compaction: Option<CompactionOptions>,
-    /// How records are compressed that are appended here; those of a [`Producer`](StreamCompression::Producer) as their
-    /// [builder](crate::BatchBuilder::compress_with) was told. Batches of another log stay as they come.
-    /// Default: not compressed.
+    /// How the log compresses the records appended to it. With [`Producer`](StreamCompression::Producer), the
+    /// [builder](crate::BatchBuilder::compress_with) of each batch decides. Batches copied from another log stay
+    /// unchanged. Default: no compression.
     pub compression: StreamCompression,
-    /// Whether segments that are begun from now on are encrypted. Takes keys: see [`CommitLog::open_with_keys`](crate::CommitLog).
+    /// Whether new segments are encrypted. This needs keys, see [`CommitLog::open_with_keys`](crate::CommitLog).
     /// Default: false.
     pub encryption: bool,
 }

@@ -1,5 +1,4 @@
-//! How far a log goes that was closed cleanly, without opening it. Owns when a checkpoint and the names of the files say that for
-//! sure; never changes a file.
+//! Finds the ends of a cleanly closed log without opening it. Changes no file.
 
 use liftbridge_types::{Damage, Offset};
 
@@ -9,23 +8,25 @@ use crate::file_names;
 use crate::known_damage::KNOWN_DAMAGE;
 use crate::storage::Storage;
 
-/// How far a log goes.
+/// The ends of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogEnds {
-    /// The first offset kept.
+    /// The first offset that the log still keeps.
     pub log_start: Offset,
-    /// The offset the next record gets.
+    /// The offset that the next record gets.
     pub log_end: Offset,
-    /// The end of what was known to be committed.
+    /// Everything before this offset was known to be committed.
     pub high_watermark: Offset,
-    /// What is noted as unreadable.
+    /// The offsets that are noted as unreadable.
     pub damaged: Damage,
 }
 
 impl LogEnds {
-    /// Those of the log in `storage`, as opening it would find them; `None` when there is none, or only opening it can tell: it was
-    /// not parked, its files are not those it was parked with, or something was set aside. What is damaged inside is not looked for.
-    /// Reads one small file, and another one where damage is known.
+    /// The ends of the log in `storage`, as opening it would find them.
+    ///
+    /// `None` if there is no log, or if it must be opened to find out. That is the case if the log was not parked,
+    /// its files changed since, some records were set aside, or a later high watermark was noted. Unknown damage
+    /// inside the log is not searched for. This reads one small file, and another one if damage is known.
     ///
     /// # Errors
     /// When the medium cannot be read.
@@ -45,7 +46,7 @@ impl LogEnds {
         }
         let is_damaged = has(file_names::KNOWN_DAMAGE);
         let damaged = if is_damaged { KNOWN_DAMAGE.read(storage)? } else { Damage::default() };
-        // Else the oldest have vanished (`S4` of [`crate::recovery`]).
+        // Otherwise the oldest segments have vanished (`S4` of [`crate::recovery`]).
         let begins_there = segments.iter().any(|(base, _)| *base <= checkpoint.log_start);
         Ok(begins_there.then_some(Self {
             log_start: checkpoint.log_start,
@@ -68,7 +69,7 @@ mod tests {
     use crate::options::{LogOptions, RetentionLimits};
     use crate::storage::{FaultyVolume, Volume};
 
-    /// Segments of a few records, of which retention keeps the newest.
+    /// Small segments, of which retention keeps the newest.
     fn options() -> LogOptions {
         let retention = RetentionLimits { messages: Some(20), ..RetentionLimits::default() };
         LogOptions { segment_bytes_max: 600, index_interval_bytes: 150, retention, ..LogOptions::default() }
@@ -132,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_parked_is_not_told() {
+    fn the_ends_of_a_log_that_was_not_parked_are_not_told() {
         let volume = FaultyVolume::new(1);
         let storage = volume.directory("log");
         let told = || LogEnds::of_parked(&*storage).unwrap();

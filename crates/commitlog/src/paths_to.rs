@@ -1,15 +1,16 @@
-//! By which paths a directory is reached. Owns following links one at a time; never what is in a directory.
+//! Finds all paths that lead to a directory, by following its links one at a time.
 
 use std::path::{Component, Path, PathBuf};
 use std::{env, fs};
 
-/// As many links as Linux follows in one path.
+/// The maximum number of links that Linux follows in one path.
 const LINKS_MAX: usize = 40;
 
-/// The absolute paths that lead to `path`: the one as written, and another one for each link that is resolved. The last one has no
-/// link in it.
+/// The absolute paths that lead to `path`: the path as written, and another one for each link that is resolved. The
+/// last one contains no links.
 ///
-/// A partition may be a link to another disk. Then only the path as written leads past the data directory, and its lock.
+/// A partition directory may be a link to another disk. Then only the path as written passes through the data
+/// directory, which holds the lock.
 pub fn paths_to(path: &Path) -> Vec<PathBuf> {
     let absolute = match working_directory() {
         Some(directory) => directory.join(path),
@@ -18,7 +19,8 @@ pub fn paths_to(path: &Path) -> Vec<PathBuf> {
     resolve(absolute)
 }
 
-/// The working directory by the path that the user went, as `pwd` shows it. The system knows it without links.
+/// The working directory by the path that the user took, as `pwd` shows it. The system only knows the path without
+/// links.
 fn working_directory() -> Option<PathBuf> {
     let real = env::current_dir().ok()?;
     let shown = env::var_os("PWD").map(PathBuf::from);
@@ -50,7 +52,7 @@ fn resolve(absolute: PathBuf) -> Vec<PathBuf> {
         }
         rest = behind;
     }
-    // Without links, `..` leads to directories that the path is not in.
+    // As long as links are unresolved, `..` may lead to directories that do not contain the path.
     paths.retain(|path: &PathBuf| !path.components().any(|component| component == Component::ParentDir));
     paths.push(resolved);
     paths

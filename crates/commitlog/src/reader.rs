@@ -1,5 +1,5 @@
-//! Reading forward. Owns the way of a reader through segments, past damage and deleted segments; never the appender's
-//! state, and no opinion on how far a reader may go: the caller names the end.
+//! Reads a log forward, across segments, and continues after damage and deleted segments. The caller decides how far
+//! a reader may go.
 
 use std::io;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::segment::Segment;
 use crate::shared::{Segments, Shared, segment_for};
 use crate::storage::StorageFile;
 
-/// The reading side of a log, shared by any number of readers. Never waits for the appender's I/O.
+/// The reading side of a log, shared by any number of readers. It never waits for the I/O of the appender.
 #[derive(Clone, Debug)]
 pub struct LogView {
     pub(crate) shared: Arc<Shared>,
@@ -25,17 +25,17 @@ impl LogView {
         Self { shared }
     }
 
-    /// The first offset kept.
+    /// The first offset that the log still keeps.
     pub fn log_start(&self) -> Offset {
         self.shared.log_start()
     }
 
-    /// The offset the next record gets.
+    /// The offset that the next record gets.
     pub fn log_end(&self) -> Offset {
         self.shared.log_end()
     }
 
-    /// Where records begin that may have replaced older ones of their keys which are still there, in a log that is compacted.
+    /// In a compacted log: records from this offset on may have replaced older ones that still exist.
     pub fn compared_end(&self) -> Offset {
         self.shared.compared_end()
     }
@@ -45,65 +45,65 @@ impl LogView {
         self.shared.segments().iter().map(|segment| segment.log_bytes()).sum()
     }
 
-    /// A reader that begins at `start`, or at the oldest record kept when that is later.
+    /// A reader that starts at `start`, or at the oldest remaining record if that is later.
     pub fn reader(&self, start: Offset) -> ForwardReader {
         ForwardReader { shared: self.shared.clone(), next: start, place: None }
     }
 
-    /// A reader that walks down from the record before `end`.
+    /// A reader that starts with the record before `end` and goes backwards.
     pub fn reverse_reader(&self, end: Offset) -> ReverseReader {
         ReverseReader::new(self.shared.clone(), end)
     }
 
-    /// The batches from the one that holds `start` on that begin below `end` and are still in memory: whole, up to about
-    /// `bytes_max` but at least one. `None` when `start` is not in memory: then a [`ForwardReader`] reads the files. Never
-    /// blocks on I/O.
+    /// Batches that begin before `end` and are still in memory, starting with the one that contains `start`. Returns
+    /// complete batches, at least one and up to about `bytes_max` bytes. `None` if `start` is not in memory: read it
+    /// with a [`ForwardReader`] then. Never blocks on I/O.
     pub fn read_tail(&self, start: Offset, end: Offset, bytes_max: usize) -> Option<Vec<Batch>> {
         self.shared.tail.read().read(start, end, bytes_max)
     }
 }
 
-/// Reads batches in offset order. Survives retention: what is deleted under it is skipped.
+/// Reads batches in offset order. It skips batches that retention deletes meanwhile.
 #[derive(Debug)]
 pub struct ForwardReader {
     shared: Arc<Shared>,
     next: Offset,
-    place: Option<Place>,
+    place: Option<ReadPosition>,
 }
 
-/// Where in which file a reader goes on.
+/// The file and the position where a reader continues.
 #[derive(Debug)]
-struct Place {
+struct ReadPosition {
     segment: Arc<Segment>,
     file: Arc<dyn StorageFile>,
     file_position: u64,
 }
 
-/// What a look at one segment gave.
+/// The result of reading from one segment.
 enum Found {
-    /// Batches, at least one.
+    /// One or more batches.
     Batches(Vec<Batch>),
-    /// The next batch begins at or beyond the end asked for.
+    /// The next batch begins at or after the requested end.
     End,
     /// The segment has no more batches.
     SegmentEnd,
-    /// Bytes that do not verify, and the offset the next good batch begins at.
+    /// Bytes that do not verify, and the offset of the next valid batch.
     Damage { file_position: u64, resume: Offset },
 }
 
 impl ForwardReader {
-    /// The offset the next record returned will have, or a later one where records were compacted away or deleted.
+    /// The offset of the next record. It may be later if compaction or retention has removed records.
     pub fn next_offset(&self) -> Offset {
         self.next
     }
 
-    /// The next batches, whole, verified, up to about `bytes_max` but at least one, all starting below `end`; empty when
-    /// there are none. The first may begin before, and the last may end after, what was asked for: the caller skips those
-    /// records. Blocks on file I/O.
+    /// The next batches, verified and complete, that begin before `end`. Returns at least one and up to about
+    /// `bytes_max` bytes. Empty if there are none. The first batch may begin before the requested offset, and the
+    /// last one may end after `end`: the caller skips those records. Blocks on file I/O.
     ///
     /// # Errors
-    /// [`ReadError::Damaged`] when the next bytes do not verify: the reader has moved on to the end of the damage and can
-    /// be asked again. Other errors when the storage fails or the log was deleted.
+    /// [`ReadError::Damaged`] when the next bytes do not verify. The reader has already moved past the damage, so the
+    /// next call continues there. Other errors when the storage fails or the log was deleted.
     pub fn read(&mut self, end: Offset, bytes_max: usize) -> Result<Vec<Batch>, ReadError> {
         loop {
             if self.shared.is_deleted() {
@@ -130,7 +130,7 @@ impl ForwardReader {
                     self.next = from.max(resume);
                     let file = place.segment.log_name().to_owned();
                     self.place = Some(place);
-                    // Damage in batches before the one that is sought concerns nobody.
+                    // Damage in batches before the requested offset does not matter.
                     if from < self.next {
                         return Err(ReadError::Damaged { offsets: from..self.next, file, file_position });
                     }
@@ -139,8 +139,8 @@ impl ForwardReader {
         }
     }
 
-    /// Where to go on: where the last read ended, or found anew through the index. `None` when the log has no segment.
-    fn take_place(&mut self) -> Result<Option<Place>, ReadError> {
+    /// The place where the last read ended, or one found through the index. `None` if the log has no segments.
+    fn take_place(&mut self) -> Result<Option<ReadPosition>, ReadError> {
         loop {
             let segments = self.shared.segments();
             let found = segment_for(&segments, self.next).and_then(|i| segments.get(i));
@@ -158,28 +158,28 @@ impl ForwardReader {
             let delta = self.next.since(segment.base());
             let file_position =
                 segment.look_up(&*self.shared.storage, &mut None, |index| index.position_of_offset(delta));
-            // What was opened by its name may be what compaction has put in the place of this segment's file.
+            // Compaction may have replaced the file of this segment, so that the opened file is the new one.
             if self.lists_others(&segments) {
                 continue;
             }
-            return Ok(Some(Place { segment: segment.clone(), file, file_position }));
+            return Ok(Some(ReadPosition { segment: segment.clone(), file, file_position }));
         }
     }
 
-    /// Whether the log's segments changed since `segments` was taken: retention or compaction was quicker than this reader.
+    /// Whether retention or compaction has changed the list of segments since `segments` was taken.
     fn lists_others(&self, segments: &Segments) -> bool {
         !Arc::ptr_eq(segments, &self.shared.segments())
     }
 
-    /// Reads from `place` on, and moves it behind what was read.
-    fn look(&self, place: &mut Place, end: Offset, bytes_max: usize) -> Result<Found, ReadError> {
-        let Place { segment, file, file_position: position } = place;
+    /// Reads from `place` and moves it past the batches that were read.
+    fn look(&self, place: &mut ReadPosition, end: Offset, bytes_max: usize) -> Result<Found, ReadError> {
+        let ReadPosition { segment, file, file_position: position } = place;
         let limit = segment.log_bytes();
         let mut scanner = BatchScanner::new(&**file, segment.log_name(), *position, limit, segment.base())
             .with_window(bytes_max as u64);
         let mut batches = Vec::new();
         let mut bytes = 0;
-        // Beyond the first batch only what one read of the file brought along is taken.
+        // After the first batch, only batches that the same read of the file has loaded are added.
         while batches.is_empty() || (bytes < bytes_max && scanner.holds_next()) {
             let Some(scanned) = scanner.step()? else { break };
             match scanned {
@@ -201,7 +201,7 @@ impl ForwardReader {
                         }
                     }
                 }
-                // Damage behind good batches is met again, and reported, by the next read.
+                // The next read finds the damage after these batches again and reports it.
                 Scanned::Damaged { .. } if !batches.is_empty() => break,
                 Scanned::Damaged { file_position, resume, .. } => {
                     let (resume_position, resume) = resume.unwrap_or((limit, segment.end()));
@@ -214,7 +214,8 @@ impl ForwardReader {
         Ok(if batches.is_empty() { Found::SegmentEnd } else { Found::Batches(batches) })
     }
 
-    /// Goes from the end of a segment to the beginning of the next one, over damaged offsets with an error.
+    /// Moves from the end of a segment to the beginning of the next one. Returns an error if damaged offsets lie in
+    /// between.
     fn leave(&mut self, segment: &Segment) -> Result<(), ReadError> {
         let from = self.next;
         if let Some(damaged) = segment.damage_at(from) {
@@ -224,7 +225,7 @@ impl ForwardReader {
         }
         let segments = self.shared.segments();
         if !segments.iter().any(|listed| std::ptr::eq(&**listed, segment)) {
-            // What is in its place may span what comes next, too.
+            // The segment was replaced. The new one may also cover the following offsets.
             self.next = segment.end().min(self.shared.log_end()).max(from);
             return Ok(());
         }

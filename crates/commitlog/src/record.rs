@@ -1,4 +1,4 @@
-//! One record inside a batch: its meaning, its bytes and its decoder. Never the batch around it.
+//! One record inside a batch: its fields, its encoding and its decoder.
 //!
 //! ```text
 //! body length      varint u32            bytes of everything below
@@ -24,53 +24,60 @@ use thiserror::Error;
 
 use crate::codec::{CodecError, Cursor, put_varint, put_varints, varint_bytes, zigzag};
 
-/// The most headers one record may have. A decoded header takes far more memory than the two bytes it can be encoded in.
+/// The maximum number of headers of a record. The limit protects memory: an encoded header can take two bytes, but a
+/// decoded one takes far more.
 pub const RECORD_HEADERS_MAX: usize = 4_096;
 
-/// The least bytes of a record: body length, both deltas, no key, an empty value, no headers.
+/// The smallest size of a record in bytes: body length, both deltas, no key, an empty value, no headers.
 pub(crate) const RECORD_BYTES_MIN: usize = 6;
 
-/// Most bytes that a record grows by when it moves to another place of a batch: two deltas, and the length around them.
+/// The most bytes that a record can grow by when it moves to another place in a batch. Its two deltas and its body
+/// length may need longer varints.
 pub(crate) const MOVED_BYTES_MAX: usize = 12;
 
-/// What the remains of an expired record say they are good for. No time to live is shorter as text, so none of them grows.
+/// The time to live in the remains of an expired record: one second. No valid value is shorter as text, so the
+/// remains are never larger than the record.
 const REMAINS_TIME_TO_LIVE: &[u8] = b"1";
 
-/// How old a record has to be to be seen no more, whatever it says, for there to be remains of it.
+/// Compaction reduces an expired record to its remains only when the record is at least this old. The remains have
+/// then expired, too, so readers never see them.
 const REMAINS_AGE_MIN: Duration = Duration::from_secs(1);
 
 /// One stored message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its position in the log.
+    /// The offset of the record in the log.
     pub offset: Offset,
-    /// The time it was stored under, greater than that of every record before it.
+    /// The time when the log stored the record. It is normally later than the time of every record before it. It can
+    /// be earlier only if a clock had been ahead.
     pub time: Timestamp,
-    /// Its key; a missing one is not an empty one.
+    /// The key. A missing key differs from an empty one.
     pub key: Option<Bytes>,
-    /// Its value.
+    /// The value.
     pub value: Bytes,
-    /// Its headers, in stored order.
+    /// The headers, in stored order.
     pub headers: Vec<Header>,
 }
 
 impl Record {
-    /// Whether it has outlived what its publisher said it is good for.
+    /// Whether the time to live that the publisher set has passed.
     pub fn is_expired(&self, now: Timestamp) -> bool {
         self.time_left(now).is_some_and(|left| left.is_zero())
     }
 
-    /// Whether it says that its key has no value any more: so does what compaction has left of one that expired.
+    /// Whether the record deletes the value of its key. The remains that compaction leaves of an expired record do
+    /// this, too.
     pub fn is_tombstone(&self) -> bool {
         self.key.is_some() && self.value.is_empty()
     }
 
-    /// The record as it is to be stored anew, in another log: good for no longer than it still is. `None` when that is over, and nobody has
-    /// to hear of it: what it replaced may be stored anew as well.
+    /// The record as it should be copied to another log: its time to live is reduced to what is left of it. `None`
+    /// when the record has expired, unless it is a tombstone. A tombstone keeps at least one second, because the
+    /// value that it deletes may be copied as well.
     pub fn to_store_anew(mut self, now: Timestamp) -> Option<Self> {
         let Some(left) = self.time_left(now) else { return Some(self) };
         let left = if self.is_tombstone() { left.max(REMAINS_AGE_MIN) } else { left };
-        // Of several such headers the first counts.
+        // If the record has this header more than once, the first one counts.
         if let Some(header) = self.headers.iter_mut().find(|header| header.name == TIME_TO_LIVE_HEADER) {
             header.value = format!("{}ns", left.as_nanos()).into();
         }
@@ -81,7 +88,7 @@ impl Record {
         time_left(self.headers.iter().map(|header| (&header.name[..], &header.value[..])), self.time, now)
     }
 
-    /// Whether it is only what compaction has left of one that expired: its key.
+    /// Whether this is the remains of an expired record: compaction removed everything but its key.
     pub fn is_remains(&self) -> bool {
         is_remains(&self.value, self.headers.iter().map(|header| (&header.name[..], &header.value[..])))
     }
@@ -91,7 +98,8 @@ fn is_remains<'a>(value: &[u8], headers: impl Iterator<Item = (&'a [u8], &'a [u8
     value.is_empty() && headers.eq([(TIME_TO_LIVE_HEADER.as_bytes(), REMAINS_TIME_TO_LIVE)])
 }
 
-/// How much longer a record with these headers is to be seen, which was stored at `time`. One that does not say so clearly stays.
+/// How much of its time to live a record stored at `time` has left. `None` if the headers have no valid time to live;
+/// such a record does not expire.
 fn time_left<'a>(
     headers: impl Iterator<Item = (&'a [u8], &'a [u8])>,
     time: Timestamp,
@@ -100,53 +108,53 @@ fn time_left<'a>(
     time_to_live(headers).ok().flatten().map(|time_to_live| time_to_live.saturating_sub(now.since(time)))
 }
 
-/// A record that does not fit a batch.
+/// A record does not fit into a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum RecordTooLarge {
     /// Too many bytes.
     #[error("record of {bytes} bytes exceeds the {limit} bytes left in its batch")]
     Bytes {
-        /// Its encoded size.
+        /// The encoded size of the record.
         bytes: usize,
-        /// The room left in the batch.
+        /// The bytes left in the batch.
         limit: usize,
     },
     /// Too many headers.
     #[error("record with {count} headers exceeds the limit of {RECORD_HEADERS_MAX}")]
     Headers {
-        /// How many it has.
+        /// The number of headers.
         count: usize,
     },
 }
 
-/// What is wrong with the bytes of one record.
+/// Why the bytes of a record are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum RecordFault {
-    /// A length reaches beyond the record or the batch.
+    /// A length reaches beyond the end of the record or the batch.
     #[error("it ends too early")]
     Truncated,
-    /// A varint is longer than it needs to be, or than its type can be.
+    /// A varint is longer than necessary or too long for its type.
     #[error("a varint is malformed")]
     Varint,
-    /// Bytes of the record belong to none of its fields.
+    /// The record has bytes after its last field.
     #[error("{bytes} bytes are left over")]
     LeftOver {
-        /// How many.
+        /// The number of these bytes.
         bytes: usize,
     },
-    /// More headers than [`RECORD_HEADERS_MAX`].
+    /// The record has more headers than [`RECORD_HEADERS_MAX`].
     #[error("{count} headers exceed the limit of {RECORD_HEADERS_MAX}")]
     Headers {
-        /// How many it claims.
+        /// The number of headers that the record claims to have.
         count: u32,
     },
-    /// Its offset is not between those of the record before and of the end of the batch.
+    /// The offset is not between the offset of the previous record and the end of the batch.
     #[error("offset delta {delta} is out of order")]
     OffsetDelta {
         /// The delta.
         delta: u32,
     },
-    /// Its time is not between those of the record before and of the end of the batch.
+    /// The time is not between the time of the previous record and the end of the batch.
     #[error("time delta {delta} is out of order")]
     TimeDelta {
         /// The delta.
@@ -163,21 +171,21 @@ impl From<CodecError> for RecordFault {
     }
 }
 
-/// A record's parts, where they lie in the batch.
+/// The fields of a record as slices of the batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RecordParts<'a> {
     pub(crate) offset_delta: u32,
     pub(crate) time_delta: i64,
-    /// Everything behind the deltas, as it is encoded.
+    /// The encoded bytes after the two deltas.
     content: &'a [u8],
     pub(crate) key: Option<&'a [u8]>,
-    value: &'a [u8],
+    pub(crate) value: &'a [u8],
     header_count: u32,
     headers: Cursor<'a>,
 }
 
 impl<'a> RecordParts<'a> {
-    /// Takes one record off `cursor`. Every length in it has been checked afterwards, those of the headers too.
+    /// Decodes the next record from `cursor`. Checks every length in it, also those of the headers.
     pub(crate) fn decode(cursor: &mut Cursor<'a>) -> Result<Self, RecordFault> {
         let mut body = Cursor::new(cursor.prefixed()?);
         let offset_delta = body.varint_u32()?;
@@ -203,7 +211,8 @@ impl<'a> RecordParts<'a> {
         }
     }
 
-    /// Appends the record to `target`, for a batch that begins `later` offsets, and as many nanoseconds, after its own.
+    /// Appends the record to `target`, for a batch that starts `later` offsets and `later` nanoseconds after the
+    /// current one.
     pub(crate) fn encode_into(&self, target: &mut Vec<u8>, later: u32) -> Result<(), RecordFault> {
         let offset_delta = self.offset_delta.checked_sub(later);
         let offset_delta = offset_delta.ok_or(RecordFault::OffsetDelta { delta: self.offset_delta })?;
@@ -213,7 +222,7 @@ impl<'a> RecordParts<'a> {
         Ok(())
     }
 
-    /// The record, sharing the memory of `batch`, of which the parts must be slices.
+    /// Builds the record. It shares the memory of `batch`, so the fields must be slices of `batch`.
     pub(crate) fn to_record(self, batch: &Bytes, offset: Offset, time: Timestamp) -> Record {
         let key = self.key.map(|key| batch.slice_ref(key));
         let headers = self.headers().map(|(name, value)| (batch.slice_ref(name), batch.slice_ref(value)));
@@ -221,33 +230,44 @@ impl<'a> RecordParts<'a> {
         Record { offset, time, key, value: batch.slice_ref(self.value), headers }
     }
 
-    /// Appends what stays of a record that expired: its key, at its offset, and that it has expired.
+    /// Appends the remains of an expired record: its key at its offset, marked as expired.
     pub(crate) fn encode_remains_into(self, target: &mut Vec<u8>) {
         let headers = [Header { name: TIME_TO_LIVE_HEADER.into(), value: Bytes::from_static(REMAINS_TIME_TO_LIVE) }];
         encode_record(target, usize::MAX, self.offset_delta, self.time_delta, self.key, b"", &headers)
             .expect("it has one header, and may be as long as it is");
     }
 
-    /// The same as [`Record::is_remains`].
+    /// See [`Record::is_remains`].
     pub(crate) fn is_remains(self) -> bool {
         is_remains(self.value, self.headers())
     }
 
-    /// Whether it has expired, in a batch that was appended at `append_time`, and its remains have, too.
+    /// Whether the record has expired and its remains would have expired as well. `append_time` is that of the batch.
     pub(crate) fn has_expired(self, append_time: Timestamp, now: Timestamp) -> bool {
         let time = Timestamp::from_nanos(append_time.as_nanos().saturating_add(self.time_delta));
         now.since(time) >= REMAINS_AGE_MIN && time_left(self.headers(), time, now).is_some_and(|left| left.is_zero())
     }
 
-    /// Names and values of the headers. Their lengths were checked by `decode`, so none is missing.
-    fn headers(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+    /// Bytes of the key, the value and the headers, as size limits count them.
+    pub(crate) fn payload_bytes(self) -> usize {
+        let headers: usize = self.headers().map(|(name, value)| name.len() + value.len()).sum();
+        self.key.map_or(0, <[u8]>::len) + self.value.len() + headers
+    }
+
+    /// Whether there are headers.
+    pub(crate) fn has_headers(self) -> bool {
+        self.header_count > 0
+    }
+
+    /// Names and values of the headers. `decode` has checked their lengths, so none is missing.
+    pub(crate) fn headers(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
         let mut cursor = self.headers;
         (0..self.header_count).map_while(move |_| cursor.prefixed().ok().zip(cursor.prefixed().ok()))
     }
 }
 
-/// Takes a record that [`encode_record`] made off `cursor` and appends it to `target` at another place of a batch: its offset and
-/// its time are `delta` beyond the batch's. What it holds is not looked at.
+/// Takes a record made by [`encode_record`] from `cursor` and appends it to `target` with new deltas: its offset and
+/// its time are `delta` after those of the batch. The other fields are copied without checks.
 #[inline]
 pub(crate) fn move_record(cursor: &mut Cursor<'_>, target: &mut Vec<u8>, delta: u32) -> Result<(), RecordFault> {
     let mut body = Cursor::new(cursor.prefixed()?);
@@ -257,7 +277,7 @@ pub(crate) fn move_record(cursor: &mut Cursor<'_>, target: &mut Vec<u8>, delta: 
     Ok(())
 }
 
-/// Appends a record of which everything behind the deltas is encoded already.
+/// Appends a record whose bytes after the deltas are already encoded.
 #[inline]
 fn put_moved(target: &mut Vec<u8>, offset_delta: u64, zigzag_time_delta: u64, content: &[u8]) {
     let body_bytes = varint_bytes(offset_delta) + varint_bytes(zigzag_time_delta) + content.len();
@@ -265,7 +285,7 @@ fn put_moved(target: &mut Vec<u8>, offset_delta: u64, zigzag_time_delta: u64, co
     target.extend_from_slice(content);
 }
 
-/// Appends one record to `target`, unless it has too many headers or more than `bytes_max` bytes.
+/// Appends one record to `target`. Fails if it has too many headers or more than `bytes_max` bytes.
 #[inline]
 pub(crate) fn encode_record(
     target: &mut Vec<u8>,
@@ -296,7 +316,7 @@ pub(crate) fn encode_record(
     Ok(())
 }
 
-/// Everything before the value.
+/// Appends everything before the value.
 #[inline]
 fn put_front(target: &mut Vec<u8>, [body, offset, time]: [u64; 3], key: Option<&[u8]>, value_bytes: u64) {
     match key {
@@ -336,7 +356,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_stored_anew_lives_no_longer_than_it_would_have() {
+    fn a_record_that_is_stored_anew_lives_no_longer_than_it_would_have() {
         let seconds = |seconds: i64| Timestamp::from_nanos(seconds * 1_000_000_000);
         let header = |name: &'static str, value: &'static str| Header { name: name.into(), value: value.into() };
         let record = |time_to_live| Record {

@@ -1,30 +1,30 @@
-//! Opening a log whatever its last user left behind.
+//! Opens a log in whatever state its last user left it.
 //!
-//! Owns the table below. Never panics on bytes from disk, never deletes what was durable, never refuses to open because
-//! of what can be derived.
+//! Recovery never panics on bytes from disk and never deletes durable records. If a damaged file can be rebuilt from
+//! others, recovery rebuilds it and opens the log. The table lists all cases:
 //!
-//! | case | what is found | what is done |
+//! | case | found | action |
 //! |---|---|---|
-//! | `F1` | files being written or already let go of (`.tmp`, `.deleted`) | removed |
+//! | `F1` | unfinished files (`.tmp`) or files already marked for removal (`.deleted`) | removed |
 //! | `F2` | an index or a key without its log file | removed |
-//! | `F3` | segments before the checkpoint's log start | removed: retention let go of them |
-//! | `C1` | no checkpoint beside log files | the newest segment is scanned from its beginning |
+//! | `F3` | segments before the checkpoint's log start | removed, because retention had already removed them |
+//! | `C1` | log files without a checkpoint | the newest segment is scanned from its beginning |
 //! | `C2` | a garbled checkpoint | as `C1`, reported as rebuilt |
-//! | `C3` | a checkpoint beyond the end of what is there | durable data is gone: reported as damaged, its offsets are never given again |
-//! | `S1` | a sealed segment whose index file fits | believed without reading the log file |
-//! | `S2` | a sealed segment with a missing, short or garbled index file | scanned, the index rebuilt |
+//! | `C3` | a checkpoint beyond the end of the files | durable data lost: reported as damaged, offsets not reused |
+//! | `S1` | a sealed segment with a matching index file | accepted without reading the log file |
+//! | `S2` | a sealed segment with a missing, short or garbled index file | scanned, the index is rebuilt |
 //! | `S3` | offsets missing between two segments | reported as damaged |
-//! | `S4` | the oldest segments missing, though the checkpoint has the log begin with them | an empty one takes their place: reported as damaged |
-//! | `S5` | a sealed segment that goes on beyond the beginning of the next | read up to there: a cut or a merge was not finished |
-//! | `A1` | the newest segment ends where checkpoint or index say | nothing to do |
-//! | `A2` | good batches after that | kept and synced |
-//! | `A3` | a torn tail: invalid, never durable | cut |
-//! | `A4` | a zeroed tail | as `A3` |
-//! | `A5` | rot: invalid, once durable | kept in place, reported as damaged, served around |
-//! | `A6` | invalid, vouched for by nothing, but written whole | as `A5` |
+//! | `S4` | log files missing at the log start | an empty segment takes their place, reported as damaged |
+//! | `S5` | a sealed segment that overlaps the next one | read up to the next one: a cut or merge was unfinished |
+//! | `A1` | the newest segment ends where the checkpoint or the index says | nothing to do |
+//! | `A2` | valid batches after that point | kept and synced |
+//! | `A3` | a torn tail: invalid and never durable | cut off |
+//! | `A4` | a tail of zeros | as `A3` |
+//! | `A5` | rot: invalid but once durable | kept in place, reported as damaged, skipped by readers |
+//! | `A6` | invalid and not known to be durable, but written completely | as `A5` |
 //! | `E1` | a missing or garbled table of leader epochs | rebuilt from the batch headers |
-//! | `K1` | a data key of which one of two copies is damaged | made anew from the other one, reported as rebuilt |
-//! | `K2` | a data key of which both copies are damaged | all of its segment is reported as damaged |
+//! | `K1` | a data key with one of its two copies damaged | rewritten from the other copy, reported as rebuilt |
+//! | `K2` | a data key with both copies damaged | the whole segment is reported as damaged |
 
 #[cfg(test)]
 mod tests;
@@ -54,27 +54,28 @@ use crate::small_file::{self, TEMPORARY_SUFFIX};
 use crate::storage::Storage;
 use crate::stored_times::newest_time;
 
-/// What opening a log found and did.
+/// What opening a log found and repaired.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// Whether the last stop was clean, so that nothing had to be scanned.
+    /// Whether the log was closed cleanly, so that nothing had to be scanned.
     pub clean: bool,
-    /// Bytes cut from the tail: an append that was never acknowledged as durable.
+    /// Bytes cut from the tail. They belong to an append that was never acknowledged as durable.
     pub bytes_cut: u64,
-    /// Ranges of offsets whose bytes are damaged; kept, reported, served around.
+    /// Offsets whose bytes are damaged. The log keeps the bytes, and readers skip them.
     pub damaged: Vec<Range<Offset>>,
-    /// Files that were missing or wrong and were made anew: derived ones (indexes, epochs, checkpoint), and keys that are there twice.
+    /// Files that were missing or wrong and were rebuilt: indexes, leader epochs and the checkpoint, which derive
+    /// from the log, and keys, which have a second copy.
     pub rebuilt: Vec<String>,
 }
 
 impl RecoveryReport {
-    /// Whether all of these offsets are known to be damaged.
+    /// Whether all of these offsets are already reported as damaged.
     pub(crate) fn knows(&self, offsets: &Range<Offset>) -> bool {
         self.damaged.iter().any(|damaged| damaged.start <= offsets.start && offsets.end <= damaged.end)
     }
 }
 
-/// A log as recovery leaves it: everything in it is durable.
+/// A log after recovery. Everything in it is durable.
 #[derive(Debug)]
 pub(crate) struct Recovered {
     pub(crate) segments: Vec<Arc<Segment>>,
@@ -83,18 +84,18 @@ pub(crate) struct Recovered {
     pub(crate) log_end: Offset,
     pub(crate) newest_time: Option<Timestamp>,
     pub(crate) high_watermark: Offset,
-    /// Whether there are notes of it beside the checkpoint.
+    /// Whether the high watermark is also noted in a file beside the checkpoint.
     pub(crate) has_committed_notes: bool,
-    /// What was noted as unreadable, and may be.
+    /// Offsets that were noted as unreadable. Some may be readable again.
     pub(crate) noted_damage: Damage,
-    /// What was given up here.
+    /// Offsets of damaged records that were set aside here.
     pub(crate) set_aside: Damage,
-    /// The data keys of segments, as they are stored.
+    /// The data keys of the segments, wrapped as they are stored.
     pub(crate) keys: BTreeMap<Offset, WrappedKey>,
     pub(crate) report: RecoveryReport,
 }
 
-/// A log file as the directory lists it.
+/// A log file in the listing of the directory.
 #[derive(Clone, Copy, Debug)]
 struct LogFile {
     base: Offset,
@@ -138,18 +139,18 @@ struct Recovery<'a> {
     options: &'a LogOptions,
     report: RecoveryReport,
     epochs: LeaderEpochs,
-    /// The largest high watermark that a walked batch speaks of.
+    /// The highest high watermark in any scanned batch.
     high_watermark: Offset,
-    /// From where on batches may claim what is not true here.
+    /// Batches from this offset on may claim a durable end that this log did not have.
     void_from: Option<Offset>,
-    /// The segments that have a file for a data key.
+    /// The segments that have a key file.
     keyed: BTreeSet<Offset>,
     noted_damage: Damage,
     set_aside: Damage,
 }
 
 impl Recovery<'_> {
-    /// Lists the log files, ascending, and clears away what counts for nothing (`F1`, `F2`).
+    /// Lists the log files in ascending order and removes leftover files (`F1`, `F2`).
     fn take_inventory(&mut self) -> Result<Vec<LogFile>, LogError> {
         let entries = self.storage.list().map_err(|e| LogError::new("list", ".", e))?;
         let mut files: Vec<LogFile> = entries
@@ -181,7 +182,7 @@ impl Recovery<'_> {
         Ok(files)
     }
 
-    /// Removes segments that retention let go of before a crash undid the renaming of their files (`F3`).
+    /// Removes segments that retention had already removed before a crash undid the renaming of their files (`F3`).
     fn drop_released(
         &self,
         mut files: Vec<LogFile>,
@@ -192,7 +193,8 @@ impl Recovery<'_> {
         if released == 0 {
             return Ok(files);
         }
-        // The checkpoint that says so may not be durable yet, and without it a crash would bring back some of them.
+        // The checkpoint with this log start may not be durable yet. Without it, a crash could bring back some of the
+        // segments.
         small_file::sync_directory(self.storage)?;
         let mut names = Vec::new();
         for file in files.drain(..released) {
@@ -205,8 +207,9 @@ impl Recovery<'_> {
         Ok(files)
     }
 
-    /// Has the log begin where it did although its oldest segments have vanished (`S4`). Without a segment in their place it would begin
-    /// behind them, and neither could readers tell that something is missing, nor could it be filled.
+    /// Puts an empty segment where the oldest segments vanished, so that the log start stays the same (`S4`).
+    /// Otherwise the log would start after them. Readers could not tell that records are missing, and a repair could
+    /// not put them back.
     fn keep_place(&self, mut files: Vec<LogFile>, checkpoint: Option<&Checkpoint>) -> Result<Vec<LogFile>, LogError> {
         let Some(checkpoint) = checkpoint else { return Ok(files) };
         let first_kept = files.first().map_or(checkpoint.recovery_offset, |file| file.base);
@@ -219,7 +222,7 @@ impl Recovery<'_> {
         Ok(files)
     }
 
-    /// The checkpoint, unless there is none (`C1`) or it is garbled (`C2`).
+    /// Loads the checkpoint. `None` if it is missing (`C1`) or garbled (`C2`).
     fn load_checkpoint(&mut self, log_is_empty: bool) -> Result<Option<Checkpoint>, LogError> {
         let found = Checkpoint::load(self.storage)?;
         if matches!(found, Some(None)) || (found.is_none() && !log_is_empty) {
@@ -228,7 +231,7 @@ impl Recovery<'_> {
         Ok(found.flatten())
     }
 
-    /// Loads the table of epochs; false when it has to be rebuilt from all batch headers (`E1`).
+    /// Loads the table of leader epochs. Returns false when it must be rebuilt from all batch headers (`E1`).
     fn load_epochs(&mut self, log_is_empty: bool) -> Result<bool, LogError> {
         let content = small_file::read(self.storage, file_names::LEADER_EPOCHS, EPOCHS_BYTES_MAX)?;
         let found = content.as_deref().and_then(LeaderEpochs::decode);
@@ -240,9 +243,9 @@ impl Recovery<'_> {
         Ok(!missing)
     }
 
-    /// Opens a segment that was sealed, and so durable as a whole, before the one at `next` was begun.
+    /// Opens a sealed segment. It was completely durable before the segment at `next` was created.
     fn open_sealed(&mut self, file: LogFile, next: Offset, epochs_found: bool) -> Result<Arc<Segment>, OpenError> {
-        // Bytes behind a segment that reaches the next one are none of its own.
+        // If the segment reaches the next one, further bytes in its file do not belong to it.
         let fits = |s: &Summary| match s.log_bytes.cmp(&file.bytes) {
             Ordering::Less => s.end == next,
             Ordering::Equal => s.end <= next,
@@ -281,7 +284,7 @@ impl Recovery<'_> {
         Ok(Arc::new(segment))
     }
 
-    /// Opens the segment that was appended to last.
+    /// Opens the newest segment, which received the last appends.
     fn open_newest(
         &mut self,
         file: LogFile,
@@ -292,7 +295,7 @@ impl Recovery<'_> {
         let summary = self.believable_summary(file)?.filter(|s| s.log_bytes <= file.bytes);
         let vouched = match checkpoint {
             Some(c) if c.segment == file.base => (c.file_position, Some(c.recovery_offset)),
-            // A later segment was begun once, so this one was sealed.
+            // The checkpoint names a later segment, so this one was sealed.
             Some(c) if c.segment > file.base => (u64::MAX, Some(c.segment)),
             _ => (0, None),
         };
@@ -325,8 +328,8 @@ impl Recovery<'_> {
         Ok(Arc::new(Segment::walked(file.base, walked.extent, walked.index)))
     }
 
-    /// The newest segment as the medium has it. Had a sync of it failed, the cache would show bytes that will never be
-    /// durable, and the next sync would call them durable.
+    /// Measures the newest segment as it is on the medium. After a failed sync, the cache may show bytes that never
+    /// reach the medium, and the next sync would report them as durable.
     fn without_cache(&self, log_file: LogFile) -> Result<LogFile, LogError> {
         let name = file_names::log(log_file.base);
         let file = self.storage.open(&name).map_err(|e| LogError::new("open", &name, e))?;
@@ -334,7 +337,7 @@ impl Recovery<'_> {
         Ok(LogFile { bytes: file.bytes().map_err(|e| LogError::new("measure", &name, e))?, ..log_file })
     }
 
-    /// Cuts a torn tail (`A3`, `A4`) and makes what is kept durable (`A2`).
+    /// Cuts off a torn tail (`A3`, `A4`) and makes the rest durable (`A2`).
     fn settle_tail(&mut self, name: &str, file_bytes: u64, cut: Option<u64>) -> Result<(), LogError> {
         let file = self.storage.open(name).map_err(|e| LogError::new("open", name, e))?;
         if let Some(position) = cut {
@@ -342,7 +345,8 @@ impl Recovery<'_> {
             file.truncate(position).map_err(|e| LogError::new("truncate", name, e))?;
         }
         file.sync().map_err(|e| LogError::new("sync", name, e))?;
-        // Its name too: an earlier life may have failed to, and what is appended from now on must not go with it.
+        // An earlier process may have failed to make the name of the file durable. Records appended from now on must
+        // not be lost with it.
         small_file::sync_directory(self.storage)
     }
 
@@ -375,14 +379,15 @@ impl Recovery<'_> {
         SegmentIndex::decode(&content).map(|(index, _)| index)
     }
 
-    /// Reads the data keys. What is encrypted with one that is lost (`K2`) cannot be read by anybody.
+    /// Reads the data keys. If a key is lost (`K2`), all records encrypted with it are unreadable.
     fn load_keys(&mut self, segments: &[Arc<Segment>]) -> Result<BTreeMap<Offset, WrappedKey>, LogError> {
         let mut keys = BTreeMap::new();
         for segment in segments.iter().filter(|segment| self.keyed.contains(&segment.base())) {
             let (base, end) = (segment.base(), segment.end());
             match StoredKey::read(self.storage, base)? {
                 Some(stored) => {
-                    // Without room for it the other copy does until the next time.
+                    // If the disk has no room to repair the damaged copy, the other copy is enough until the next
+                    // opening.
                     if !stored.is_whole && stored.mend(self.storage, base).is_ok() {
                         self.report.rebuilt.push(file_names::key(base)); // K1
                     }
@@ -399,7 +404,7 @@ impl Recovery<'_> {
         Ok(keys)
     }
 
-    /// Puts the parts together, and never lets the log end before what was durable once (`C3`).
+    /// Assembles the result. The log never ends before an offset that was once durable (`C3`).
     fn finish(
         mut self,
         mut segments: Vec<Arc<Segment>>,
@@ -418,8 +423,8 @@ impl Recovery<'_> {
                 }
             }
         }
-        // Nothing but the name of a segment of its own keeps in mind what is damaged at the end of the log: the bytes may
-        // rot on, and a tear behind them could not be told from them then.
+        // If the end of the log is damaged, a new segment must start after it. Its name is the only lasting record of
+        // where the damage ends. The damaged bytes may rot further, and a torn write after them would look the same.
         if found_end < durable_once || segments.last().is_some_and(|newest| newest.ends_damaged()) {
             if self.options.refuse_damaged_end {
                 let newest = self.report.damaged.iter().find(|damaged| damaged.end == log_end).cloned();
@@ -432,14 +437,14 @@ impl Recovery<'_> {
             segments.push(Arc::new(begun));
         }
         let first_kept = segments.first().map_or(log_end, |segment| segment.base());
-        // A log that was trimmed may begin inside a segment. What is damaged before that concerns nobody.
+        // After a trim, the log may start inside a segment. Damage before the log start does not matter.
         let log_start = checkpoint.map_or(first_kept, |c| c.log_start).min(log_end).max(first_kept);
         if log_start > first_kept {
             self.report.damaged.iter_mut().for_each(|damaged| damaged.start = damaged.start.max(log_start));
             self.report.damaged.retain(|damaged| !damaged.is_empty());
         }
         if self.void_from.is_some() {
-            // Everything there is is durable by now.
+            // By now everything in the log is durable.
             small_file::remove(self.storage, file_names::VOID_CLAIMS)?;
         }
         self.epochs.truncate(log_end);
@@ -464,5 +469,5 @@ impl Recovery<'_> {
     }
 }
 
-/// More than the epochs of any log that was led by a new leader every second for a year take.
+/// Enough for the epochs of a log that gets a new leader every second for a year.
 const EPOCHS_BYTES_MAX: u64 = 1 << 30;

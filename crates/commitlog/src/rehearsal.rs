@@ -1,8 +1,8 @@
-//! What opening a log would find and do, without doing it: for offline tools. Owns that nothing on the medium changes and
-//! that it is looked at as of one moment; the judgement is that of [`crate::recovery`].
+//! Shows what opening a log would find and do, without changing the medium. For offline tools. The rules are those of
+//! [`crate::recovery`].
 //!
-//! A server may be using the directory. What it appends meanwhile is not seen; the batch it was just writing looks like a torn
-//! tail.
+//! A server may be using the directory. The result shows the log at one moment: later appends are missing, and a
+//! batch that was just being written looks like a torn tail.
 
 use std::io;
 use std::ops::Range;
@@ -14,6 +14,7 @@ use crate::batch::{Batch, BatchError};
 use crate::encryption::{LogKeys, segment_key};
 use crate::error::{KeyFileError, LogError, OpenError};
 use crate::file_names;
+use crate::foreign_files::begins_foreign;
 use crate::options::LogOptions;
 use crate::reader::LogView;
 use crate::recovery::{Recovered, RecoveryReport, recover};
@@ -23,22 +24,23 @@ use crate::shared::Shared;
 use crate::small_file;
 use crate::storage::{OverlayDirectory, Storage};
 
-/// How often a directory is looked at that changes while it is.
+/// How often the directory is read again if it changes meanwhile.
 const ATTEMPTS_MAX: usize = 10;
 
-/// More than any checkpoint takes. What is larger is none, and is not held in memory.
+/// An upper limit for the size of a checkpoint. A larger file is not a checkpoint and is not loaded.
 const CHECKPOINT_BYTES_MAX: u64 = 4096;
 
-/// A log as opening it would leave it, on top of a directory that stays as it is.
+/// A log as opening it would leave it. All changes stay in memory, and the directory is not changed.
 #[derive(Debug)]
 pub struct Rehearsal {
     storage: Arc<OverlayDirectory>,
     files: Vec<LogFile>,
+    foreign_file: Option<LogFile>,
     recovered: Recovered,
 }
 
 impl Rehearsal {
-    /// Opens the log in `storage` as [`CommitLog::open`](crate::CommitLog::open) would, and forgets what that writes and removes.
+    /// Opens the log in `storage` like [`CommitLog::open`](crate::CommitLog::open), but keeps all changes in memory.
     ///
     /// # Errors
     /// As [`CommitLog::open`](crate::CommitLog::open).
@@ -46,7 +48,7 @@ impl Rehearsal {
         let mut attempts = 1;
         loop {
             match Self::on(as_of_now(storage)?) {
-                // A server lets go of old files at any time.
+                // A server may remove old files at any time.
                 Err(OpenError::Storage(error)) if attempts < ATTEMPTS_MAX && is_gone(&error) => attempts += 1,
                 rehearsed => return rehearsed,
             }
@@ -55,39 +57,53 @@ impl Rehearsal {
 
     fn on(storage: OverlayDirectory) -> Result<Self, OpenError> {
         let found = log_files(&storage)?;
-        // Nothing is looked up, so the indexes that are made anew need no entries.
+        // Recovery truncates only the newest file.
+        let foreign_file = match found.last() {
+            Some(newest) if begins_foreign(&storage, newest)? => Some(newest.clone()),
+            _ => None,
+        };
+        // No look-ups follow, so rebuilt indexes need no entries.
         let options = LogOptions { index_interval_bytes: u32::MAX, ..LogOptions::default() };
         let recovered = recover(&storage, &options)?;
         let mut files = log_files(&storage)?;
         files.retain(|file| found.iter().any(|known| known.base == file.base));
+        let is_emptied = |file: &LogFile| files.iter().any(|left| left.base == file.base && left.bytes == 0);
+        let foreign_file = foreign_file.filter(is_emptied);
         recovered.segments.iter().filter(|one| recovered.keys.contains_key(&one.base())).for_each(|one| one.lock());
-        Ok(Self { storage: Arc::new(storage), files, recovered })
+        Ok(Self { storage: Arc::new(storage), files, foreign_file, recovered })
     }
 
-    /// The log files that stay, ascending, as long as they would be: without a torn tail.
+    /// The log files that would remain, ascending, with the lengths that they would have: without a torn tail.
     pub fn files(&self) -> &[LogFile] {
         &self.files
     }
 
-    /// The offsets the log would span.
+    /// The log file that opening would empty although its content does not come from a torn write. Another program
+    /// wrote it, or all of it is damaged.
+    pub fn foreign_file(&self) -> Option<&LogFile> {
+        self.foreign_file.as_ref()
+    }
+
+    /// The offsets that the log would cover.
     pub fn offsets(&self) -> Range<Offset> {
         self.recovered.log_start..self.recovered.log_end
     }
 
-    /// What opening would find and do.
+    /// What opening would find and repair.
     pub fn report(&self) -> &RecoveryReport {
         &self.recovered.report
     }
 
-    /// Whether there are keys that some of it is encrypted with, or may be.
+    /// Whether the log has data keys, so that some of it is or may be encrypted.
     pub fn is_encrypted(&self) -> bool {
         !self.recovered.keys.is_empty()
     }
 
-    /// Has what is encrypted read as it was before, from now on, where `keys` open it.
+    /// Makes encrypted batches readable with `keys` from now on.
     ///
     /// # Errors
-    /// When they do not open all of it, the first that they do not; then the rest can be read all the same.
+    /// When a data key cannot be unwrapped: returns the first error. Segments with other keys are readable all the
+    /// same.
     pub fn unlock(&self, keys: &LogKeys) -> Result<(), KeyFileError> {
         let mut unlocked = Ok(());
         for segment in &self.recovered.segments {
@@ -100,15 +116,15 @@ impl Rehearsal {
         unlocked
     }
 
-    /// The log as readers would find it. Batches for which there is no key read as damaged.
+    /// The log as readers would find it. Batches without an available key count as damaged.
     pub fn view(&self) -> LogView {
         let Recovered { segments, log_start, log_end, .. } = &self.recovered;
         let storage = Arc::clone(&self.storage) as Arc<dyn Storage>;
         LogView::new(Arc::new(Shared::new(storage, segments.clone(), *log_start, *log_end)))
     }
 
-    /// Walks one of [`Rehearsal::files`] as it would be, as [`scan_file`] does. Encrypted batches come as they were before, where
-    /// [`Rehearsal::unlock`] has the key; those whose key is lost are damaged.
+    /// Scans one of [`Rehearsal::files`] as it would be after opening, like [`scan_file`]. Encrypted batches are
+    /// decrypted if [`Rehearsal::unlock`] had their key. Batches whose key is lost are reported as damaged.
     ///
     /// # Errors
     /// When the file cannot be read.
@@ -126,8 +142,8 @@ impl Rehearsal {
     }
 }
 
-/// The directory as of one moment. A checkpoint that was written between looking at it and looking at the files would speak of
-/// other files than those, and they would seem to be damaged.
+/// The directory at one moment. If a checkpoint were written between listing and reading the files, it would not
+/// match them, and they would seem damaged.
 fn as_of_now(storage: &Arc<dyn Storage>) -> Result<OverlayDirectory, LogError> {
     let checkpoint = || small_file::read(&**storage, file_names::CHECKPOINT, CHECKPOINT_BYTES_MAX);
     let mut attempts = 1;
@@ -144,7 +160,7 @@ fn as_of_now(storage: &Arc<dyn Storage>) -> Result<OverlayDirectory, LogError> {
     }
 }
 
-/// A batch as it was before it was encrypted.
+/// Decrypts a batch.
 fn open(segment: &Segment, file_position: u64, batch: Batch) -> ScanItem {
     let header = *batch.header();
     match segment.open_batch(batch) {
@@ -179,7 +195,7 @@ mod tests {
         names.into_iter().map(read).collect()
     }
 
-    /// A log of 40 synced records, some 9 to a segment, with a checkpoint.
+    /// A log of 40 synced records, about 9 per segment, with a checkpoint.
     fn log() -> Arc<dyn Storage> {
         let storage = MemoryVolume::new().directory("log");
         let (mut log, _) = CommitLog::open(Arc::clone(&storage), options()).unwrap();
@@ -194,7 +210,7 @@ mod tests {
         (name, file)
     }
 
-    /// The rehearsal finds what opening finds, and changes nothing.
+    /// Checks that the rehearsal finds the same as opening the log, and changes nothing.
     #[track_caller]
     fn check(storage: &Arc<dyn Storage>) -> Rehearsal {
         let before = content(&**storage);
@@ -207,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn it_finds_what_opening_finds_and_changes_nothing() {
+    fn a_rehearsal_finds_what_opening_finds_and_changes_nothing() {
         check(&log());
 
         let torn = log();
@@ -235,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_would_leave_is_scanned_without_the_torn_tail() {
+    fn the_files_that_opening_would_leave_are_scanned_without_the_torn_tail() {
         let storage = log();
         let (name, file) = newest(&storage);
         let whole = file.bytes().unwrap();
@@ -253,7 +269,8 @@ mod tests {
         assert_eq!(damaged, 0);
     }
 
-    /// Appends, checkpoints and removes old segments whenever the directory is listed or read, like a server in a hurry.
+    /// Simulates a busy server: it appends, writes a checkpoint and removes old segments each time the directory is
+    /// listed or a file is opened.
     #[derive(Debug)]
     struct Busy {
         storage: Arc<dyn Storage>,

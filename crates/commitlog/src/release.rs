@@ -1,5 +1,5 @@
-//! Letting go of files in two phases: renamed first, unlinked later. Owns the order that no crash can turn round; never
-//! which files go.
+//! Removes files in two phases: renames them first and unlinks them later. No crash can leave a file under its old
+//! name after another one of the same group was unlinked.
 
 use std::io;
 
@@ -8,8 +8,8 @@ use crate::file_names::RELEASED_SUFFIX;
 use crate::small_file;
 use crate::storage::Storage;
 
-/// The first phase: renames `name` so that it counts for nothing, and returns its new name; `None` when it does not exist.
-/// Durable after the next `sync_directory`.
+/// The first phase: renames `name`, so that the log ignores the file, and returns the new name. `None` when the file
+/// does not exist. Durable after the next `sync_directory`.
 pub(crate) fn release(storage: &dyn Storage, name: &str) -> Result<Option<String>, LogError> {
     let released = format!("{name}{RELEASED_SUFFIX}");
     match storage.rename(name, &released) {
@@ -19,8 +19,8 @@ pub(crate) fn release(storage: &dyn Storage, name: &str) -> Result<Option<String
     }
 }
 
-/// The second phase, of files that somebody else released and may not have come to sync. A crash after the unlinking could
-/// undo the renaming of some and not of others, so the renaming is made durable first.
+/// The second phase, for files that an earlier process renamed, perhaps without syncing the directory. A crash after
+/// the unlinking could undo some renames and not others, so this function syncs the renames first.
 pub(crate) fn remove_found(storage: &dyn Storage, released: &[String]) -> Result<(), LogError> {
     if released.is_empty() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! How many of the oldest segments a log may let go of. Owns the decision; never a file.
+//! Decides how many of the oldest segments retention may remove.
 
 use std::time::Duration;
 
@@ -6,23 +6,24 @@ use liftbridge_types::{Offset, Timestamp};
 
 use crate::options::RetentionLimits;
 
-/// What the decision needs to know of a segment.
+/// The facts about a segment that the decision needs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SegmentFacts {
     /// The offset after its last record.
     pub(crate) end: Offset,
-    /// Bytes of its batches.
+    /// Bytes of the batches in the segment.
     pub(crate) bytes: u64,
-    /// Its records.
+    /// Number of records in the segment.
     pub(crate) record_count: u64,
-    /// Time of its newest record.
+    /// Time of the newest record. `None` if it is unknown or the segment has no records.
     pub(crate) newest_time: Option<Timestamp>,
-    /// Whether it lacks some that it had.
+    /// Whether the segment has lost records.
     pub(crate) is_damaged: bool,
 }
 
-/// How many leading segments of `segments` (ascending, the last one active) are to go: those beyond any limit, but never
-/// the active one and none with a record at or above `high_watermark` (behaviour spec, section 9.5).
+/// How many of the oldest segments to remove. `segments` is ascending, and the last one is active. A segment is
+/// removed if it is beyond any of the limits. The active segment always stays, and so does every segment with a
+/// record at or above `high_watermark`.
 pub(crate) fn releasable(
     segments: &[SegmentFacts],
     limits: &RetentionLimits,
@@ -37,8 +38,9 @@ pub(crate) fn releasable(
     by_age.max(by_bytes).max(by_messages).min(committed)
 }
 
-/// Leading segments of which even the newest record is older than `age`; one without records goes along. Where it had some that are
-/// lost, nobody knows how old they are: it goes with the next one of which that is known, and is to be repaired until then.
+/// Counts the leading segments whose newest record is older than `age`. A segment without records is removed with
+/// them. If a segment has lost its records, their age is unknown. It then stays until the next segment with a known
+/// time is removed, so it can still be repaired until then.
 fn beyond_age(sealed: &[SegmentFacts], age: Duration, now: Timestamp) -> usize {
     let is_due = |segment: &&SegmentFacts| segment.newest_time.is_none_or(|newest| now.since(newest) > age);
     let due: Vec<&SegmentFacts> = sealed.iter().take_while(is_due).collect();
@@ -46,7 +48,7 @@ fn beyond_age(sealed: &[SegmentFacts], age: Duration, now: Timestamp) -> usize {
     dated_count + due.iter().skip(dated_count).take_while(|segment| !segment.is_damaged).count()
 }
 
-/// Leading segments that are not among the newest ones that together stay within `limit`.
+/// Counts the leading segments that must go so that the rest stays within `limit`.
 fn beyond_sum(segments: &[SegmentFacts], limit: u64, measure: impl Fn(&SegmentFacts) -> u64) -> usize {
     let mut sum = 0u64;
     let kept = segments.iter().rev().take_while(|segment| {
@@ -60,7 +62,7 @@ fn beyond_sum(segments: &[SegmentFacts], limit: u64, measure: impl Fn(&SegmentFa
 mod tests {
     use super::*;
 
-    /// Ten segments of 100 bytes and 10 records, the newest record of segment `n` at time `n` seconds.
+    /// Ten segments of 100 bytes and 10 records each. The newest record of segment `n` has the time `n` seconds.
     fn segments() -> Vec<SegmentFacts> {
         (0..10)
             .map(|n| SegmentFacts {
@@ -96,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_is_no_older_than_what_comes_next() {
+    fn a_lost_segment_is_no_older_than_the_next_one() {
         let limits = RetentionLimits { age: Some(Duration::from_secs(5)), ..RetentionLimits::default() };
         let check = |empty: &[usize], damaged: &[usize], now_secs: u64, expected: usize| {
             let mut segments = segments();
@@ -120,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_committed_stays() {
+    fn segments_that_are_not_committed_stay() {
         let all = RetentionLimits { bytes: Some(0), ..RetentionLimits::default() };
         check(all, 0, 45, 4);
         check(all, 0, 0, 0);

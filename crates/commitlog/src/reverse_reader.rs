@@ -1,4 +1,4 @@
-//! Reading backward. Owns how a block of batches is found and turned round; never how far down a reader wants to go.
+//! Reads a log backwards, one block of batches at a time. The caller decides how far.
 
 use std::io;
 use std::ops::Range;
@@ -13,20 +13,20 @@ use crate::segment::Segment;
 use crate::segment_index::SegmentIndex;
 use crate::shared::{Segments, Shared};
 
-/// Reads batches in descending offset order, down to the oldest record kept.
+/// Reads batches in descending offset order, down to the oldest remaining record.
 #[derive(Debug)]
 pub struct ReverseReader {
     shared: Arc<Shared>,
     end: Offset,
-    /// The index of the segment that was read last, so that it is loaded once.
+    /// The index of the segment that was read last, so that it is loaded only once.
     index: Option<Arc<SegmentIndex>>,
 }
 
-/// A block read from a segment, turned round as far as it is good.
+/// A block read from a segment, in reverse order and without what lies below damage.
 struct Block {
     /// Batches in descending order.
     batches: Vec<Batch>,
-    /// The damage below them, if the block has any.
+    /// The damage below the batches, if the block has any.
     damage: Option<(Range<Offset>, u64)>,
 }
 
@@ -35,18 +35,18 @@ impl ReverseReader {
         Self { shared, end, index: None }
     }
 
-    /// The exclusive upper end of what is left to read.
+    /// The exclusive upper end of the offsets that are left to read.
     pub fn end(&self) -> Offset {
         self.end
     }
 
-    /// The next batches in descending order, whole, verified, up to about `bytes_max` but at least one; empty at the
-    /// beginning of the log. The first may end after [`ReverseReader::end`]: the caller skips those records. Blocks on file
-    /// I/O.
+    /// The next batches in descending order, verified and complete. Returns at least one and up to about `bytes_max`
+    /// bytes. Empty at the beginning of the log. The first batch may end after [`ReverseReader::end`]: the caller
+    /// skips those records. Blocks on file I/O.
     ///
     /// # Errors
-    /// [`ReadError::Damaged`] when the next bytes down do not verify: the reader has moved on to the beginning of the damage
-    /// and can be asked again. Other errors when the storage fails or the log was deleted.
+    /// [`ReadError::Damaged`] when the next bytes do not verify. The reader has already moved to the beginning of the
+    /// damage, so the next call continues below it. Other errors when the storage fails or the log was deleted.
     pub fn read(&mut self, bytes_max: usize) -> Result<Vec<Batch>, ReadError> {
         loop {
             if self.shared.is_deleted() {
@@ -69,13 +69,13 @@ impl ReverseReader {
                     return Ok(block.batches);
                 }
                 (None, Some((offsets, file_position))) => return Err(self.skip(offsets, segment, file_position)),
-                // Nothing of this segment lies below the end.
+                // No batch of this segment lies below the end.
                 (None, None) => self.end = segment.base(),
             }
         }
     }
 
-    /// Damage that recovery found right below the end, where no batch of the segment reaches.
+    /// Damage directly below `end` that recovery found after the last batch of the segment.
     fn damage_at_end(&self, segment: &Segment) -> Option<Range<Offset>> {
         let range = segment.damage_at(self.end.previous()?)?;
         (range.end >= segment.end()).then_some(range)
@@ -87,7 +87,7 @@ impl ReverseReader {
         ReadError::Damaged { offsets, file: segment.log_name().to_owned(), file_position }
     }
 
-    /// Reads a block that ends with the batch below the end; `None` when the log's segments changed in the meantime.
+    /// Reads a block that ends with the batch below `end`. `None` if the list of segments changed meanwhile.
     fn read_block(&mut self, segments: &Segments, segment: &Segment, bytes: u64) -> Result<Option<Block>, ReadError> {
         let storage = &*self.shared.storage;
         let file = match segment.open_file(storage) {
@@ -102,7 +102,7 @@ impl ReverseReader {
         };
         let delta = self.end.since(segment.base());
         let bounds = segment.look_up(storage, &mut self.index, |index| index.block_before(delta, bytes));
-        // What was opened by its name may be what compaction has put in the place of this segment's file.
+        // Compaction may have replaced the file of this segment, so that the opened file is the new one.
         if !Arc::ptr_eq(segments, &self.shared.segments()) {
             return Ok(None);
         }
@@ -123,7 +123,7 @@ impl ReverseReader {
                     }
                 }
                 Scanned::Damaged { file_position, resume, .. } => {
-                    // What lies below the damage is read by a later call, which ends below it.
+                    // A later call reads the batches below the damage.
                     if expected >= self.end {
                         break;
                     }

@@ -1,6 +1,6 @@
-//! A read-only walk over a log's files for offline tools. Owns the order of what is shown; changes nothing on disk.
+//! Steps through the files of a log for offline tools, without changing them.
 //!
-//! Unlike opening the log, this judges nothing: a torn tail and rot both show as [`ScanItem::Damaged`].
+//! Opening a log tells a torn tail from rot. This scan does not: it reports both as [`ScanItem::Damaged`].
 
 use std::sync::Arc;
 
@@ -12,27 +12,27 @@ use crate::error::LogError;
 use crate::file_names;
 use crate::storage::Storage;
 
-/// Something met on a walk.
+/// An entry that the scan found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScanItem {
-    /// A batch whose checksums are right, so that its records are those that were checked when it was appended.
+    /// A batch with matching checksums. Its records are those that were checked when it was appended.
     Batch {
-        /// Where it begins in its file.
+        /// Position of the batch in its file.
         file_position: u64,
         /// The batch.
         batch: Batch,
     },
     /// Bytes that do not verify.
     Damaged {
-        /// Where they begin.
+        /// Position of the bytes in the file.
         file_position: u64,
-        /// How many they are.
+        /// The number of bytes.
         bytes: u64,
-        /// The first offset that cannot be read.
+        /// The first unreadable offset.
         first: Offset,
-        /// The offset good batches go on at; `None` when none follow in this file.
+        /// The offset of the next valid batch. `None` if there is none in this file.
         resume: Option<Offset>,
-        /// What is wrong with them.
+        /// The error in these bytes.
         error: BatchError,
     },
 }
@@ -40,11 +40,11 @@ pub enum ScanItem {
 /// One log file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogFile {
-    /// Its name.
+    /// The name of the file.
     pub name: String,
-    /// Its length.
+    /// The length of the file in bytes.
     pub bytes: u64,
-    /// The offset its first record has.
+    /// The offset of the first record.
     pub base: Offset,
 }
 
@@ -65,7 +65,7 @@ pub fn log_files(storage: &dyn Storage) -> Result<Vec<LogFile>, LogError> {
     Ok(files)
 }
 
-/// Walks one log file from its beginning, handing every item to `visit` until that returns false.
+/// Scans one log file from its beginning. Calls `visit` with every entry until it returns false.
 ///
 /// # Errors
 /// When the file cannot be read.

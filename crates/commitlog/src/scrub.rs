@@ -1,9 +1,10 @@
-//! Reading a log through, so that damage is found while another replica still has what was there. Owns how every byte is verified
-//! beside a log in use; never when, how fast, or what becomes of what is found.
+//! Reads a whole log to find damage while another replica still has the records. The log stays in use meanwhile. The
+//! caller decides when and how fast this happens, and what to do about damage.
 //!
-//! Files are read past the cache, in order, one at a time. That tells what the medium has, and takes nothing from those who read.
-//! But a file may be put in the place of another one, and the log may be cut, while this goes on. So what does not verify is only
-//! suspected: it counts as damaged when a [`ForwardReader`](crate::ForwardReader), which knows about all of that, cannot read it either.
+//! Files are read one at a time, in order, bypassing the cache. This shows the bytes on the medium and does not slow
+//! down other readers. Meanwhile a file may be replaced, or the log may be truncated. So bytes that do not verify are
+//! only suspicious. They count as damaged if a [`ForwardReader`](crate::ForwardReader), which handles such changes,
+//! cannot read them either.
 
 use std::io;
 use std::ops::{ControlFlow, Range};
@@ -19,36 +20,36 @@ use crate::reader::LogView;
 use crate::segment::Segment;
 use crate::shared::segment_for;
 
-/// Bytes between two reports, and read at once.
+/// How many bytes are read at once. About as many lie between two reports.
 const WINDOW_BYTES: u64 = 1024 * 1024;
 
-/// What a scrub tells on its way.
+/// A report from a running scrub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scrubbed {
-    /// A log file is going to be read.
+    /// The scrub is about to read another log file.
     File,
-    /// So many more bytes were verified, or found damaged.
+    /// This many more bytes were verified or found damaged.
     Bytes(u64),
-    /// The file with the key of what is read next is damaged, in part or as a whole, while the key is known here:
-    /// [`CommitLog::mend_keys`](crate::CommitLog::mend_keys).
+    /// The key file of the segment that is read next is damaged, partly or completely. The key is still in memory, so
+    /// [`CommitLog::mend_keys`](crate::CommitLog::mend_keys) can repair the file.
     DamagedKey {
-        /// Which file.
+        /// The name of the key file.
         file: String,
     },
-    /// These cannot be read.
+    /// These records cannot be read.
     Damaged {
-        /// Which ones.
+        /// Their offsets.
         offsets: Range<Offset>,
-        /// The log file they are in, or should be.
+        /// The log file that contains them or should contain them.
         file: String,
-        /// Where in it.
+        /// The position in the log file.
         file_position: u64,
     },
 }
 
-/// Why the rest of a log was not read.
+/// Why the scrub stopped early.
 enum Interrupted {
-    /// By whom it is read for.
+    /// The caller stopped it.
     Wanted,
     Storage(LogError),
 }
@@ -60,12 +61,15 @@ impl From<LogError> for Interrupted {
 }
 
 impl LogView {
-    /// Verifies every batch that begins before `end`, which must not be beyond what is committed: its checksums and, where its key is
-    /// here, that it decrypts. `visit` hears what is found, may take its time, and may end it. Blocks on file I/O, and has one file open
-    /// at a time. What retention or compaction takes away meanwhile is passed over.
+    /// Verifies every batch that begins before `end`: its checksums and, if its key is available, its encryption.
+    /// `end` must not be above the high watermark.
+    ///
+    /// `visit` receives the reports. It may sleep to slow the scrub down, and it can stop it. The call blocks on file
+    /// I/O and has one file open at a time. It skips segments that retention or compaction removes meanwhile.
     ///
     /// # Errors
-    /// When a file cannot be read at all: the first of them, after all others were read.
+    /// When a file cannot be read at all. The other files are still checked, and the first error is returned at the
+    /// end.
     pub fn scrub(&self, end: Offset, mut visit: impl FnMut(Scrubbed) -> ControlFlow<()>) -> Result<(), LogError> {
         match (Scrub { view: self, end, visit: &mut visit }).run() {
             Ok(()) | Err(Interrupted::Wanted) => Ok(()),
@@ -87,7 +91,7 @@ impl Scrub<'_> {
             let segments = self.view.shared.segments();
             let Some(at) = segment_for(&segments, next) else { break };
             let Some(segment) = segments.get(at) else { break };
-            // The one before a gap ends before it.
+            // The segment before a gap ends before `next`.
             let checked = if segment.end() > next { self.check_segment(segment) } else { Ok(()) };
             if let Err(Interrupted::Wanted) = checked {
                 return checked;
@@ -131,7 +135,8 @@ impl Scrub<'_> {
             }
             self.tell(Scrubbed::Bytes(scanner.file_position() - told))?;
             told = scanner.file_position();
-            // Whoever is not listed any more may have another one's file, and keeps the room of its own.
+            // A segment that is no longer listed may now have the file of another one. Dropping it frees its disk
+            // space.
             if !self.is_listed(segment) {
                 return Ok(());
             }
@@ -142,9 +147,9 @@ impl Scrub<'_> {
         self.tell(Scrubbed::Bytes(scanner.file_position() - told))
     }
 
-    /// Tells what of these offsets cannot be read by those who read the log, either.
+    /// Reports which of these offsets normal readers cannot read either.
     fn look_again(&mut self, segment: &Segment, suspected: Range<Offset>) -> Result<(), Interrupted> {
-        // What is cached may be good; it is as old as the last start, and gone with the next.
+        // The cache may hold intact bytes, but the next restart loses them.
         let file = segment.open_file(&*self.view.shared.storage)?;
         file.drop_cache().map_err(|error| LogError::new("read", segment.log_name(), error))?;
         drop(file);
@@ -186,7 +191,7 @@ mod tests {
     use crate::storage::{FaultyVolume, MemoryVolume, Volume};
     use crate::testing::{append_synced, compact, options, survey};
 
-    /// Bytes that were verified and what was found damaged.
+    /// The number of verified bytes, and the damaged offsets.
     fn scrub(log: &CommitLog, end: u64) -> (u64, Vec<u64>) {
         let (mut bytes, mut damaged) = (0, Vec::new());
         let scrubbed = log.view().scrub(Offset::new(end), |scrubbed| {
@@ -251,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_reads_for_it_can_end_it_at_any_moment() {
+    fn the_callback_can_end_a_scrub_at_any_moment() {
         let log = log(&MemoryVolume::new(), 60);
         for last in 0..6 {
             let mut count = 0;
@@ -265,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_meanwhile_is_not_damaged() {
+    fn records_that_are_removed_during_a_scrub_are_not_damaged() {
         let volume = MemoryVolume::new();
         let changes: [fn(&mut CommitLog); 4] = [
             |log| assert!(compact(log, 80).unwrap().records > 0),

@@ -1,8 +1,7 @@
-//! One segment of a log as the appender and the readers share it.
+//! One segment of a log, shared by the appender and the readers: its extent, its index and its open files.
 //!
-//! Owns the segment's extent, its index and its open files. Never decides when a segment is rolled, read or deleted.
-//! Locks here are held for copying a few words or for one index look-up, never during I/O on the log file, so a reader
-//! cannot hold up the appender.
+//! A lock in this module is held only to copy a few words or for one look-up in the index, never during I/O on the
+//! log file. So a reader cannot delay the appender.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -22,43 +21,43 @@ use crate::segment_walk::{WalkPlan, walk};
 use crate::small_file;
 use crate::storage::{Storage, StorageFile};
 
-/// One file of batches with its index.
+/// One log file with its index.
 #[derive(Debug)]
 pub(crate) struct Segment {
     base: Offset,
     log_name: String,
     extent: RwLock<Extent>,
     index: Mutex<IndexSlot>,
-    /// Shared by everyone who reads or appends, closed when the last of them lets go.
+    /// The open log file, shared by all readers and the appender. It is closed when the last of them drops it.
     file: Mutex<Option<Weak<dyn StorageFile>>>,
-    /// What its batches are encrypted with, where they are.
+    /// The key of the encrypted batches.
     key: OnceLock<Arc<DataKey>>,
-    /// Whether there is a key that has not been opened, or was not when it was found.
+    /// Whether the segment has a key file whose key is not available, or was not when the file was found.
     is_locked: AtomicBool,
-    /// See [`Segment::stored_by`], in nanoseconds.
+    /// See [`Segment::stored_by`]. In nanoseconds.
     stored_by: AtomicI64,
 }
 
-/// How far a segment reaches.
+/// The current end of a segment, with its counts and times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Extent {
-    /// Bytes of the log file that hold batches; readers go no further.
+    /// How many bytes of the log file hold batches. Readers stop there.
     pub(crate) log_bytes: u64,
     /// The offset after the last record.
     pub(crate) end: Offset,
-    /// Records in it.
+    /// Number of records.
     pub(crate) record_count: u64,
     /// Times of the first and the newest record.
     pub(crate) times: Option<(Timestamp, Timestamp)>,
-    /// Offsets recovery found damaged.
+    /// The offsets that recovery found damaged.
     pub(crate) damaged: Vec<Range<Offset>>,
 }
 
 #[derive(Debug)]
 enum IndexSlot {
-    /// Of the segment that is appended to: it grows here.
+    /// The index of the active segment. It grows in memory.
     InMemory(SegmentIndex),
-    /// In its file; what readers loaded of it is shared among them.
+    /// The index is in its file. Readers share the copy that one of them loaded.
     OnDisk(Weak<SegmentIndex>),
 }
 
@@ -69,12 +68,12 @@ impl Segment {
         Self::with_extent(base, extent, IndexSlot::InMemory(SegmentIndex::default()))
     }
 
-    /// A segment that was walked, with its index in memory.
+    /// A segment whose log file was scanned. Its index is in memory.
     pub(crate) fn walked(base: Offset, extent: Extent, index: SegmentIndex) -> Self {
         Self::with_extent(base, extent, IndexSlot::InMemory(index))
     }
 
-    /// A segment whose index file was found to be good.
+    /// A segment with a valid index file.
     pub(crate) fn from_summary(summary: &Summary) -> Self {
         let extent = Extent {
             log_bytes: summary.log_bytes,
@@ -99,33 +98,34 @@ impl Segment {
         }
     }
 
-    /// The same segment with the key of another one, of whose file its own is made.
+    /// Gives this segment the key of `other`, because its file is made from the file of `other`.
     pub(crate) fn with_key_of(self, other: &Self) -> Self {
         other.key().into_iter().for_each(|key| self.set_key(Arc::clone(key)));
         self
     }
 
-    /// Has its batches encrypted with this key from now on. It keeps the first that it is given.
+    /// Sets the key for the batches of this segment. Later calls have no effect.
     pub(crate) fn set_key(&self, key: Arc<DataKey>) {
         self.key.get_or_init(|| key);
     }
 
-    /// Notes that there is a key for it, which has not been opened.
+    /// Notes that the segment has a key that is not available.
     pub(crate) fn lock(&self) {
         self.is_locked.store(true, Ordering::Relaxed);
     }
 
-    /// Whether what is encrypted in it waits for its key: nobody can say that it is damaged.
+    /// Whether the key is missing, so that encrypted batches cannot be checked for damage.
     pub(crate) fn is_locked(&self) -> bool {
         self.key().is_none() && self.is_locked.load(Ordering::Relaxed)
     }
 
-    /// What its batches are encrypted with, where they are.
+    /// The key of the encrypted batches. `None` if the segment has none.
     pub(crate) fn key(&self) -> Option<&Arc<DataKey>> {
         self.key.get()
     }
 
-    /// A batch of its file as it was before it was encrypted; an error where it only keeps the place of what is missing.
+    /// Decrypts a batch of this segment. Returns [`BatchError::SetAside`] if the batch only stands for
+    /// records that were set aside.
     pub(crate) fn open_batch(&self, batch: Batch) -> Result<Batch, BatchError> {
         if batch.header().record_count == 0 && self.damage_at(batch.header().base_offset).is_some() {
             return Err(BatchError::SetAside);
@@ -136,7 +136,7 @@ impl Segment {
         self.key().ok_or(BatchError::Encrypted)?.open(&batch)
     }
 
-    /// A batch as it stands in its file.
+    /// The batch in the form in which the log file stores it.
     pub(crate) fn stored<'a>(&self, header: &BatchHeader, batch: &'a [u8]) -> Result<Cow<'a, [u8]>, KeyError> {
         let Some(key) = self.key() else { return Ok(Cow::Borrowed(batch)) };
         let mut sealed = Vec::new();
@@ -144,63 +144,65 @@ impl Segment {
         Ok(Cow::Owned(sealed))
     }
 
-    /// The offset its first record has or will have.
+    /// The offset of the first record, also if there is none yet.
     pub(crate) fn base(&self) -> Offset {
         self.base
     }
 
-    /// The name of its log file.
+    /// The name of the log file.
     pub(crate) fn log_name(&self) -> &str {
         &self.log_name
     }
 
-    /// How far it reaches now.
+    /// The current extent.
     pub(crate) fn extent(&self) -> Extent {
         self.extent.read().clone()
     }
 
-    /// Bytes of its log file that hold batches.
+    /// How many bytes of the log file hold batches.
     pub(crate) fn log_bytes(&self) -> u64 {
         self.extent.read().log_bytes
     }
 
-    /// The offset after its last record.
+    /// The offset after the last record.
     pub(crate) fn end(&self) -> Offset {
         self.extent.read().end
     }
 
-    /// Times of its first and its newest record.
+    /// Times of the first and the newest record.
     pub(crate) fn times(&self) -> Option<(Timestamp, Timestamp)> {
         self.extent.read().times
     }
 
-    /// A time before which everything in it was stored, whatever its records say; [`Timestamp::MAX`] when none is known.
+    /// A time before which all records of the segment were stored, whatever their own times say. [`Timestamp::MAX`]
+    /// if unknown.
     pub(crate) fn stored_by(&self) -> Timestamp {
         Timestamp::from_nanos(self.stored_by.load(Ordering::Relaxed))
     }
 
-    /// Notes that everything in it was stored before this time; [`Timestamp::MAX`] where that is not known any more.
+    /// Notes that all records of the segment were stored before `time`. [`Timestamp::MAX`] if that is no longer
+    /// known.
     pub(crate) fn note_stored_by(&self, time: Timestamp) {
         self.stored_by.store(time.as_nanos(), Ordering::Relaxed);
     }
 
-    /// The damaged range `offset` lies in, if recovery found one.
+    /// The damaged range that contains `offset`, if recovery found one.
     pub(crate) fn damage_at(&self, offset: Offset) -> Option<Range<Offset>> {
         self.extent.read().damaged.iter().find(|range| range.contains(&offset)).cloned()
     }
 
-    /// Whether its last offsets are damaged.
+    /// Whether the last offsets are damaged.
     pub(crate) fn ends_damaged(&self) -> bool {
         let extent = self.extent.read();
         extent.damaged.iter().any(|range| range.end >= extent.end)
     }
 
-    /// Changes how far it reaches; readers see all of the change or nothing.
+    /// Changes the extent. Readers see either the old or the new one.
     pub(crate) fn update_extent<R>(&self, change: impl FnOnce(&mut Extent) -> R) -> R {
         change(&mut self.extent.write())
     }
 
-    /// Its log file, opened if nobody has it open.
+    /// The log file. It is opened if no reader or appender has it open.
     pub(crate) fn open_file(&self, storage: &dyn Storage) -> Result<Arc<dyn StorageFile>, LogError> {
         let mut slot = self.file.lock();
         if let Some(file) = slot.as_ref().and_then(Weak::upgrade) {
@@ -211,19 +213,20 @@ impl Segment {
         Ok(file)
     }
 
-    /// Its log file, newly created.
+    /// Creates the log file.
     pub(crate) fn create_file(&self, storage: &dyn Storage) -> Result<Arc<dyn StorageFile>, LogError> {
         let file = storage.create(&self.log_name).map_err(|e| LogError::new("create", &self.log_name, e))?;
         *self.file.lock() = Some(Arc::downgrade(&file));
         Ok(file)
     }
 
-    /// Has `file` be its log file, for as long as somebody has it open: it may be under another name still.
+    /// Uses `file` as the log file while it stays open. It may still have another name on disk.
     pub(crate) fn adopt_file(&self, file: &Arc<dyn StorageFile>) {
         *self.file.lock() = Some(Arc::downgrade(file));
     }
 
-    /// Adds an index entry if the last one is `interval` bytes or more behind. Only for the segment that is appended to.
+    /// Adds an index entry if the last one is at least `interval` bytes before it. Only has an effect on the active
+    /// segment.
     pub(crate) fn maybe_index(&self, entry: IndexEntry, interval: u32) {
         if let IndexSlot::InMemory(index) = &mut *self.index.lock() {
             let due = index
@@ -235,9 +238,9 @@ impl Segment {
         }
     }
 
-    /// Looks something up in the index, loading it if need be; the caller keeps what was loaded in `held` for as long as
-    /// it stays with this segment. An index that cannot be loaded is made anew from the log file; where that fails too, it
-    /// points at the beginning of the file: slower, never wrong.
+    /// Looks up a value in the index and loads the index if necessary. The caller keeps the loaded index in `held`
+    /// while it reads this segment. An index that cannot be loaded is rebuilt from the log file. If that fails, too,
+    /// the look-up returns the beginning of the file, which is slower but never wrong.
     pub(crate) fn look_up<R>(
         &self,
         storage: &dyn Storage,
@@ -272,7 +275,7 @@ impl Segment {
         Ok(walk(&*file, &plan)?.index)
     }
 
-    /// Takes the index into memory, so that it can grow; made anew where its file is of no use.
+    /// Loads the index into memory, so that it can grow. Rebuilds it if its file is unusable.
     pub(crate) fn hold_index(&self, storage: &dyn Storage) -> Result<(), LogError> {
         let mut slot = self.index.lock();
         if let IndexSlot::OnDisk(_) = &*slot {
@@ -285,8 +288,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Writes the index with the segment's summary to its file, from where the next open goes on. Durable like
-    /// [`small_file::replace`]. Look-ups go on meanwhile.
+    /// Writes the index and the summary of the segment to the index file. The next opening continues from there. As
+    /// durable as [`small_file::replace`].
     pub(crate) fn snapshot_index(&self, storage: &dyn Storage) -> Result<(), LogError> {
         let summary = self.summary();
         let content = match &*self.index.lock() {
@@ -296,7 +299,7 @@ impl Segment {
         small_file::replace(storage, &file_names::index(self.base), &content)
     }
 
-    /// Lets go of the index in memory; its file must be up to date.
+    /// Frees the index in memory. The index file must be up to date.
     pub(crate) fn release_index(&self) {
         *self.index.lock() = IndexSlot::OnDisk(Weak::new());
     }
@@ -312,7 +315,7 @@ impl Segment {
         }
     }
 
-    /// Reads the summary of the segment at `base` from its index file; `None` when there is none that can be believed.
+    /// Reads the summary of the segment at `base` from its index file. `None` if the file is missing or damaged.
     pub(crate) fn load_summary(storage: &dyn Storage, base: Offset) -> Result<Option<Summary>, LogError> {
         let name = file_names::index(base);
         let file = match storage.open(&name) {
@@ -326,5 +329,5 @@ impl Segment {
     }
 }
 
-/// More than an index of the largest segment takes with the densest entries.
+/// More than the index of the largest segment needs, even with an entry for every batch.
 const INDEX_BYTES_MAX: u64 = 1 << 30;

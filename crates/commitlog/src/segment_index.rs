@@ -1,8 +1,8 @@
-//! The sparse index of one segment: where in the file an offset or a time is to be looked for.
+//! The sparse index of one segment. It shows where in the log file to look for an offset or a time.
 //!
-//! Owns the entries, the summary of the segment that stands before them in the file, and the file's layout. Never the
-//! truth: it is derived from the log file, verified by checksum when loaded, and rebuilt from the log when anything is
-//! wrong with it. One entry serves both look-ups, because in one log offsets and times grow together.
+//! The index file starts with a summary of the segment. The index is derived from the log file. It is verified by
+//! checksum when it is loaded, and rebuilt from the log file if anything is wrong with it. One entry serves both
+//! kinds of look-up, because offsets and times grow together.
 //!
 //! ```text
 //!  0  magic                4   "LBI" and the format version, 1
@@ -18,8 +18,8 @@
 //! 64  entries             16 each: offset - base u32, file position u32, time i64
 //! ```
 //!
-//! It is read, not memory-mapped: a page of a mapping that the disk cannot deliver kills the process with a signal,
-//! where a failed read is an error of one partition.
+//! The file is read, not memory-mapped. If the disk cannot deliver a mapped page, the whole process is killed by a
+//! signal. A failed read only affects one partition.
 
 use liftbridge_types::{Offset, Timestamp};
 
@@ -31,75 +31,77 @@ const MAGIC: [u8; 4] = *b"LBI\x01";
 pub(crate) const SUMMARY_BYTES: usize = 64;
 const ENTRY_BYTES: usize = 16;
 
-/// What is known of a segment without reading its log file.
+/// The facts about a segment that are known without reading its log file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Summary {
-    /// The segment's base offset.
+    /// The base offset of the segment.
     pub(crate) base: Offset,
-    /// Bytes of valid log file.
+    /// How many bytes of the log file are valid.
     pub(crate) log_bytes: u64,
     /// The offset after the last record.
     pub(crate) end: Offset,
-    /// Records in the segment.
+    /// Number of records in the segment.
     pub(crate) record_count: u64,
-    /// Times of the first and the newest record; `None` without records.
+    /// Times of the first and the newest record. `None` if there are no records.
     pub(crate) times: Option<(Timestamp, Timestamp)>,
 }
 
-/// One place in the segment where a batch begins.
+/// The start of one batch in the segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct IndexEntry {
     /// Offset of the batch's first record minus the segment's base offset.
     pub(crate) offset_delta: u32,
-    /// Where the batch begins in the log file.
+    /// Position of the batch in the log file.
     pub(crate) file_position: u32,
-    /// Time of the batch's first record.
+    /// Time of the first record of the batch.
     pub(crate) time: Timestamp,
 }
 
 impl IndexEntry {
-    /// The entry for a batch; `None` beyond what an entry can say, which no segment of ours reaches.
+    /// The entry for a batch. `None` if a value does not fit its field, which does not happen in segments that this
+    /// version writes.
     pub(crate) fn new(base: Offset, batch: Offset, file_position: u64, time: Timestamp) -> Option<Self> {
         let offset_delta = u32::try_from(batch.since(base)).ok()?;
         Some(Self { offset_delta, file_position: u32::try_from(file_position).ok()?, time })
     }
 }
 
-/// The entries of one segment, ascending in every column.
+/// The entries of one segment. All fields ascend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SegmentIndex {
     entries: Vec<IndexEntry>,
 }
 
 impl SegmentIndex {
-    /// Adds an entry; the caller keeps them ascending.
+    /// Adds an entry. The caller keeps the entries ascending.
     pub(crate) fn push(&mut self, entry: IndexEntry) {
         self.entries.push(entry);
     }
 
-    /// Adds the entries of `newer`, which all come after these.
+    /// Adds the entries of `newer`, which must all come after the existing ones.
     pub(crate) fn append(&mut self, newer: Self) {
         self.entries.extend(newer.entries);
     }
 
-    /// Where the newest entry points.
+    /// The file position in the newest entry.
     pub(crate) fn newest_position(&self) -> Option<u64> {
         self.entries.last().map(|entry| u64::from(entry.file_position))
     }
 
-    /// A file position at or before the batch that holds the offset `offset_delta` after the base.
+    /// A file position at or before the batch with the offset `base + offset_delta`.
     pub(crate) fn position_of_offset(&self, offset_delta: u64) -> u64 {
         let after = self.entries.partition_point(|entry| u64::from(entry.offset_delta) <= offset_delta);
         self.position_before(after)
     }
 
-    /// An offset, counted from the base, at or before the first record at or after `time`.
+    /// An offset delta at or before the first record with this `time` or a later one.
     pub(crate) fn offset_of_time(&self, time: Timestamp) -> u64 {
         let after = self.entries.partition_point(|entry| entry.time <= time);
         after.checked_sub(1).and_then(|i| self.entries.get(i)).map_or(0, |entry| u64::from(entry.offset_delta))
     }
 
-    /// The block to read so as to walk down from the offset `offset_delta` after the base (exclusive), of about `bytes`.
+    /// The block to read for going backwards from the offset `base + offset_delta` (exclusive). It has about `bytes`
+    /// bytes.
     pub(crate) fn block_before(&self, offset_delta: u64, bytes: u64) -> BlockBounds {
         let after = self.entries.partition_point(|entry| u64::from(entry.offset_delta) < offset_delta);
         let to = self.entries.get(after).map(|entry| u64::from(entry.file_position));
@@ -117,13 +119,13 @@ impl SegmentIndex {
         entry.checked_sub(1).and_then(|i| self.entries.get(i)).map_or(0, |e| u64::from(e.file_position))
     }
 
-    /// Forgets entries at or beyond `file_position`.
+    /// Removes entries at or after `file_position`.
     pub(crate) fn truncate(&mut self, file_position: u64) {
         let kept = self.entries.partition_point(|entry| u64::from(entry.file_position) < file_position);
         self.entries.truncate(kept);
     }
 
-    /// The file that holds this index and the segment's summary.
+    /// The content of the index file: the summary of the segment and the entries.
     pub(crate) fn encode(&self, summary: &Summary) -> Vec<u8> {
         let mut body = Vec::with_capacity(self.entries.len() * ENTRY_BYTES);
         for entry in &self.entries {
@@ -131,7 +133,7 @@ impl SegmentIndex {
             body.extend(entry.file_position.to_le_bytes());
             body.extend(entry.time.as_nanos().to_le_bytes());
         }
-        // Without records both times are the epoch; the record count tells that they mean nothing.
+        // Without records, both times are stored as 0. The record count of 0 shows that they have no meaning.
         let (first, newest) = summary.times.unwrap_or_default();
         let entry_count = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
         let mut head = Vec::with_capacity(SUMMARY_BYTES);
@@ -151,7 +153,7 @@ impl SegmentIndex {
         bytes
     }
 
-    /// The index and summary in these bytes; `None` when anything about them is wrong.
+    /// Decodes an index file. `None` if anything in it is wrong.
     pub(crate) fn decode(bytes: &[u8]) -> Option<(Self, Summary)> {
         let head = Head::decode(bytes)?;
         let body = bytes.get(SUMMARY_BYTES..)?;
@@ -176,25 +178,25 @@ impl SegmentIndex {
     }
 }
 
-/// A stretch of a log file that begins and ends between batches.
+/// A part of a log file that begins and ends between batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BlockBounds {
-    /// Where it begins.
+    /// Position of the first byte.
     pub(crate) from: u64,
-    /// Offset of its first batch minus the segment's base offset.
+    /// Offset of the first batch minus the base offset of the segment.
     pub(crate) offset_delta: u64,
-    /// Where it ends; `None` = at the end of the file.
+    /// Position after the last byte. `None` = the end of the file.
     pub(crate) to: Option<u64>,
 }
 
 impl Summary {
-    /// Of a segment of which nothing is known but where it begins.
+    /// The summary of a segment of which only the base offset is known.
     pub(crate) fn empty(base: Offset) -> Self {
         Self { base, log_bytes: 0, end: base, record_count: 0, times: None }
     }
 
-    /// The summary at the start of an index file, of which `bytes` need be no more than [`SUMMARY_BYTES`]; `None` when
-    /// anything about it is wrong.
+    /// Decodes the summary at the start of an index file. The first [`SUMMARY_BYTES`] bytes are enough. `None` if
+    /// anything in it is wrong.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         Head::decode(bytes).map(|head| head.summary)
     }

@@ -1,17 +1,21 @@
-//! Learns a segment anew from its log file: extent, index and epochs, telling rot from torn writes.
+//! Scans the log file of a segment to rebuild its extent, its index and its epochs, and tells rot from torn writes.
+//! It does not change the file: [`crate::recovery`] does.
 //!
-//! Owns the judgement of one file. Never touches the file; [`crate::recovery`] carries the judgement out.
+//! Bytes that do not verify are *rot* in three cases:
+//! - They lie before the file position that a checkpoint or an index confirms as durable.
+//! - A valid batch after them proves that they were durable. Each batch stores the stable end: everything before it
+//!   was on stable storage when the batch was appended.
+//! - The bytes themselves show that they were written completely: see [`crate::tear`].
 //!
-//! An invalid stretch is *rot* when its bytes are known to have been durable: it lies before the file position a
-//! checkpoint or index vouches for, or a good batch after it says (by its stable end) that everything before some later
-//! offset was on stable storage when it was appended. It is rot, too, when it was written whole, by what stands in the file:
-//! see [`crate::tear`]. Anything else invalid was never durable, and neither was what follows it: a *torn* tail. Example:
-//! appends A, B, sync, C, D, power cut. If A does not verify, C's stable end lies after A, so A is rot and stays in its
-//! place. If C does not verify and a sector of it is zeros, D proves nothing about C, so C and D are cut; both were never
-//! acknowledged as durable.
+//! Otherwise they are a *torn* tail: neither they nor anything after them was ever durable.
 //!
-//! Where the header of a batch is all zeros, its page was never written: that is a tear by itself, and nothing behind it
-//! is asked for proof. So what a publisher put into a torn batch cannot pass for batches that prove it.
+//! Example: appends A, B, sync, C, D, power cut. If A does not verify, C's stable end lies after A. So A is rot and
+//! stays in place. If C does not verify and one of its sectors is zeros, D proves nothing about C. So C and D are cut
+//! off. Neither was ever acknowledged as durable.
+//!
+//! If the header of a batch is all zeros, its page was never written. This alone proves a torn write, and later
+//! batches are not considered. So a publisher cannot put batches into a message that would count as proof after a
+//! torn write.
 
 use liftbridge_types::{LeaderEpoch, Offset};
 
@@ -24,30 +28,30 @@ use crate::segment_index::{IndexEntry, SegmentIndex, Summary};
 use crate::storage::StorageFile;
 use crate::tear::{Judgement, Stretch, Tear};
 
-/// From where and under which assumptions a file is walked.
+/// The start and the assumptions of a scan.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WalkPlan<'a> {
-    /// The file's name, for errors.
+    /// The name of the file, for errors.
     pub(crate) file_name: &'a str,
-    /// What is known of its beginning: the walk starts at its end. A segment of which nothing is known has an empty one.
+    /// The summary of the known beginning of the segment. The scan starts at its end. Empty if nothing is known.
     pub(crate) known: Summary,
-    /// The file's length.
+    /// The length of the file.
     pub(crate) file_bytes: u64,
-    /// Everything in the file before this position was durable once.
+    /// Everything in the file before this position was once durable.
     pub(crate) durable_bytes: u64,
-    /// The offset up to which the file's batches were durable once, where that is known.
+    /// The batches of the file were once durable up to this offset. `None` if unknown.
     pub(crate) durable_offset: Option<Offset>,
-    /// The offset the next segment begins at, where there is one: what goes beyond it was cut off once, and a crash undid
-    /// the cut.
+    /// The base offset of the next segment, if there is one. Batches beyond it were truncated, but a crash undid the
+    /// truncation.
     pub(crate) limit: Option<Offset>,
-    /// From where on batches may claim what is not true here.
+    /// Batches from this offset on may claim a durable end that this log did not have.
     pub(crate) void_from: Option<Offset>,
-    /// Distance of index entries.
+    /// Distance between index entries, in bytes.
     pub(crate) index_interval_bytes: u32,
 }
 
 impl<'a> WalkPlan<'a> {
-    /// A walk over all of a segment that is known to reach to `end` and to be durable.
+    /// Scans a complete segment that is known to be durable up to `end`.
     pub(crate) fn whole(file_name: &'a str, base: Offset, file_bytes: u64, end: Offset) -> Self {
         Self {
             file_name,
@@ -63,40 +67,40 @@ impl<'a> WalkPlan<'a> {
 }
 
 impl WalkPlan<'_> {
-    /// Up to where the batch proves that the file was durable.
+    /// The offset up to which this batch proves that the log was durable.
     fn claim(&self, header: &BatchHeader) -> Option<Offset> {
         header.stable_end.filter(|_| self.void_from.is_none_or(|from| header.base_offset < from))
     }
 }
 
-/// What a walk found.
+/// The result of a scan.
 #[derive(Debug)]
 pub(crate) struct Walked {
-    /// How far the segment reaches, damage included.
+    /// The extent of the segment, including damage.
     pub(crate) extent: Extent,
-    /// Index entries for what was walked.
+    /// Index entries for the scanned batches.
     pub(crate) index: SegmentIndex,
-    /// Epochs met and the offsets they were met at, ascending.
+    /// The epochs found, with the offset where each starts. Ascending.
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
-    /// The largest high watermark that a batch speaks of, of those that stay.
+    /// The highest high watermark in the batches that are kept.
     pub(crate) high_watermark: Option<Offset>,
-    /// Where a torn tail begins that has to be cut.
+    /// The file position of a torn tail that must be cut off.
     pub(crate) cut: Option<u64>,
-    /// A batch of a newer format was met.
+    /// The version of a batch with a newer format, if one was found.
     pub(crate) newer_version: Option<u8>,
 }
 
-/// A place where the tail may have to be cut, unless a later batch proves it was durable.
+/// A place where the tail must be cut off, unless a later batch proves that it was durable.
 struct Doubt {
     file_position: u64,
     before: Extent,
     high_watermark: Option<Offset>,
 }
 
-/// Walks a file according to `plan`.
+/// Scans a file according to `plan`.
 ///
-/// What was durable once is walked by itself: it ends between two batches, so damage at its end is told from what was
-/// appended after it.
+/// The part that was once durable is scanned separately. It ends between two batches, so damage at its end is not
+/// confused with later appends.
 pub(crate) fn walk(file: &dyn StorageFile, plan: &WalkPlan<'_>) -> Result<Walked, LogError> {
     let known = plan.known;
     let mut walked = Walked {
@@ -168,7 +172,7 @@ pub(crate) fn walk(file: &dyn StorageFile, plan: &WalkPlan<'_>) -> Result<Walked
 }
 
 impl Walked {
-    /// That what comes next may have to be cut.
+    /// Marks that everything from here on may have to be cut off.
     fn doubt(&self, file_position: u64) -> Doubt {
         Doubt { file_position, before: self.extent.clone(), high_watermark: self.high_watermark }
     }
@@ -194,7 +198,8 @@ impl Walked {
         self.extent.times = Some((first, header.latest_time()));
     }
 
-    /// Notes a stretch that does not verify. Without a good batch after it, it goes to `limit`, where the file was durable.
+    /// Notes bytes that do not verify. If no valid batch follows them, they reach to `limit`, up to which the file
+    /// was durable.
     fn add_stretch(&mut self, plan: &WalkPlan<'_>, resume: Option<(u64, Offset)>, limit: u64) {
         let (position, end) = match resume {
             Some((position, base)) => (position, Some(base)),
@@ -204,7 +209,7 @@ impl Walked {
         self.add_damage(end.unwrap_or(self.extent.end), position);
     }
 
-    /// Notes that what comes next is damaged, up to the offset `end` and the position `to`.
+    /// Notes that everything up to the offset `end` and the file position `to` is damaged.
     fn add_damage(&mut self, end: Offset, to: u64) {
         self.extent.log_bytes = to;
         if end <= self.extent.end {

@@ -1,7 +1,5 @@
-//! What the appender and the readers of one log have in common.
-//!
-//! Owns the list of segments, the ends of the log and the in-memory tail. The appender is the only writer of all of
-//! them; readers take what they see as it is and look again.
+//! State that the appender and the readers of one log share: the list of segments, the ends of the log and the newest
+//! batches in memory. Only the appender changes it. Readers use a snapshot and check again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,10 +11,10 @@ use crate::segment::Segment;
 use crate::storage::Storage;
 use crate::tail::Tail;
 
-/// The segments of a log, ascending; the last one is appended to.
+/// The segments of a log, ascending. The last one receives appends.
 pub(crate) type Segments = Arc<[Arc<Segment>]>;
 
-/// See the module.
+/// The state shared by the appender and the readers of one log.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) storage: Arc<dyn Storage>,
@@ -25,13 +23,13 @@ pub(crate) struct Shared {
     log_start: AtomicU64,
     log_end: AtomicU64,
     durable_end: AtomicU64,
-    /// What records before this have replaced is gone.
+    /// Compaction has removed every older record that a record before this offset replaced.
     compared_end: AtomicU64,
     deleted: AtomicBool,
 }
 
 impl Shared {
-    /// A log of these segments that is durable up to `log_end`.
+    /// The state of a log with these segments that is durable up to `log_end`.
     pub(crate) fn new(
         storage: Arc<dyn Storage>,
         segments: Vec<Arc<Segment>>,
@@ -50,17 +48,17 @@ impl Shared {
         }
     }
 
-    /// The segments there are now.
+    /// The current segments.
     pub(crate) fn segments(&self) -> Segments {
         self.segments.read().clone()
     }
 
-    /// Puts another list in the place of the one there is.
+    /// Replaces the list of segments.
     pub(crate) fn replace_segments(&self, segments: Vec<Arc<Segment>>) {
         *self.segments.write() = segments.into();
     }
 
-    /// The first offset kept.
+    /// The first offset that the log still keeps.
     pub(crate) fn log_start(&self) -> Offset {
         Offset::new(self.log_start.load(Ordering::Acquire))
     }
@@ -69,7 +67,7 @@ impl Shared {
         self.log_start.store(offset.get(), Ordering::Release);
     }
 
-    /// The offset the next record gets. What is before it was written to its segment before this was set.
+    /// The offset that the next record gets. It is set after the records before it were written to their segment.
     pub(crate) fn log_end(&self) -> Offset {
         Offset::new(self.log_end.load(Ordering::Acquire))
     }
@@ -78,7 +76,7 @@ impl Shared {
         self.log_end.store(offset.get(), Ordering::Release);
     }
 
-    /// The end of what has nothing left that it replaced.
+    /// Compaction has removed every older record that a record before this offset replaced.
     pub(crate) fn compared_end(&self) -> Offset {
         Offset::new(self.compared_end.load(Ordering::Acquire))
     }
@@ -87,7 +85,7 @@ impl Shared {
         self.compared_end.store(offset.get(), Ordering::Release);
     }
 
-    /// The end of what is on stable storage.
+    /// The end of the records that are on stable storage.
     pub(crate) fn durable_end(&self) -> Offset {
         Offset::new(self.durable_end.load(Ordering::Acquire))
     }
@@ -96,7 +94,7 @@ impl Shared {
         self.durable_end.store(offset.get(), Ordering::Release);
     }
 
-    /// Whether the log was deleted under its readers.
+    /// Whether the log was deleted.
     pub(crate) fn is_deleted(&self) -> bool {
         self.deleted.load(Ordering::Acquire)
     }
@@ -107,7 +105,8 @@ impl Shared {
     }
 }
 
-/// The segment that holds `offset` or, where it lies in a gap, the next one that may; `None` when all end before it.
+/// The index of the segment that contains `offset`. For an offset in a gap between segments, this is the segment
+/// before the gap. For an offset before all segments, it is the first one. `None` if there are no segments.
 pub(crate) fn segment_for(segments: &[Arc<Segment>], offset: Offset) -> Option<usize> {
     let after = segments.partition_point(|segment| segment.base() <= offset);
     after.checked_sub(1).or(if segments.is_empty() { None } else { Some(0) })

@@ -1,41 +1,55 @@
-//! Small files that are replaced as a whole: written aside, synced, renamed. Owns that a reader sees the old or the new
-//! content and nothing between; never what the content means.
+//! Small files that are replaced as a whole: written under another name, synced, then renamed. A reader sees either
+//! the old or the new content.
 
 use std::io::{self, IoSlice};
 
 use crate::error::LogError;
 use crate::storage::Storage;
 
-/// Suffix of a file that is being written and counts for nothing until renamed.
+/// Suffix of a file that is still being written. The log ignores it until it is renamed.
 pub(crate) const TEMPORARY_SUFFIX: &str = ".tmp";
 
-/// Suffix of a directory that stood where a file belongs.
+/// Suffix for a directory that was found in the place of a file.
 const ASIDE_SUFFIX: &str = ".aside";
 
-/// Replaces `name` by `content`. The content is durable when this returns; the rename itself only after the next
-/// `sync_directory`, so until then a crash may leave the old content.
+/// Replaces `name` with `content`. The content is durable when this returns. The rename is durable after the next
+/// `sync_directory`; until then, a crash may bring back the old content.
 pub(crate) fn replace(storage: &dyn Storage, name: &str, content: &[u8]) -> Result<(), LogError> {
-    let temporary = format!("{name}{TEMPORARY_SUFFIX}");
-    remove(storage, &temporary)?;
-    let file = storage.create(&temporary).map_err(|e| LogError::new("create", &temporary, e))?;
-    file.append(0, &mut [IoSlice::new(content)]).map_err(|e| LogError::new("write", &temporary, e))?;
-    file.sync().map_err(|e| LogError::new("sync", &temporary, e))?;
-    let renamed = match storage.rename(&temporary, name) {
-        // Kept under another name: the log has not put it there, and does not throw it away.
+    write_and_rename(storage, &format!("{name}{TEMPORARY_SUFFIX}"), name, &[content])
+}
+
+/// Replaces the file `name` durably, or creates it. The parts of its new content are first written to the file
+/// `unfinished`. After a crash, either the old or the new content is there, and `unfinished` may be left.
+///
+/// # Errors
+/// When the storage fails. Then the old content is still there.
+pub fn replace_file(storage: &dyn Storage, unfinished: &str, name: &str, content: &[&[u8]]) -> Result<(), LogError> {
+    write_and_rename(storage, unfinished, name, content)?;
+    sync_directory(storage)
+}
+
+fn write_and_rename(storage: &dyn Storage, temporary: &str, name: &str, content: &[&[u8]]) -> Result<(), LogError> {
+    remove(storage, temporary)?;
+    let file = storage.create(temporary).map_err(|e| LogError::new("create", temporary, e))?;
+    let mut parts: Vec<IoSlice<'_>> = content.iter().map(|part| IoSlice::new(part)).collect();
+    file.append(0, &mut parts).map_err(|e| LogError::new("write", temporary, e))?;
+    file.sync().map_err(|e| LogError::new("sync", temporary, e))?;
+    let renamed = match storage.rename(temporary, name) {
+        // The directory is renamed, not removed, because the log did not create it.
         Err(error) if error.kind() == io::ErrorKind::IsADirectory => {
-            storage.rename(name, &format!("{name}{ASIDE_SUFFIX}")).and_then(|()| storage.rename(&temporary, name))
+            storage.rename(name, &format!("{name}{ASIDE_SUFFIX}")).and_then(|()| storage.rename(temporary, name))
         }
         renamed => renamed,
     };
-    renamed.map_err(|e| LogError::new("rename", &temporary, e))
+    renamed.map_err(|e| LogError::new("rename", temporary, e))
 }
 
-/// Whether an attempt to open a file says that there is none: nothing, or a directory, which is as good as nothing.
+/// Whether the error of an open means that there is no such file. A directory of that name counts as no file.
 pub(crate) fn is_no_file(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::IsADirectory)
 }
 
-/// Removes `name`. That it does not exist is no error.
+/// Removes `name`. It is no error if the file does not exist.
 pub(crate) fn remove(storage: &dyn Storage, name: &str) -> Result<(), LogError> {
     match storage.remove(name) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(LogError::new("remove", name, error)),
@@ -43,12 +57,13 @@ pub(crate) fn remove(storage: &dyn Storage, name: &str) -> Result<(), LogError> 
     }
 }
 
-/// Makes durable which files there are and what they are called.
+/// Makes creations, renames and removals of files durable.
 pub(crate) fn sync_directory(storage: &dyn Storage) -> Result<(), LogError> {
     storage.sync_directory().map_err(|e| LogError::new("sync", ".", e))
 }
 
-/// Reads `name` whole; `None` when there is no such file or it is larger than `bytes_max` and so cannot be one of ours.
+/// Reads all of `name`. `None` if there is no such file, or if it is larger than `bytes_max`, so that the log cannot
+/// have written it.
 pub(crate) fn read(storage: &dyn Storage, name: &str, bytes_max: u64) -> Result<Option<Vec<u8>>, LogError> {
     let file = match storage.open(name) {
         Ok(file) => file,

@@ -1,4 +1,5 @@
-//! Where a log's bytes live: the port between the log and a disk. Owns the contract every storage keeps; never a format.
+//! The interface between a log and the medium that stores its bytes. The traits define what every storage must
+//! guarantee.
 
 #[cfg(test)]
 mod conformance;
@@ -21,51 +22,53 @@ pub(crate) use overlay::OverlayDirectory;
 use crate::directory_lock::DirectoryLockError;
 use crate::log_lock::LogLock;
 
-/// What a medium gives or loses at once, at most. Reads past the cache take memory, places and lengths that are multiples of it.
+/// The largest unit that a medium reads or loses as a whole. Reads that bypass the cache need buffers, positions and
+/// lengths that are multiples of it.
 pub(crate) const BLOCK_BYTES: usize = 4096;
 
-/// A file as a directory lists it.
+/// A file in the listing of a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileEntry {
-    /// Its name, without the directory.
+    /// The name of the file, without the directory.
     pub name: String,
-    /// Its length in bytes.
+    /// The length of the file in bytes.
     pub bytes: u64,
 }
 
-/// A tree of directories on one medium. Cheap to share; all its methods may be called from any thread.
+/// A tree of directories on one medium. It is cheap to share, and any thread may call its methods.
 pub trait Volume: Send + Sync + fmt::Debug {
-    /// The directory at `path` (relative, `/`-separated). Nothing is created before the first file in it is.
+    /// The directory at `path` (relative, separated by `/`). It is not created on the medium before its first file
+    /// is.
     fn directory(&self, path: &str) -> Arc<dyn Storage>;
 
-    /// The names of the directories right below `path`; empty when it does not exist.
+    /// The names of the directories directly below `path`. Empty when `path` does not exist.
     ///
     /// # Errors
     /// When the medium cannot be read.
     fn list_directories(&self, path: &str) -> io::Result<Vec<String>>;
 
-    /// Renames a directory (`from` and `to` relative like in [`Volume::directory`]) and makes that durable. Does nothing when
-    /// `from` does not exist.
+    /// Renames a directory durably. Both paths are relative, as in [`Volume::directory`]. Does nothing when `from`
+    /// does not exist.
     ///
     /// # Errors
     /// When the medium refuses.
     fn rename_directory(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Removes the directory at `path` and everything in it, durably. Removing what does not exist is no error.
+    /// Removes the directory at `path` and everything in it, durably. It is no error if `path` does not exist.
     ///
     /// # Errors
     /// When the medium refuses.
     fn remove_directory(&self, path: &str) -> io::Result<()>;
 
-    /// Bytes that can still be written, where the medium can tell.
+    /// How many bytes can still be written. `None` if the medium cannot tell.
     fn free_bytes(&self) -> Option<u64>;
 
-    /// How many files can still be created, where the medium has a limit and can tell.
+    /// How many files can still be created. `None` if the medium has no limit or cannot tell.
     fn free_files(&self) -> Option<u64> {
         None
     }
 
-    /// Where it is, for people; empty where that has no name.
+    /// The location of the volume, for messages to people. Empty if it has no name.
     fn place(&self) -> String {
         String::new()
     }
@@ -74,110 +77,116 @@ pub trait Volume: Send + Sync + fmt::Debug {
 /// One directory of files.
 ///
 /// # Durability
-/// What [`StorageFile::append`] wrote survives a crash of the machine after [`StorageFile::sync`] returned. A file's name
-/// survives after [`Storage::sync_directory`] returned: after create, rename and remove.
+/// Bytes written by [`StorageFile::append`] survive a crash of the machine once [`StorageFile::sync`] has returned.
+/// The creation, renaming or removal of a file survives once [`Storage::sync_directory`] has returned.
 pub trait Storage: Send + Sync + fmt::Debug {
-    /// Creates an empty file, and the directory with its parents if need be (durably).
+    /// Creates an empty file. Also creates the directory and its parents, durably, if they do not exist.
     ///
     /// # Errors
-    /// `AlreadyExists` when there is one of that name; else what the medium says.
+    /// `AlreadyExists` when a file has that name. Otherwise the error of the medium.
     fn create(&self, name: &str) -> io::Result<Arc<dyn StorageFile>>;
 
-    /// Opens an existing file for reading and appending. Where the medium lets nobody write, it can be read, and refuses the rest.
+    /// Opens an existing file for reading and appending. On a read-only medium the file can be read, and writes to it
+    /// fail.
     ///
     /// # Errors
-    /// `NotFound` when there is none; else what the medium says.
+    /// `NotFound` when the file does not exist. Otherwise the error of the medium.
     fn open(&self, name: &str) -> io::Result<Arc<dyn StorageFile>>;
 
-    /// Opens an existing file to read, once and in order, what the medium has of it. Where the system can, that goes past its
-    /// cache: nothing is added to it, and what others have there stays. Else it is as good as [`Storage::open`].
+    /// Opens an existing file to read the bytes on the medium once, in order. If the system allows it, the reads
+    /// bypass its cache: they add nothing to the cache and evict nothing from it. Otherwise this is the same as
+    /// [`Storage::open`].
     ///
     /// # Errors
-    /// `NotFound` when there is none; else what the medium says.
+    /// `NotFound` when the file does not exist. Otherwise the error of the medium.
     fn open_medium(&self, name: &str) -> io::Result<Arc<dyn StorageFile>> {
         self.open(name)
     }
 
-    /// The files of the directory, in no particular order; none when the directory does not exist.
+    /// The files of the directory, in no particular order. Empty when the directory does not exist.
     ///
     /// # Errors
     /// When the medium cannot be read.
     fn list(&self) -> io::Result<Vec<FileEntry>>;
 
-    /// Renames a file, replacing the target. Durable after [`Storage::sync_directory`].
+    /// Renames a file and replaces the target. Durable after [`Storage::sync_directory`].
     ///
     /// # Errors
-    /// `NotFound` when `from` does not exist; else what the medium says.
+    /// `NotFound` when `from` does not exist. Otherwise the error of the medium.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Removes a file; open handles go on reading it. Durable after [`Storage::sync_directory`].
+    /// Removes a file. Handles that are already open can still read it. Durable after [`Storage::sync_directory`].
     ///
     /// # Errors
-    /// `NotFound` when it does not exist; else what the medium says.
+    /// `NotFound` when the file does not exist. Otherwise the error of the medium.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Makes creations, renames and removals in this directory durable.
+    /// Makes the creations, renames and removals in this directory durable.
     ///
     /// # Errors
     /// When the medium refuses.
     fn sync_directory(&self) -> io::Result<()>;
 
-    /// Takes the directory for one log, until the returned value is dropped. `None` where there is nothing to lock, as in memory, or
-    /// where the caller has seen to it that the directory is used once.
+    /// Locks the directory for one log until the returned value is dropped. `None` if there is nothing to lock, as in
+    /// memory, or if the caller already ensures that only one log uses the directory.
     ///
     /// # Errors
-    /// [`DirectoryLockError::InUse`] when it is taken, in this process or another one.
+    /// [`DirectoryLockError::InUse`] when this process or another one holds the lock.
     fn lock(&self) -> Result<Option<LogLock>, DirectoryLockError> {
         Ok(None)
     }
 
-    /// Makes sure that no log has taken the directory, and does not take it: for a caller whose
-    /// [`DirectoryLock`](crate::DirectoryLock) keeps out those who come later.
+    /// Checks that no log has locked the directory, without locking it. For a caller whose own
+    /// [`DirectoryLock`](crate::DirectoryLock) keeps out later users.
     ///
     /// # Errors
-    /// [`DirectoryLockError::InUse`] when it is taken, in this process or another one.
+    /// [`DirectoryLockError::InUse`] when this process or another one holds the lock.
     fn check_unlocked(&self) -> Result<(), DirectoryLockError> {
         Ok(())
     }
 }
 
-/// One file. Readers and the one appender may use it at the same time.
+/// One file. The readers and the single appender may use it at the same time.
 pub trait StorageFile: Send + Sync + fmt::Debug {
-    /// Appends all of `buffers` at `position`, which must be the file's end as the single appender knows it.
+    /// Appends all of `buffers` at `position`. `position` must be the end of the file, which the single appender
+    /// tracks.
     ///
     /// # Errors
-    /// What the medium says; then the bytes from `position` on are undefined and the caller has to truncate to it.
+    /// The error of the medium. The bytes from `position` on are then undefined, and the caller must truncate the
+    /// file to `position`.
     fn append(&self, position: u64, buffers: &mut [IoSlice<'_>]) -> io::Result<()>;
 
-    /// Reads at most `buffer.len()` bytes from `position`; fewer only at the end of the file.
+    /// Reads up to `buffer.len()` bytes from `position`. Returns fewer only at the end of the file.
     ///
     /// # Errors
-    /// What the medium says.
+    /// The error of the medium.
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
 
-    /// Makes everything appended so far durable. After an error nothing is known about what was appended since the last
-    /// success, and trying again proves nothing (the kernel may have dropped the pages).
+    /// Makes everything appended so far durable. After an error, the state of all bytes appended since the last
+    /// successful sync is unknown. A later success proves nothing about them, because the kernel may have dropped
+    /// their pages.
     ///
     /// # Errors
-    /// What the medium says.
+    /// The error of the medium.
     fn sync(&self) -> io::Result<()>;
 
     /// Cuts the file to `bytes`. Durable after [`StorageFile::sync`].
     ///
     /// # Errors
-    /// What the medium says.
+    /// The error of the medium.
     fn truncate(&self, bytes: u64) -> io::Result<()>;
 
-    /// Makes later reads see what the medium has, but for bytes that are still waiting to be written: after a failed sync,
-    /// the operating system may go on showing bytes that will never reach the medium. Best effort.
+    /// Drops the cached content of the file, so that later reads come from the medium. Bytes that still wait to be
+    /// written stay cached. This is needed after a failed sync: the operating system may keep showing bytes that
+    /// never reach the medium. Best effort.
     ///
     /// # Errors
-    /// What the medium says.
+    /// The error of the medium.
     fn drop_cache(&self) -> io::Result<()>;
 
-    /// The file's length in bytes.
+    /// The length of the file in bytes.
     ///
     /// # Errors
-    /// What the medium says.
+    /// The error of the medium.
     fn bytes(&self) -> io::Result<u64>;
 }

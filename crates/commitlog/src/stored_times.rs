@@ -1,16 +1,21 @@
-//! When records were stored, where a clock was wrong. Owns the rules for that; never a clock.
+//! Estimates when records were stored if a clock was wrong.
 //!
 //! A record has the time that the clock of its leader showed. Two kinds of wrong clocks leave traces in a log:
 //!
-//! - One that was ahead, as after an empty battery, leaves records whose time is still to come. By that time they would not grow old for
-//!   years, and neither would the records behind them. So the next record gets the right time, in a new segment: within a segment
-//!   times strictly increase, from one to the next they may go back.
-//! - One that is behind shows a time that the log has passed. The next record goes on right behind the newest one.
+//! - A clock that was ahead, for example after a battery failed, leaves records with a time in the future. Going by
+//!   that time, these records and all later ones would not expire for years. So the next record gets the correct time
+//!   again, in a new segment. Times strictly increase within a segment, but they may go back from one segment to the
+//!   next.
+//! - A clock that is behind shows a time that the log has passed. The log cannot tell the two cases apart, so it goes
+//!   back to that time, too.
 //!
-//! A log cannot always tell the two apart, see [`next_time`]. So how old a record is does not depend on that: a record counts as
-//! stored at its own time only if no earlier record has a later time, and that time has come. Any other was stored before the next
-//! one that does count, or before a cleaning noticed it, which a checkpoint keeps in mind. A record may stay too long by that, and does
-//! not go too early.
+//! Correct clocks of two leaders differ a little. For a small difference the log does not go back: the next record
+//! gets a time directly after the newest one.
+//!
+//! The age of a record must not depend on which clock was wrong. A record counts as stored at its own time only if
+//! this time is not in the future and no earlier record has a later time. Any other record was stored before the next
+//! one that counts, or before a cleaning noticed the wrong time. A checkpoint stores the time of that cleaning. So a
+//! record may stay too long, but it is never removed too early.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,57 +27,55 @@ use crate::record::Record;
 use crate::segment::Segment;
 use crate::shared::segment_for;
 
-/// How far the clocks of two leaders may be apart.
+/// The largest expected difference between the clocks of two leaders. If the log is ahead of the clock by less, its
+/// times do not go back.
 pub(crate) const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 
-/// A log that is ahead of the clock by less goes on behind its newest time. A clock that takes local time for UTC is behind by up to 14
-/// hours until it is set, and looks the same.
-const AHEAD_MIN: Duration = Duration::from_secs(24 * 3600);
-
-/// The beginning of 2025, when there was no log of this format yet. A clock that shows an earlier time was not set since the machine
-/// started.
+/// The beginning of 2025. No log of this format is older. A clock that shows an earlier time was not set after the
+/// machine started.
 const RIGHT_TIME_MIN: Timestamp = Timestamp::from_nanos(1_735_689_600_000_000_000);
 
-/// Whether a record with this time was stored when the clock was wrong, or the clock is wrong now.
+/// Whether `time` is so far after `now` that the clock was wrong when the record was stored, or is wrong now.
 pub(crate) fn is_ahead(time: Timestamp, now: Timestamp) -> bool {
     time > now.plus(CLOCK_SKEW_MAX)
 }
 
-/// Whether a log with this newest time goes on from `now`, though that is earlier.
+/// Whether a log with this newest time continues from `now`, although `now` is earlier.
 pub(crate) fn goes_back(newest: Timestamp, now: Timestamp) -> bool {
-    now >= RIGHT_TIME_MIN && newest > now.plus(AHEAD_MIN)
+    now >= RIGHT_TIME_MIN && is_ahead(newest, now)
 }
 
-/// The time of the next record of a log with this newest time.
+/// The time of the next record, in a log with this newest time.
 pub(crate) fn next_time(newest: Option<Timestamp>, now: Timestamp) -> Timestamp {
     let newest = newest.filter(|newest| !goes_back(*newest, now));
     newest.map_or(now, |newest| now.max(newest.plus(Duration::from_nanos(1))))
 }
 
-/// When the records of a segment were stored at the latest.
+/// The latest times at which the records of a segment can have been stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StoredTimes {
-    /// The first one.
+    /// For the first record.
     pub(crate) first: Timestamp,
-    /// The newest one.
+    /// For the newest record.
     pub(crate) newest: Timestamp,
-    /// What has an earlier time was stored when the clock was behind.
+    /// Records with an earlier time than this were stored while the clock was behind.
     pub(crate) right_from: Timestamp,
 }
 
 impl StoredTimes {
-    /// When a record with this time was stored at the latest.
+    /// The latest time at which a record with this `time` can have been stored.
     pub(crate) fn of(&self, time: Timestamp) -> Timestamp {
         if time < self.right_from { self.newest } else { time.min(self.newest) }
     }
 
-    /// Whether the first record, which has this time, was stored when the clock was behind.
+    /// Whether the first record was stored while the clock was behind. `first` is its time.
     pub(crate) fn begins_behind(&self, first: Timestamp) -> bool {
         first < self.right_from
     }
 }
 
-/// When the records of each segment were stored at the latest, by the rules above; `None` for one without records.
+/// The latest times at which the records of each segment can have been stored, by the rules above. `None` for a
+/// segment without records.
 pub(crate) fn stored_times(segments: &[Arc<Segment>], now: Timestamp) -> Vec<Option<StoredTimes>> {
     let mut right_from = if now >= RIGHT_TIME_MIN { RIGHT_TIME_MIN } else { Timestamp::MIN };
     let own_times = segments.iter().map(|segment| {
@@ -89,7 +92,7 @@ pub(crate) fn stored_times(segments: &[Arc<Segment>], now: Timestamp) -> Vec<Opt
         let is_right = |time: Timestamp| time >= times.right_from && !is_ahead(time, now);
         let (is_first_right, is_newest_right) = (is_right(times.first), is_right(times.newest));
         let earliest = if is_first_right { times.first } else { times.right_from };
-        // A note from before that says only that the clock was behind when it was made.
+        // An earlier note only shows that the clock was behind when the note was made.
         let noted = Some(segment.stored_by()).filter(|noted| *noted >= earliest);
         latest =
             if is_newest_right { times.newest } else { noted.map_or(latest, |noted| latest.min(noted)).max(earliest) };
@@ -102,9 +105,10 @@ pub(crate) fn stored_times(segments: &[Arc<Segment>], now: Timestamp) -> Vec<Opt
     times
 }
 
-/// The time from which on the age of each segment counts when it is to be let go of; `None` for one without records.
+/// The time from which retention counts the age of each segment. `None` for a segment without records.
 ///
-/// What shows that a clock was behind stays as long as the records of that clock: without it, these would look old.
+/// A segment whose times prove that a later clock was behind is kept as long as the records of that clock. Without
+/// this proof, those records would look old.
 pub(crate) fn release_times(segments: &[Arc<Segment>], now: Timestamp) -> Vec<Option<Timestamp>> {
     let mut kept_for = None;
     let mut times: Vec<_> = segments
@@ -122,8 +126,9 @@ pub(crate) fn release_times(segments: &[Arc<Segment>], now: Timestamp) -> Vec<Op
     times
 }
 
-/// The time that a log goes on behind when it is opened. `noted` is what the checkpoint says, if nothing was appended since: another time
-/// than that of the newest record means that this one was stored when a clock was wrong, and noticed then.
+/// The time after which an opened log continues. `noted` is the newest time in the checkpoint, if nothing was
+/// appended since. If it differs from the time of the newest record, that record was stored while a clock was wrong,
+/// and `noted` is when this was noticed.
 pub(crate) fn newest_time(segments: &[Arc<Segment>], noted: Option<Timestamp>) -> Option<Timestamp> {
     let newest = segments.iter().rev().find_map(|segment| Some((segment, segment.times()?.1)));
     if let (Some((segment, newest)), Some(noted)) = (newest, noted)
@@ -135,10 +140,11 @@ pub(crate) fn newest_time(segments: &[Arc<Segment>], noted: Option<Timestamp>) -
 }
 
 impl LogView {
-    /// Whether a record of this log has outlived what its publisher said it is good for. Unlike [`Record::is_expired`] this holds for
-    /// records, too, that were stored when a clock was wrong.
+    /// Whether the time to live of a record of this log has passed. Unlike [`Record::is_expired`], this is also
+    /// correct for records that were stored while a clock was wrong.
     pub fn has_expired(&self, record: &Record, now: Timestamp) -> bool {
-        // Most records are good for ever, and none expires before it would by its own time, unless that is still to come.
+        // A shortcut for most records. They have no time to live, and no record expires earlier than by its own time,
+        // unless that time is in the future.
         if !record.is_expired(if is_ahead(record.time, now) { Timestamp::MAX } else { now }) {
             return false;
         }
@@ -162,7 +168,7 @@ mod tests {
         Timestamp::EPOCH.plus(Duration::from_secs(secs))
     }
 
-    /// Segments with a first and a newest record at these seconds; `None` = an empty one.
+    /// Segments whose first and newest records have these times in seconds. `None` = an empty segment.
     fn segments(times: &[Option<(u64, u64)>]) -> Vec<Arc<Segment>> {
         let with_times = |times: &Option<(u64, u64)>| {
             let segment = Segment::empty(Offset::ZERO);
@@ -226,10 +232,10 @@ mod tests {
     fn a_log_goes_back_only_to_a_time_that_a_right_clock_may_show() {
         let (newest, behind) = (RIGHT_TIME_MIN.plus(Duration::from_secs(9000 * HOUR)), Duration::from_nanos(1));
         let goes_on = newest.plus(behind);
-        for now in [Timestamp::EPOCH, at(30 * 365 * 24 * HOUR), newest.minus(AHEAD_MIN), newest] {
+        for now in [Timestamp::EPOCH, at(30 * 365 * 24 * HOUR), newest.minus(CLOCK_SKEW_MAX), newest] {
             assert_eq!(next_time(Some(newest), now), goes_on, "{now}");
         }
-        let right = newest.minus(AHEAD_MIN).minus(behind);
+        let right = newest.minus(CLOCK_SKEW_MAX).minus(behind);
         assert_eq!(next_time(Some(newest), right), right);
     }
 

@@ -1,6 +1,4 @@
-//! The newest batches of a log, kept in memory for readers near its end.
-//!
-//! Owns which batches are kept and how many bytes of them. Never the truth: what is not here is read from the files.
+//! The newest batches of a log, kept in memory for readers near its end. Readers get older batches from the files.
 
 use std::collections::VecDeque;
 
@@ -8,7 +6,7 @@ use liftbridge_types::Offset;
 
 use crate::batch::Batch;
 
-/// A bounded run of the newest batches, without gaps.
+/// The newest batches without gaps, limited in size.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
     batches: VecDeque<Batch>,
@@ -16,8 +14,8 @@ pub(crate) struct Tail {
 }
 
 impl Tail {
-    /// Adds the newest batch and lets go of the oldest ones beyond `bytes_max`. Returns the memory of one that nobody reads
-    /// any more, for building the next batch in.
+    /// Adds the newest batch and removes the oldest ones beyond `bytes_max`. If no reader uses the last removed
+    /// batch, its memory is returned for building the next one.
     pub(crate) fn push(&mut self, batch: Batch, bytes_max: usize) -> Option<Vec<u8>> {
         self.bytes += batch.bytes().len();
         self.batches.push_back(batch);
@@ -30,25 +28,25 @@ impl Tail {
         reusable.map(Vec::from)
     }
 
-    /// Bytes of the batches in it.
+    /// Total size of the batches in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Lets go of the batches that end at or before `end`: what is in the files there is newer.
+    /// Removes the batches that end at or before `end`, because the files have newer versions of them.
     pub(crate) fn let_go_before(&mut self, end: Offset) {
         while self.batches.front().is_some_and(|oldest| oldest.header().end_offset() <= end) {
             self.bytes -= self.batches.pop_front().map_or(0, |oldest| oldest.bytes().len());
         }
     }
 
-    /// Forgets everything.
+    /// Removes all batches.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }
 
-    /// The batches from the one that holds `start` on that begin before `end`, up to about `bytes_max` but at least one;
-    /// `None` when the one that holds `start` is not here.
+    /// Batches that begin before `end`, starting with the one that contains `start`. Returns at least one and up to
+    /// about `bytes_max` bytes. `None` if the batch that contains `start` is not in memory.
     pub(crate) fn read(&self, start: Offset, end: Offset, bytes_max: usize) -> Option<Vec<Batch>> {
         let first = self.batches.partition_point(|batch| batch.header().end_offset() <= start);
         let oldest = self.batches.front()?.header().base_offset;

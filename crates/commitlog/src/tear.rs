@@ -1,16 +1,21 @@
-//! Tells rot from torn writes by what stands in the file, where nothing vouches for it.
+//! Tells rot from torn writes by the bytes themselves, if no checkpoint, index or later batch shows that they were
+//! durable. It judges the bytes at the end of a log that do not verify.
 //!
-//! Owns the judgement of one stretch that does not verify at the end of a log; never what is done about it.
+//! A torn write does not change the places on the medium that it did not reach. A log file only grows, and truncating
+//! it frees its blocks, so these places read as zeros. A torn batch therefore either ends beyond the file, or its
+//! part in one of the sectors is all zeros. A batch that lies completely inside the file and has no such part was
+//! written completely, and has *rotted* since.
 //!
-//! A torn write leaves the medium as it was before where it did not arrive, and a log file is only ever appended to: what
-//! was never there reads as zeros, since a cut frees its blocks. So a torn batch either ends beyond the file, or one of the
-//! sectors it lies in has nothing but zeros of it. A batch that lies wholly inside the file and of which no sector's share
-//! is all zeros was written whole, and has *rotted* since. Example: A is synced and acknowledged, B is written, power cut. A bit
-//! of A's header flips, and of B only the second of its two sectors arrived. A's header with one bit put right says where A
-//! ends; no share of A is zeros, so A is rot and stays. B's first share is zeros, so B is a tear.
+//! Example: A is synced and acknowledged, then B is written, then the power fails. A bit in the header of A flips. Of
+//! B, only the second of its two sectors was written. After correcting one bit, the header of A shows where A ends.
+//! No part of A is all zeros, so A is rot and stays. The first part of B is all zeros, so B is torn.
 //!
-//! What cannot be told: a message with a whole sector of zeros in it that rots outside of its header, and rot that leaves zeros
-//! itself, or several wrong bits in a header that hide its magic, look like a torn write. They are taken for one, as everything was before: the same bytes may be a write that nobody was promised.
+//! Some rot looks like a torn write and is treated as one:
+//! - rot outside the header of a message that contains a whole sector of zeros,
+//! - rot that leaves zeros itself,
+//! - several wrong bits in a header that hide its magic.
+//!
+//! The same bytes could also be a write that was never acknowledged.
 
 use std::ops::Range;
 
@@ -22,54 +27,55 @@ use crate::batch_scanner::OFFSETS_IN_SEGMENT_MAX;
 use crate::error::LogError;
 use crate::storage::StorageFile;
 
-/// Bytes of a stretch of unknown make that are looked at together; a multiple of every sector's size.
+/// How many bytes of unknown structure are checked at once. A multiple of every sector size.
 const CHUNK_BYTES: u64 = 64 * 1024;
 
-/// A stretch of a log file in which no batch verifies.
+/// A part of a log file in which no batch verifies.
 #[derive(Clone, Debug)]
 pub(crate) struct Stretch<'a> {
     pub(crate) file: &'a dyn StorageFile,
-    /// The file's name, for errors.
+    /// The name of the file, for errors.
     pub(crate) file_name: &'a str,
-    /// Where it lies. It ends with the file, or where a good batch begins.
+    /// The position in the file. It ends at the end of the file or at the next valid batch.
     pub(crate) bytes: Range<u64>,
-    /// The offset good batches reach to before it.
+    /// The offset after the last valid batch before it.
     pub(crate) expected: Offset,
     /// The newest epoch before it.
     pub(crate) newest_epoch: LeaderEpoch,
 }
 
-/// What a stretch is.
+/// The result for a stretch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Judgement {
-    /// The offset up to which what was written whole reaches.
+    /// The offset after the last batch that was written completely.
     pub(crate) rotten_end: Offset,
-    /// The first thing behind it that may be torn.
+    /// The first bytes after that which may be torn.
     pub(crate) tear: Option<Tear>,
 }
 
-/// What looks like a torn write.
+/// Bytes that look like a torn write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tear {
-    /// Where it begins.
+    /// Position of the first byte in the file.
     pub(crate) file_position: u64,
-    /// Whether nothing but zeros stands where its header should: what a medium shows for a page that was never written.
+    /// Whether the place of the header is all zeros, as in a page that was never written.
     pub(crate) zeroed: bool,
 }
 
 impl Stretch<'_> {
-    /// Judges batch by batch, as long as it is known where they end.
+    /// Judges one batch after another, as long as it is known where each one ends.
     pub(crate) fn judge(&self) -> Result<Judgement, LogError> {
         let Self { bytes, newest_epoch, .. } = self;
         let (mut position, mut epoch) = (bytes.start, *newest_epoch);
-        // The least offset the next batch can have, and the one it most likely has.
+        // The lowest possible and the most likely offset of the next batch.
         let (mut base_min, mut rotten_end) = (self.expected, self.expected);
         while position < bytes.end {
             let header = self.read(position..position.saturating_add(HEADER_BYTES as u64))?;
             let Some(part) = mended_leader_part(&header) else {
-                // After a failed sync, what is appended next may come into a sector of which the beginning was forgotten.
+                // After a failed sync, the medium may have lost the beginning of the sector to which the next append
+                // goes.
                 let leader_part = header.get(..LEADER_PART_BYTES).filter(|part| !has_lost_sector(part, position));
-                // What does not even begin as a batch does was never one of this log's.
+                // Bytes without the magic were never a batch of this log.
                 let is_whole = header.len() == HEADER_BYTES
                     && header.starts_with(&MAGIC)
                     && leader_part.is_some()
@@ -94,12 +100,12 @@ impl Stretch<'_> {
         }
         Ok(Judgement { rotten_end, tear: None })
     }
-    /// Whether a batch that begins at `position` ends within the stretch.
+    /// Whether a batch that starts at `position` ends within the stretch.
     fn holds(&self, position: u64, part: LeaderPart) -> bool {
         position.saturating_add(u64::from(part.bytes)) <= self.bytes.end
     }
 
-    /// Whether a sector's share from `position` on is all zeros.
+    /// Whether the part of any sector from `position` on is all zeros.
     fn has_lost_sector(&self, mut position: u64) -> Result<bool, LogError> {
         while position < self.bytes.end {
             let next = (position / CHUNK_BYTES + 1).saturating_mul(CHUNK_BYTES);
@@ -111,7 +117,7 @@ impl Stretch<'_> {
         Ok(false)
     }
 
-    /// The bytes in `range`, as far as the stretch and the longest batch go.
+    /// Reads the bytes in `range`, up to the end of the stretch and the maximum size of a batch.
     fn read(&self, range: Range<u64>) -> Result<Vec<u8>, LogError> {
         let count = range.end.min(self.bytes.end).saturating_sub(range.start).min(u64::from(BATCH_BYTES_MAX));
         let mut bytes = vec![0; usize::try_from(count).expect("a batch fits memory")];

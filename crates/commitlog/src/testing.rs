@@ -1,5 +1,5 @@
-//! What tests of the log on a damaged or failing volume share: small segments, records that say their offset, and a survey
-//! of what both readers find.
+//! Helpers for tests of a log on a damaged or failing volume: small segments, records that contain their offset, and
+//! a check that both readers find the same.
 
 use std::ops::ControlFlow;
 
@@ -29,12 +29,12 @@ pub(crate) fn append(log: &mut CommitLog, epoch: u64) {
     let _ = log.append(&mut builder, LeaderEpoch::new(epoch), Timestamp::EPOCH);
 }
 
-/// One pass of compaction, from its beginning to its end; `None` when there is nothing to do.
+/// Runs a complete compaction. `None` if there is nothing to do.
 pub(crate) fn compact(log: &mut CommitLog, high_watermark: u64) -> Option<CompactionTotals> {
     compact_at(log, Timestamp::MAX, high_watermark)
 }
 
-/// The same at that time.
+/// Runs a complete compaction at the time `now`.
 pub(crate) fn compact_at(log: &mut CommitLog, now: Timestamp, high_watermark: u64) -> Option<CompactionTotals> {
     let mut compaction = log.begin_compaction(now, Offset::new(high_watermark))?;
     loop {
@@ -45,7 +45,7 @@ pub(crate) fn compact_at(log: &mut CommitLog, now: Timestamp, high_watermark: u6
     }
 }
 
-/// Offsets that can be read, and those reported as damaged, by both readers.
+/// The readable offsets and the damaged ones, as both readers report them.
 pub(crate) fn survey(log: &CommitLog) -> (Vec<u64>, Vec<u64>) {
     let (mut good, mut bad) = (Vec::new(), Vec::new());
     let mut reader = log.view().reader(Offset::ZERO);

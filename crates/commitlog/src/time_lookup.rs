@@ -1,11 +1,11 @@
-//! Turning a time into an offset. Owns both look-ups of the behaviour spec, section 9.7; never a clock.
+//! Finds the offset that belongs to a time.
 //!
-//! Times strictly increase, so one comparison finds the segment, the index finds the block, and a short walk finds the record. A
-//! damaged stretch that may hold the record sought is not stepped over: the answer is then all of it, so that a reader from or up to
-//! there, in either direction, can be told of the damage.
+//! Times strictly increase. So one comparison finds the segment, the index finds the block, and a short scan finds
+//! the record. If damage may hide the record, the result is the whole damaged range. A reader that starts or ends
+//! there can then report the damage.
 //!
-//! Where a clock was set back, times go back from one segment to the next, see [`crate::stored_times`]. Then each run of segments with
-//! increasing times is looked at by itself.
+//! If a clock was set back, times can go back from one segment to the next: see [`crate::stored_times`]. The look-up
+//! then treats each run of segments with increasing times separately.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use crate::reader::{ForwardReader, LogView};
 use crate::segment::Segment;
 use crate::stored_times::{StoredTimes, is_ahead, stored_times};
 
-/// Bytes read at once while walking to the record sought.
+/// Bytes read at once while scanning for the record.
 const WALK_BYTES: usize = 64 * 1024;
 
 impl LogView {
-    /// Where the first record below `end` stored at or after `time` is: one offset, or the damage that may hold it; `None` when
-    /// there is none.
+    /// The offset of the first record before `end` that was stored at or after `time`. The range covers this record,
+    /// or the damage that may hide it. `None` if there is no such record.
     ///
     /// # Errors
     /// When the log cannot be read.
@@ -31,8 +31,9 @@ impl LogView {
         self.first_at_or_after_by_clock(time, end, Timestamp::MAX)
     }
 
-    /// The same at the time `now`: a record whose time lies ahead of that was stored when a clock was wrong, and counts as stored when
-    /// the next one was, see [`CommitLog::note_time_ahead`](crate::CommitLog::note_time_ahead).
+    /// Like [`LogView::first_at_or_after`], but corrects times from wrong clocks with the current time `now`. A
+    /// record whose time is after `now` was stored while a clock was wrong. It counts as stored at the time of the
+    /// next record with a correct time. See [`CommitLog::note_time_ahead`](crate::CommitLog::note_time_ahead).
     ///
     /// # Errors
     /// When the log cannot be read.
@@ -42,10 +43,12 @@ impl LogView {
         end: Offset,
         now: Timestamp,
     ) -> Result<Option<Range<Offset>>, TimeLookupError> {
-        // Only records with such a time can be meant.
+        // A caller that asks for a time after `now` can only mean records with such a time, so no times are
+        // corrected.
         let now = if is_ahead(time, now) { Timestamp::MAX } else { now };
         for run in runs(&self.shared.segments(), now) {
-            // What a clock stamped that was behind may have been stored after `time`, and must not be missed.
+            // Records from a clock that was behind may have been stored after `time`. Start with the first of them,
+            // so that none is missed.
             let is_missed = self.behind_until(&run)?.is_some_and(|until| until >= time);
             let sought = if is_missed { Timestamp::MIN } else { time };
             match self.turn(&run, sought, end)? {
@@ -58,16 +61,18 @@ impl LogView {
         Ok(None)
     }
 
-    /// Where the last record below `end` stored at or before `time` is: one offset, or the damage that may hold it. Never empty.
+    /// The offset of the last record before `end` that was stored at or before `time`. The range covers this record,
+    /// or the damage that may hide it. It is never empty.
     ///
     /// # Errors
-    /// [`TimeLookupError::Empty`] when there is no record below `end`, [`TimeLookupError::BeforeBeginning`] when they are all
-    /// later; else when the log cannot be read.
+    /// [`TimeLookupError::Empty`] when there is no record before `end`. [`TimeLookupError::BeforeBeginning`] when all
+    /// of them are later. Otherwise when the log cannot be read.
     pub fn last_at_or_before(&self, time: Timestamp, end: Offset) -> Result<Range<Offset>, TimeLookupError> {
         self.last_at_or_before_by_clock(time, end, Timestamp::MAX)
     }
 
-    /// The same at the time `now`, see [`LogView::first_at_or_after_by_clock`].
+    /// Like [`LogView::last_at_or_before`], but corrects times from wrong clocks: see
+    /// [`LogView::first_at_or_after_by_clock`].
     ///
     /// # Errors
     /// As [`LogView::last_at_or_before`].
@@ -99,7 +104,7 @@ impl LogView {
         };
         let later = match later {
             Some(Turn::Damage(offsets)) => {
-                // After a record of this very time all are later.
+                // If the record before the damage has exactly this time, all records after it are later.
                 let exact = self.last_below(offsets.start)?.filter(|last| last.time == Some(time));
                 return Ok(LastOfRun::Found(exact.map_or(offsets, |last| last.offsets)));
             }
@@ -114,10 +119,11 @@ impl LogView {
         })
     }
 
-    /// When the first record of a run was stored at the latest, if a clock stamped it that was behind.
+    /// If the first record of the run comes from a clock that was behind: the latest time at which it can have been
+    /// stored.
     fn behind_until(&self, run: &Run) -> Result<Option<Timestamp>, ReadError> {
         let Some(stored) = run.behind else { return Ok(None) };
-        // The clock may have been set while the segment was written to.
+        // The clock may have been corrected while the segment was written.
         let next = self.turn(run, stored.right_from, run.end())?;
         Ok(Some(match next {
             Some(Turn::Record { time, .. }) => stored.first.min(time),
@@ -125,17 +131,18 @@ impl LogView {
         }))
     }
 
-    /// Where the records of a run below `end` become as late as `time`.
+    /// Finds the place before `end` where the records of a run reach `time`.
     fn turn(&self, run: &Run, time: Timestamp, end: Offset) -> Result<Option<Turn>, ReadError> {
         let (start, end) = (self.start_of_walk(run, time), end.min(run.end()));
         if start >= end { Ok(None) } else { find_turn(&mut self.reader(start), time, end) }
     }
 
-    /// An offset at or before the first record of a run stored at or after `time`, damaged ones included.
+    /// An offset at or before the first record of the run that was stored at or after `time`. That record may be
+    /// damaged.
     fn start_of_walk(&self, run: &Run, time: Timestamp) -> Offset {
         let holds = |segment: &Arc<Segment>| segment.times().is_some_and(|(_, newest)| newest >= time);
         let late = run.segments.iter().position(holds).unwrap_or(run.segments.len());
-        // What is damaged at the end of a segment may be later than anything the segment is known to hold.
+        // Damaged records at the end of a segment may be later than all readable records of the segment.
         let earlier = run.segments.iter().take(late).rev();
         let back = earlier.take_while(|segment| may_be_later_than_known(segment)).count();
         let Some(segment) = run.segments.get(late.saturating_sub(back)) else { return run.end() };
@@ -143,7 +150,7 @@ impl LogView {
         segment.base().plus(delta).max(self.log_start())
     }
 
-    /// The last offset below `end` that holds a record, or the damage that is there.
+    /// The offset of the last record before `end`, or the damaged range there.
     fn last_below(&self, end: Offset) -> Result<Option<Last>, ReadError> {
         let mut reader = self.reverse_reader(end);
         loop {
@@ -157,7 +164,7 @@ impl LogView {
             if batches.is_empty() {
                 return Ok(None);
             }
-            // Compaction may have left nothing of the first.
+            // Compaction may have removed all records of the first batch.
             let last_of = |batch: &Batch| {
                 let records = batch.records().map_while(Result::ok);
                 records.take_while(|record| record.offset < bound).last().filter(|last| last.offset >= self.log_start())
@@ -170,13 +177,14 @@ impl LogView {
     }
 }
 
-/// Segments of a log, one behind the other, in which times increase.
+/// Consecutive segments with increasing times.
 struct Run {
     segments: Vec<Arc<Segment>>,
-    /// The time of its newest record, and when that was stored.
+    /// The time of the newest record. `stored_by` is the latest time at which it can have been stored.
     newest_time: Timestamp,
     stored_by: Timestamp,
-    /// When the records of its first segment were stored, if it begins with what a clock stamped that was behind.
+    /// When the records of the first segment were stored, if that segment begins with records from a clock that was
+    /// behind.
     behind: Option<StoredTimes>,
 }
 
@@ -190,7 +198,7 @@ impl Run {
     }
 }
 
-/// The runs of a log, ascending: one, unless a clock was set back.
+/// The runs of a log, ascending. There is only one unless a clock was set back.
 fn runs(segments: &[Arc<Segment>], now: Timestamp) -> Vec<Run> {
     let mut runs: Vec<Run> = Vec::new();
     let is_corrected = now < Timestamp::MAX;
@@ -215,32 +223,32 @@ fn runs(segments: &[Arc<Segment>], now: Timestamp) -> Vec<Run> {
 
 /// The last record of a run at or before a time.
 enum LastOfRun {
-    /// This one, or damage that may hold it.
+    /// The offset of this record, or the damage that may hide it.
     Found(Range<Offset>),
-    /// There are records, and all are later.
+    /// The run has records, but all of them are later.
     AllLater,
     Empty,
 }
 
-/// The place in a log from which on records are as late as a time.
+/// The place in a log where records reach a time.
 enum Turn {
-    /// At this record, and at no earlier one.
+    /// The first record with this time or a later one.
     Record { offset: Offset, time: Timestamp },
-    /// Somewhere in these offsets, which cannot be read, or right after them.
+    /// In this damaged range or directly after it.
     Damage(Range<Offset>),
 }
 
-/// What is right below an end.
+/// The last entry before an offset.
 struct Last {
-    /// A record's, or a damaged stretch.
+    /// The offset of a record, or a damaged range.
     offsets: Range<Offset>,
-    /// When its record was stored; `None` when that cannot be read.
+    /// The time of the record. `None` for a damaged range.
     time: Option<Timestamp>,
 }
 
-/// Walks from `reader` on to where records below `end` become as late as `time`.
+/// Reads from `reader` until the records before `end` reach `time`.
 fn find_turn(reader: &mut ForwardReader, time: Timestamp, end: Offset) -> Result<Option<Turn>, ReadError> {
-    // Damaged since the last record that was read.
+    // The damage since the last readable record.
     let mut damaged: Option<Range<Offset>> = None;
     loop {
         let from = reader.next_offset();
@@ -259,7 +267,7 @@ fn find_turn(reader: &mut ForwardReader, time: Timestamp, end: Offset) -> Result
         let in_range = records.filter(|record| record.offset >= from).take_while(|record| record.offset < end);
         for record in in_range {
             match damaged.take() {
-                // Before a record of this very time all are earlier.
+                // If the record after the damage has exactly this time, all records before it are earlier.
                 Some(offsets) if record.time > time => return Ok(Some(Turn::Damage(offsets))),
                 _ if record.time >= time => {
                     return Ok(Some(Turn::Record { offset: record.offset, time: record.time }));
@@ -270,7 +278,8 @@ fn find_turn(reader: &mut ForwardReader, time: Timestamp, end: Offset) -> Result
     }
 }
 
-/// Whether nothing is known of the times in a segment, or its last offsets were found damaged when it was opened.
+/// Whether the segment may hold later records than its known times say: no times are known, or its last offsets were
+/// found damaged when it was opened.
 fn may_be_later_than_known(segment: &Segment) -> bool {
     let extent = segment.extent();
     extent.times.is_none() || extent.damaged.last().is_some_and(|range| range.end >= extent.end)

@@ -1,4 +1,5 @@
-//! Who is let into the cluster. Pure: a decision from what is agreed on and what the server says of itself.
+//! Decides whether a server may join the cluster, from the committed state and what the server reports. All functions
+//! are pure.
 
 use std::ops::RangeInclusive;
 
@@ -8,44 +9,44 @@ use thiserror::Error;
 use crate::cluster_state::ClusterState;
 use crate::node_id::{DirectoryId, RaftId};
 
-/// A server asks to be let into the cluster.
+/// A server's request to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
-    /// The broker it is.
+    /// The server's broker id.
     pub broker: BrokerId,
     /// Its data directory.
     pub directory: DirectoryId,
-    /// Where the others reach it.
+    /// The address where other servers reach it.
     pub peer_address: String,
     /// The cluster it belongs to, if it knows.
     pub cluster_id: Option<String>,
-    /// Raft's number for its data directory, if a cluster gave it one.
+    /// Its raft id, if a cluster gave it one.
     pub raft_id: Option<RaftId>,
     /// The feature levels it understands.
     pub feature_levels: RangeInclusive<u32>,
 }
 
-/// A server is a member.
+/// The answer to a server that is a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Admitted {
-    /// Raft's number for its data directory.
+    /// Its raft id.
     pub raft_id: RaftId,
-    /// The cluster.
+    /// The cluster's id.
     pub cluster_id: String,
-    /// The other members that can be reached, and where.
+    /// The other members and their addresses, without those that have no address.
     pub peers: Vec<(BrokerId, String)>,
 }
 
-/// A server is not let in. Each text is one line that says what to do.
+/// The reasons for refusing a server. Each text is one line and says what to do.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum JoinRefusal {
     /// It belongs to another cluster.
     #[error("this is cluster `{ours}`, and its data belongs to another one: join with an empty data directory")]
     OtherCluster {
-        /// The cluster it asked.
+        /// The cluster that refuses it.
         ours: String,
     },
-    /// A member of that id has another data directory.
+    /// A member with this id has another data directory.
     #[error(
         "`{id}` is a member with another data directory: if that one is lost for ever, run `liftbridge-admin cluster remove \
          {id}` first; if not, start the server with it, or under another id"
@@ -54,7 +55,7 @@ pub enum JoinRefusal {
         /// The id.
         id: BrokerId,
     },
-    /// It does not understand what the cluster has agreed to use.
+    /// The server does not support the cluster's feature level.
     #[error(
         "the cluster is at feature level {agreed}, this server understands {least} to {most}: run another version of it"
     )]
@@ -68,25 +69,25 @@ pub enum JoinRefusal {
     },
 }
 
-/// Whether the server was a member and is none any more. Said by whoever knows it, not only by the controller: numbers are not
-/// given twice, so what was removed as of any state is removed for ever.
+/// Whether the server was a member and was removed. Any server that knows it may answer this, not only the
+/// controller: no raft id is given out twice, so a server that was removed in any state stays removed.
 pub(crate) fn was_removed(state: &ClusterState, join: &Join) -> bool {
     let was_let_in = |id: RaftId| state.nodes.iter().len() > 0 && id <= state.nodes.last_id();
     join.cluster_id.as_ref() == Some(&state.cluster_id)
         && join.raft_id.is_some_and(|id| was_let_in(id) && state.nodes.get(id).is_none())
 }
 
-/// What is to be done about a request.
+/// The decision about a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// It is a member already.
+    /// The server is a member already.
     Member(RaftId),
-    /// It becomes one, under this number.
+    /// Add the server under this raft id.
     Add(RaftId),
-    /// It must not become one.
+    /// Refuse the server.
     Refuse(JoinRefusal),
-    /// Not at the moment: the cluster is about to agree on its founder, on a higher feature level, or to let the server's
-    /// former self go.
+    /// The server must ask again. The founder is not registered yet, a higher feature level is about to be reached,
+    /// or the server's former data directory is still being removed.
     Later,
 }
 
@@ -107,7 +108,7 @@ pub(crate) fn admission(state: &ClusterState, join: &Join) -> Admission {
         None if state.brokers.get(&join.broker).is_some() => {
             Admission::Refuse(JoinRefusal::IdTaken { id: join.broker.clone() })
         }
-        // The founder comes first.
+        // The founder must register first.
         None if agreed < 2 || state.nodes.iter().len() == 0 => Admission::Later,
         None => Admission::Add(state.nodes.last_id().next()),
     }
@@ -154,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_removed_is_told_so_and_nobody_else_is() {
+    fn only_a_server_that_was_removed_is_told_so() {
         let mut cluster = Cluster::of(3);
         cluster.fence("2");
         cluster.done(crate::Command::RemoveBroker(crate::RemoveBroker { id: broker("2"), forced: false }));

@@ -1,4 +1,4 @@
-//! The agreed state as readers and raft's thread share it. Owns that state and index go together; never what either means.
+//! The committed state, shared between raft's thread and readers, with the index that belongs to it.
 
 use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
 
@@ -12,28 +12,28 @@ struct Agreed {
     index: LogIndex,
 }
 
-/// The state everybody reads and only raft's thread changes.
+/// The state that all threads read and only raft's thread changes.
 #[derive(Debug)]
 pub(crate) struct AgreedState(RwLock<Agreed>);
 
 impl AgreedState {
-    /// The state that contains everything up to `index`.
+    /// Shares a state that contains all entries up to `index`.
     pub(crate) fn new(state: ClusterState, index: LogIndex) -> Self {
         Self(RwLock::new(Agreed { state, index }))
     }
 
-    /// The state. Nothing is applied while the answer is held.
+    /// The state. No entry is applied while the caller holds the returned guard.
     pub(crate) fn read(&self) -> MappedRwLockReadGuard<'_, ClusterState> {
         RwLockReadGuard::map(self.0.read(), |agreed| &agreed.state)
     }
 
-    /// What `look` finds in the state, and the last entry that state contains.
+    /// Calls `look` with the state. Returns its result and the last entry in the state.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&ClusterState) -> T) -> (LogIndex, T) {
         let agreed = self.0.read();
         (agreed.index, look(&agreed.state))
     }
 
-    /// Changes the state by what stands at `index`, but for its digest.
+    /// Applies the entry at `index` to the state by calling `change`.
     pub(crate) fn change<T>(&self, index: LogIndex, change: impl FnOnce(&mut ClusterState) -> T) -> T {
         let mut agreed = self.0.write();
         agreed.index = index;

@@ -1,5 +1,5 @@
-//! What each command does to the agreed state, one file per noun. Owns the meaning of commands and when they are rejected;
-//! never their order.
+//! What each command does to the committed state, and when it is rejected. Each file handles the commands for one
+//! kind of object.
 
 mod activity;
 mod brokers;

@@ -1,35 +1,37 @@
-//! Which member of a consumer group reads which partition. Pure: from who reads which streams, how many partitions those have
-//! and who read them so far; nothing else.
+//! Assigns the partitions of streams to the members of a consumer group. The functions are pure: the result depends
+//! only on which member reads which streams, how many partitions those have, and the assignment so far.
 //!
-//! - *Even* over all streams: no partition could go to another member who reads its stream and has at least two less, nor could
-//!   it by way of others who pass on one of theirs.
-//! - *Sticky*: who reads a partition keeps it unless evenness wants it elsewhere (Kafka KIP-54). Partitions that nobody reads any
-//!   more are given out first, and the rest moves by the shortest ways. Among members who read the same streams these are the fewest
-//!   moves there can be.
+//! - *Even* over all streams: no partition could move to a member that reads its stream and has at least two
+//!   partitions less, neither directly nor through a chain of members that each pass on one partition.
+//! - *Sticky*: a member keeps its partitions unless they must move to make the assignment even (Kafka KIP-54).
+//!   Partitions without a reader are given out first. The others then move along the shortest chains. If all members
+//!   read the same streams, this is the smallest possible number of moves.
 //!
-//! Members and partitions are an optimal semi-matching (Harvey et al., 2006): it is one when no *cost-reducing way* is left, from a
-//! member to one with at least two less. Worked example: `a` reads `s` and has four partitions of it, `b` reads `s` and `t` and has
-//! two of `t`, `c` reads `t` and has none. `c` cannot read `s`, so it gets one from `b`, who gets one from `a`.
+//! This is an optimal semi-matching of members and partitions (Harvey et al., 2006). It is optimal when no
+//! *cost-reducing path* is left: a chain from a member to another one that has at least two partitions less. Worked
+//! example: `a` reads `s` and has four partitions of it. `b` reads `s` and `t` and has two partitions of `t`. `c`
+//! reads `t` and has none. `c` cannot read `s`, so it gets a partition of `t` from `b`, and `b` gets one of `s` from
+//! `a`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use liftbridge_types::{ConsumerId, PartitionId, StreamName};
 
-/// Who reads which partition. Streams that nobody reads are not in it.
+/// The reader of each partition. Streams without a reader are not included.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Assignment {
-    /// By the partition's number.
+    /// The readers of each stream, indexed by partition number.
     readers: BTreeMap<StreamName, Vec<ConsumerId>>,
 }
 
 impl Assignment {
-    /// Who reads the partition.
+    /// The member that reads the partition.
     pub fn reader(&self, stream: &str, partition: PartitionId) -> Option<&ConsumerId> {
         self.readers.get(stream)?.get(usize::try_from(partition.get()).ok()?)
     }
 
-    /// What the consumer reads: streams by name with their partitions, ascending.
+    /// The partitions the consumer reads, ascending, by stream name.
     pub fn of(&self, consumer: &ConsumerId) -> impl Iterator<Item = (&StreamName, Vec<PartitionId>)> {
         self.readers.iter().filter_map(move |(stream, readers)| {
             let numbered = (0..).filter_map(PartitionId::new).zip(readers);
@@ -43,18 +45,19 @@ impl Assignment {
         self.readers.keys()
     }
 
-    /// Every stream that is read, by name, with who reads each of its partitions.
+    /// Every stream that is read, by name, with the reader of each of its partitions.
     pub(crate) fn streams(&self) -> impl ExactSizeIterator<Item = (&StreamName, &[ConsumerId])> {
         self.readers.iter().map(|(stream, readers)| (stream, &**readers))
     }
 
-    /// The assignment with these readers of a stream's partitions.
+    /// Sets the readers of a stream's partitions.
     pub(crate) fn insert(&mut self, stream: StreamName, readers: Vec<ConsumerId>) {
         self.readers.insert(stream, readers);
     }
 }
 
-/// Assigns every partition of the streams that `members` read. A stream without partitions is one that does not exist.
+/// Assigns every partition of the streams that `members` read. A partition count of 0 means that the stream does not
+/// exist.
 pub(crate) fn assign<'a>(
     members: impl IntoIterator<Item = (&'a ConsumerId, &'a BTreeSet<StreamName>)>,
     partition_count: impl Fn(&StreamName) -> u32,
@@ -67,20 +70,21 @@ pub(crate) fn assign<'a>(
     balance.into_assignment()
 }
 
-/// An assignment being made.
+/// An assignment in progress.
 ///
-/// Invariant: members and streams name each other by positions in these two lists, which never change their length.
+/// Invariant: members and streams refer to each other by their positions in these two lists. The lists never change
+/// their length.
 struct Balance<'a> {
-    /// By id.
+    /// Sorted by id.
     members: Vec<Reader<'a>>,
-    /// By name.
+    /// Sorted by name.
     streams: Vec<Shared<'a>>,
 }
 
 struct Reader<'a> {
     id: &'a ConsumerId,
     streams: Vec<usize>,
-    /// How many partitions it has, of all streams.
+    /// How many partitions it has, over all streams.
     load: usize,
 }
 
@@ -88,13 +92,13 @@ struct Shared<'a> {
     name: &'a StreamName,
     partition_count: u32,
     members: Vec<usize>,
-    /// Who has which partitions, of those who have any. Those that came last are given away first.
+    /// The partitions of each member that has any. The partition a member got last is the first to be given away.
     held: BTreeMap<usize, Vec<u32>>,
 }
 
-/// One partition of a stream goes from one member to another.
+/// Moves one partition of a stream from one member to another.
 #[derive(Clone, Copy)]
-struct Handover {
+struct Transfer {
     stream: usize,
     from: usize,
     to: usize,
@@ -128,7 +132,8 @@ impl<'a> Balance<'a> {
         Self { members, streams }
     }
 
-    /// Leaves every partition with who has it and still reads its stream; the others, by stream.
+    /// Leaves every partition with its reader if that member still reads the stream. Returns the other partitions, by
+    /// stream.
     fn keep(&mut self, so_far: &Assignment) -> Vec<Vec<u32>> {
         let positions: BTreeMap<&ConsumerId, usize> =
             self.members.iter().enumerate().map(|(position, member)| (member.id, position)).collect();
@@ -152,7 +157,7 @@ impl<'a> Balance<'a> {
         orphans
     }
 
-    /// Gives each of these partitions to the member that reads its stream and has least.
+    /// Gives each of these partitions to the member with the fewest partitions among those that read its stream.
     fn give_out(&mut self, orphans: &[Vec<u32>]) {
         for (stream, orphans) in self.streams.iter_mut().zip(orphans).filter(|(_, orphans)| !orphans.is_empty()) {
             let loads = stream.members.iter().map(|member| Reverse((self.members[*member].load, *member)));
@@ -167,10 +172,11 @@ impl<'a> Balance<'a> {
         }
     }
 
-    /// Hands partitions on until no member could give one away to one with at least two less.
+    /// Moves partitions until no member could give one to a member that has at least two less.
     ///
-    /// The poorest member gets what can reach it. When nothing can, then whoever could give it something has one more at most, and
-    /// so has whoever could give *those* something: all of them are done, and need not be looked at again.
+    /// Each round looks for a partition for the member with the fewest. If none can reach it, every member that could
+    /// give it one, directly or through others, has at most one partition more. All of these members are then done
+    /// and need no further look.
     fn even_out(&mut self) {
         let mut open: BTreeSet<(usize, usize)> =
             self.members.iter().enumerate().map(|(position, member)| (member.load, position)).collect();
@@ -181,7 +187,7 @@ impl<'a> Balance<'a> {
                     for handover in way {
                         open.remove(&(self.members[handover.from].load, handover.from));
                         open.remove(&(self.members[handover.to].load, handover.to));
-                        self.hand_over(handover);
+                        self.transfer(handover);
                         open.insert((self.members[handover.from].load, handover.from));
                         open.insert((self.members[handover.to].load, handover.to));
                     }
@@ -196,7 +202,7 @@ impl<'a> Balance<'a> {
         }
     }
 
-    fn hand_over(&mut self, Handover { stream, from, to }: Handover) {
+    fn transfer(&mut self, Transfer { stream, from, to }: Transfer) {
         let held = &mut self.streams[stream].held;
         let Some(given) = held.get_mut(&from) else { return };
         let Some(partition) = given.pop() else { return };
@@ -208,11 +214,12 @@ impl<'a> Balance<'a> {
         self.members[to].load += 1;
     }
 
-    /// The shortest way for a partition from a member that has at least two more to `poorest`, and of the equally short ones that
-    /// from the richest; or else everybody who could give it something, by whatever way.
-    fn shortest_way_to(&self, poorest: usize, done: &[bool]) -> Result<Vec<Handover>, Vec<usize>> {
+    /// The shortest chain of moves that brings a partition to `poorest` from a member with at least two more. Among
+    /// equally short chains, the one from the member with the most partitions. If there is none, returns all members
+    /// that could give `poorest` a partition, directly or through others.
+    fn shortest_way_to(&self, poorest: usize, done: &[bool]) -> Result<Vec<Transfer>, Vec<usize>> {
         let rich = self.members[poorest].load + 2;
-        let mut next_on_way: Vec<Option<Handover>> = vec![None; self.members.len()];
+        let mut next_on_way: Vec<Option<Transfer>> = vec![None; self.members.len()];
         let mut seen = vec![false; self.streams.len()];
         let mut reached = vec![poorest];
         let mut takers = vec![poorest];
@@ -225,7 +232,7 @@ impl<'a> Balance<'a> {
                     }
                     for &from in self.streams[stream].held.keys() {
                         if from != poorest && !done[from] && next_on_way[from].is_none() {
-                            next_on_way[from] = Some(Handover { stream, from, to });
+                            next_on_way[from] = Some(Transfer { stream, from, to });
                             givers.push(from);
                         }
                     }

@@ -1,8 +1,7 @@
-//! Which leaderships are to go back to the replicas that were meant to have them: the first of each partition. Pure.
+//! Finds partitions whose leadership should go back to the preferred leader, the first replica.
 //!
-//! Each leader gives back its own, since only it can do so at a moment when nothing is under way.
-//!
-//! Gently: a few each time, so that a broker that comes back is not handed everything at once.
+//! Each leader gives back its own leaderships, because only the leader knows a moment when no write is under way. It
+//! gives back a few at a time, so that a broker that comes back does not get all of them at once.
 
 use liftbridge_types::BrokerId;
 
@@ -10,11 +9,11 @@ use crate::cluster_state::ClusterState;
 use crate::command::{MoveLeader, PartitionName};
 use crate::state::{Brokers, Partition, Stream, Streams};
 
-/// The most leaderships that are given back at once; it is done once a second at most.
+/// The most leaderships that are given back at once. This happens once a second at most.
 pub(crate) const MOVES_AT_ONCE_MAX: usize = 32;
 
 impl ClusterState {
-    /// The next leaderships that this broker is to give back, 32 at most.
+    /// The next leaderships that this broker should give back, 32 at most.
     pub fn strayed_leaderships(&self, leader: &BrokerId) -> Vec<MoveLeader> {
         let moves = self.streams.iter().flat_map(|stream| {
             let led = stream.numbered_partitions().filter(|(_, partition)| partition.leader.as_ref() == Some(leader));
@@ -28,7 +27,7 @@ impl ClusterState {
     }
 }
 
-/// The partitions nobody leads and that an unclean election would give a leader, as many as are decided on at once.
+/// The partitions without a leader for which an unclean election would find one, as many as are decided at once.
 pub(crate) fn leaderless<'a>(streams: &'a Streams, brokers: &'a Brokers) -> impl Iterator<Item = PartitionName> + 'a {
     let named = move |stream: &'a std::sync::Arc<Stream>| {
         stream.numbered_partitions().filter_map(move |(id, partition)| {
@@ -40,7 +39,7 @@ pub(crate) fn leaderless<'a>(streams: &'a Streams, brokers: &'a Brokers) -> impl
     streams.iter().flat_map(named).take(MOVES_AT_ONCE_MAX)
 }
 
-/// The replica that should lead instead of the one that does, if it can.
+/// The preferred leader, if another replica leads and the preferred one can.
 fn strayed_from<'a>(partition: &'a Partition, brokers: &Brokers) -> Option<&'a BrokerId> {
     let preferred = partition.replicas.first()?;
     let leader = partition.leader.as_ref()?;
@@ -55,7 +54,7 @@ mod tests {
     use crate::command::{Command, PreferLeader};
     use crate::rejection::Rejection;
 
-    /// What broker 2 has to give back.
+    /// The leaderships that broker 2 should give back.
     fn moves(cluster: &Cluster) -> Vec<Command> {
         let moves = cluster.state.strayed_leaderships(&BrokerId::new("2").unwrap());
         moves.into_iter().map(Command::MoveLeader).collect()
@@ -98,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_stepped_aside_is_not_given_the_leadership_back_before_it_is_in_sync_again() {
+    fn a_leader_that_stepped_aside_is_not_given_the_leadership_back_before_it_is_in_sync() {
         let mut cluster = Cluster::of(2);
         cluster.create("s", 1, 2);
         let (partition, epoch) = (cluster.in_sync("s", 0, &[]).partition, cluster.partition("s", 0).epoch);
@@ -111,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn only_so_many_are_given_back_at_once() {
+    fn a_bounded_number_of_leaderships_is_given_back_at_once() {
         let mut cluster = Cluster::of(2);
         cluster.create("s", 100, 2);
         cluster.fence("1");
@@ -123,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_nobody_leads_is_found_when_a_replica_is_heard_of() {
+    fn a_partition_without_a_leader_is_found_when_a_replica_is_heard_of() {
         let mut cluster = Cluster::of(3);
         cluster.create_committing_alone("s", 2);
         cluster.fence("1");

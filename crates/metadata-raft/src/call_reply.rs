@@ -1,4 +1,4 @@
-//! The answer a caller from outside is owed. Owns that exactly one is given; never how it travels.
+//! The answer to a call from another server or broker. Every caller gets exactly one.
 
 use std::fmt;
 
@@ -6,24 +6,24 @@ use crate::admission::{Admitted, JoinRefusal};
 use crate::sessions::HeartbeatAnswer;
 use crate::standing::ControllerAddress;
 
-/// What a server is told that asks to be let into the cluster.
+/// The answer to a server that asks to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JoinAnswer {
-    /// It is a member.
+    /// The server is a member.
     Admitted(Admitted),
-    /// It is not let in.
+    /// The server may not join.
     Refused(JoinRefusal),
-    /// It was a member, and was removed.
+    /// The server was a member and was removed.
     Removed,
-    /// Another server decides: ask there.
+    /// This server is not the controller. Ask the named one.
     NotController(ControllerAddress),
-    /// Nobody decides at the moment: ask again.
+    /// No controller can decide now. Ask again.
     Later,
 }
 
-/// An answer that has a value for when nobody gives it.
+/// An answer type that has a value for calls that were dropped without an answer.
 pub trait Unanswered {
-    /// What is said then.
+    /// The answer to a dropped call.
     fn unanswered() -> Self;
 }
 
@@ -39,12 +39,13 @@ impl Unanswered for HeartbeatAnswer {
     }
 }
 
-/// An answer that is owed: given by [`CallReply::answer`], or [`Unanswered::unanswered`] when dropped.
+/// The answer that a caller waits for. [`CallReply::answer`] gives it. If it is dropped, the caller gets
+/// [`Unanswered::unanswered`].
 #[must_use = "a caller waits for this answer"]
 pub struct CallReply<T: Unanswered>(Option<Box<dyn FnOnce(T) + Send>>);
 
 impl<T: Unanswered> CallReply<T> {
-    /// An answer that goes to `take`, called once, from any thread; it must not block.
+    /// Creates an answer that goes to `take`. It is called once, from any thread, and must not block.
     pub fn new(take: impl FnOnce(T) + Send + 'static) -> Self {
         Self(Some(Box::new(take)))
     }
@@ -69,6 +70,6 @@ impl<T: Unanswered> Drop for CallReply<T> {
 
 impl<T: Unanswered> fmt::Debug for CallReply<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CallReply").field("owed", &self.0.is_some()).finish()
+        f.debug_struct("CallReply").field("pending", &self.0.is_some()).finish()
     }
 }

@@ -1,4 +1,4 @@
-//! What a decision changed, for those who carry it out. Owns the facts; never how they are carried out.
+//! The events that report what a committed command changed. The broker acts on them.
 
 use std::sync::Arc;
 
@@ -15,70 +15,71 @@ pub struct AlteredStream {
     pub id: StreamId,
     /// Its name.
     pub name: StreamName,
-    /// Everything that is set for it now.
+    /// All settings that the stream overrides now.
     pub overrides: SettingOverrides,
 }
 
-/// Something that changed.
+/// One change of the cluster's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterEvent {
     /// A broker started.
     BrokerRegistered {
         /// Its id.
         id: BrokerId,
-        /// Its new life.
+        /// Its new incarnation.
         incarnation: BrokerIncarnation,
     },
-    /// A stream was made. It is as it was made, whatever was decided since.
+    /// A stream was created. It is shown as it was at that time, without later changes.
     StreamCreated(Arc<Stream>),
-    /// A stream is gone and its data with it.
+    /// A stream and its data were deleted.
     StreamDeleted(DeletedStream),
-    /// Partitions were paused; those that were paused before are not named.
+    /// Partitions were paused. Partitions that were already paused are not listed.
     PartitionsPaused(ChangedPartitions),
-    /// Partitions were resumed; those that were not paused are not named.
+    /// Partitions were resumed. Partitions that were not paused are not listed.
     PartitionsResumed(ChangedPartitions),
-    /// Partitions were made read-only or writable; those that were so before are not named.
+    /// Partitions were made read-only or writable. Partitions that did not change are not listed.
     ReadonlyChanged {
-        /// Which.
+        /// The partitions.
         partitions: ChangedPartitions,
-        /// What they are now.
+        /// Whether they are read-only now.
         readonly: bool,
     },
-    /// A stream has other settings.
+    /// The settings of a stream changed.
     StreamAltered(AlteredStream),
-    /// A broker is not heard of any more.
+    /// A broker stopped sending heartbeats, or announced that it shuts down.
     BrokerFenced(BrokerId),
-    /// A broker is heard of again.
+    /// A broker sends heartbeats again.
     BrokerUnfenced(BrokerId),
     /// A broker will never come back.
     BrokerRemoved(BrokerId),
     /// Partitions of one stream have another leader, other replicas or other in-sync replicas.
     PartitionsReassigned(ReassignedPartitions),
-    /// A partition begins at a later offset.
+    /// Records at the beginning of a partition were removed: it starts at a later offset.
     PartitionTrimmed(ReassignedPartitions),
-    /// A server takes part in the agreement, or takes another part, or is reached somewhere else.
+    /// A server joined the raft group, or its vote or its address changed.
     NodeChanged {
-        /// Raft's number for it.
+        /// Its raft id.
         id: RaftId,
-        /// What is known of it now.
+        /// The current entry of the server.
         node: Node,
     },
-    /// A server takes no part in the agreement any more.
+    /// A server left the raft group.
     NodeRemoved {
-        /// Raft's number for it.
+        /// Its raft id.
         id: RaftId,
         /// The broker it was.
         broker: BrokerId,
     },
-    /// Every server understands this feature level now, and it may be used.
+    /// Every server understands this feature level, and it may be used from now on.
     FeatureLevelRaised(u32),
-    /// A consumer group has other members, another coordinator or another assignment, or it is new, or gone.
+    /// A consumer group was created or removed, or its members, coordinator or assignment changed.
     GroupChanged(GroupId),
-    /// This server was so far behind that it was sent the whole state: anything may have changed, see for yourself.
+    /// This server was so far behind that it received a snapshot of the whole state. Anything may have changed, so
+    /// the receiver must read the state again.
     Replaced,
 }
 
-/// The stream that is gone: enough to find its data.
+/// A deleted stream, with what is needed to find its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedStream {
     /// Its id.
@@ -98,7 +99,7 @@ pub struct ChangedPartitions {
     pub partitions: Vec<PartitionId>,
 }
 
-/// Partitions of one stream with what is agreed about them as of this event, whatever was decided since.
+/// Partitions of one stream as they were right after this event, without later changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReassignedPartitions {
     /// The stream's id.
@@ -109,11 +110,11 @@ pub struct ReassignedPartitions {
     pub partitions: Vec<(PartitionId, Partition)>,
 }
 
-/// An applied command's index and what it changed; nothing when it was rejected.
+/// The index of an applied command and what it changed. A rejected command has no events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// Where the command stands in the metadata log.
+    /// The command's index in the metadata log.
     pub index: LogIndex,
-    /// What changed, in order.
+    /// The changes, in order.
     pub events: Vec<ClusterEvent>,
 }

@@ -1,8 +1,7 @@
-//! What the cluster has agreed on, as a pure state machine. Owns what there is and that a command means the same everywhere
-//! (what each means is in `apply`, by noun); never orders commands, stores them or carries them out.
+//! The cluster's committed metadata as a pure state machine. What each command does is in module `apply`.
 //!
-//! Invariant: the state after a command depends on the state before it, the command and its index, and nothing else: no
-//! clock, randomness or unordered iteration. Each server applies the same log and comes to the same state.
+//! Invariant: the state after a command depends only on the state before it, the command and its index. There is no
+//! clock, no randomness and no unordered iteration. So every server that applies the same log reaches the same state.
 
 use crate::apply::activity_of_consumer;
 use crate::cluster_event::ClusterEvent;
@@ -12,30 +11,33 @@ use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
 use crate::state::{ActivityBacklog, Brokers, Groups, Nodes, Streams};
 
-/// The newest feature level this software understands. A state at a higher one was written by a newer version.
+/// The newest feature level this software supports. A state with a higher one was written by a newer version.
 ///
-/// Level 1 is a cluster of one server. Level 2 has several: members, fencing, in-sync sets that change.
+/// Level 1 is a cluster of one server. Level 2 allows several: members, fencing, and changes of the in-sync replicas.
 pub const FEATURE_LEVEL: u32 = 2;
 
-/// Everything agreed on up to one index of the metadata log.
+/// The committed metadata up to one index of the metadata log.
 ///
 /// Invariants:
-/// - A partition's leader is one of its in-sync replicas, which are some of its replicas, which are brokers.
-/// - A leader is not fenced. Of several in-sync replicas none is; the last one may be.
-/// - Eligible replicas are replicas and not in sync; where enough are in sync under a leader there are none.
-/// - A leader epoch belongs to one leader of its partition for ever.
-/// - A group's coordinator is not fenced; there is one while any broker is not.
+/// - A partition's leader is one of its in-sync replicas. Those are among its replicas, and all replicas are brokers.
+/// - A leader is not fenced. If a partition has several in-sync replicas, none is fenced. If it has one, that one may
+///   be.
+/// - Eligible replicas are replicas that are not in sync. There are none if a leader has enough in-sync replicas to
+///   commit.
+/// - A leader epoch belongs to one leader of its partition forever.
+/// - A group's coordinator is not fenced. Every group has a coordinator while any broker is not fenced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterState {
     pub(crate) cluster_id: String,
-    /// Of everything that led here; `None` where software that knew no digests took a snapshot on the way.
+    /// The digest of all entries that led to this state. `None` if software without digests took a snapshot on the
+    /// way.
     pub(crate) digest: Option<Digest>,
     pub(crate) feature_level: u32,
     pub(crate) nodes: Nodes,
     pub(crate) brokers: Brokers,
     pub(crate) streams: Streams,
     pub(crate) groups: Groups,
-    /// `None` = what happens is not published.
+    /// `None` if activity is not published.
     pub(crate) activity: Option<ActivityBacklog>,
 }
 
@@ -54,7 +56,7 @@ impl ClusterState {
         }
     }
 
-    /// A state put together again from its parts: the brokers' loads are counted anew.
+    /// Completes a state that was decoded from a snapshot: counts the brokers' loads.
     pub(crate) fn with_loads_counted(mut self) -> Self {
         let partitions = self.streams.iter().flat_map(|stream| &stream.partitions);
         for partition in partitions.filter(|partition| !partition.paused) {
@@ -63,17 +65,17 @@ impl ClusterState {
         self
     }
 
-    /// Which cluster this is.
+    /// The cluster's id.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
 
-    /// The commands the cluster has agreed to use: raised once every server understands more.
+    /// The feature level that the cluster has reached. It rises once every server supports the next one.
     pub fn feature_level(&self) -> u32 {
         self.feature_level
     }
 
-    /// The servers that take part in the agreement.
+    /// The members of the raft group.
     pub fn nodes(&self) -> &Nodes {
         &self.nodes
     }
@@ -93,20 +95,20 @@ impl ClusterState {
         &self.groups
     }
 
-    /// What happened and is still to be published; `None` where nothing is.
+    /// The activity that is still to be published. `None` if activity is not published.
     pub fn activity(&self) -> Option<&ActivityBacklog> {
         self.activity.as_ref()
     }
 
-    /// Takes the bytes that stand at `index` into the digest, whatever becomes of what they say.
+    /// Adds the bytes of the entry at `index` to the digest, whether or not its command is rejected.
     pub(crate) fn digest(&mut self, index: LogIndex, bytes: &[u8]) {
         self.digest = self.digest.map(|digest| digest.then(index, bytes));
     }
 
-    /// Applies the command that stands at `index`.
+    /// Applies the command at `index`.
     ///
     /// # Errors
-    /// When what it presupposes is not so; then nothing has changed.
+    /// When a precondition of the command does not hold. Then nothing has changed.
     pub fn apply(&mut self, index: LogIndex, command: Command) -> Result<Vec<ClusterEvent>, Rejection> {
         let (needed, agreed) = (command.feature_level(), self.feature_level);
         if needed > agreed {

@@ -1,7 +1,8 @@
-//! How decisions look as bytes: in the log and in snapshots. Owns the translation between the domain's words and the
-//! protobuf messages of `liftbridge.v1`, which are known nowhere else in this crate; never what a command means.
+//! Encodes commands, snapshots and messages as protobuf messages of `liftbridge.v1`. No other module of this crate
+//! knows these messages.
 //!
-//! Bytes come from disk, later from other servers: decoding trusts no length, number or name, and every refusal is typed.
+//! The bytes come from disk and from other servers. So decoding trusts no length, number or name, and every error has
+//! a type.
 
 mod command;
 mod membership;
@@ -31,100 +32,100 @@ pub(crate) use rejection::{decode_rejection, encode_rejection};
 pub(crate) use state::{SnapshotContents, decode_snapshot, encode_snapshot};
 
 impl Command {
-    /// The command as it travels to the server that proposes it, and as it stands in the log.
+    /// Encodes the command. The server that proposes it and the log use the same bytes.
     pub fn encode(self) -> Vec<u8> {
         encode_command(self)
     }
 
-    /// The command these bytes hold.
+    /// Decodes a command.
     ///
     /// # Errors
-    /// When they are none that this version knows.
+    /// When the bytes are not a command that this version knows.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         decode_command(bytes)
     }
 }
 
 impl Rejection {
-    /// The rejection as it travels to the server that asked for the command.
+    /// Encodes the rejection for the server that asked for the command.
     pub fn encode(self) -> Vec<u8> {
         encode_rejection(self)
     }
 
-    /// The rejection these bytes hold.
+    /// Decodes a rejection.
     ///
     /// # Errors
-    /// When they are none that this version knows.
+    /// When the bytes are not a rejection that this version knows.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         decode_rejection(bytes)
     }
 }
 
-/// Bytes that are not what they should be.
+/// The bytes cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DecodeError {
-    /// Not the protobuf message expected there.
+    /// The bytes are not the expected protobuf message.
     #[error("malformed message: {0}")]
     Malformed(#[from] prost::DecodeError),
-    /// Written by a newer version of this software.
+    /// A newer version of this software has written the message.
     #[error("`{message}` has version {version}, this server reads up to {supported}: upgrade it before starting")]
     NewerVersion {
-        /// What was read.
+        /// The kind of message.
         message: &'static str,
-        /// Its version.
+        /// The message's version.
         version: u32,
         /// The newest version known here.
         supported: u32,
     },
-    /// A kind of command, record or entry that this version does not know.
+    /// This version does not know this kind of command, record or entry.
     #[error("unknown kind of {message}: written by a newer version of this server, upgrade it before starting")]
     UnknownKind {
-        /// What was read.
+        /// The kind of message.
         message: &'static str,
     },
-    /// A part that must be there is not.
+    /// A required field is missing.
     #[error("`{field}` is missing")]
     Missing {
-        /// Which part.
+        /// The field's name.
         field: &'static str,
     },
-    /// A number outside its range.
+    /// A number is outside its range.
     #[error("`{field}` is {value}, out of range")]
     OutOfRange {
-        /// Which number.
+        /// The field's name.
         field: &'static str,
         /// Its value.
         value: u64,
     },
-    /// A text that cannot be a name.
+    /// A text is not a valid name.
     #[error("`{field}` is no name: {source}")]
     Name {
-        /// Which text.
+        /// The field's name.
         field: &'static str,
-        /// Why not.
+        /// The reason.
         source: InvalidName,
     },
-    /// A text that names no compression.
+    /// The text is not the name of a compression.
     #[error("stream settings: {0}")]
     Compression(#[from] InvalidStreamCompression),
-    /// A stream is synced in a way that this version does not know.
+    /// This version does not know the sync policy of a stream.
     #[error(transparent)]
     Sync(#[from] InvalidSyncPolicy),
-    /// A setting that this version does not know.
+    /// This version does not know a setting.
     #[error(transparent)]
     Setting(#[from] UnknownSetting),
-    /// A text that cannot be a subject.
+    /// A text is not a valid subject.
     #[error("stream subject: {0}")]
     Subject(#[from] InvalidSubject),
     /// Names that must be unique and ascending are not.
     #[error("`{field}` are not in order")]
     OutOfOrder {
-        /// Which names.
+        /// The field's name.
         field: &'static str,
     },
 }
 
-/// Refuses what a newer version wrote and what no version wrote.
+/// Refuses messages of newer versions and messages without a version.
 fn check_version(message: &'static str, version: u32, supported: u32) -> Result<(), DecodeError> {
     match version {
         0 => Err(DecodeError::Missing { field: "version" }),

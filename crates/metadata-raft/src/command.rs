@@ -1,7 +1,7 @@
-//! What can be decided about the cluster. Owns the commands and their bounds; never how they travel or what they change.
+//! The commands of the metadata log and their limits. Module `apply` holds what they change.
 //!
-//! A command carries everything its effect depends on, the time included, because every server applies it on its own and
-//! all must come to the same state.
+//! A command carries everything its effect depends on, including the time. Every server applies it independently, and
+//! all servers must reach the same state.
 
 mod groups;
 mod replicas;
@@ -24,68 +24,68 @@ pub use replicas::{AssignReplicas, DrainBroker, SetReplicaCount};
 /// The most partitions one stream may have.
 pub const PARTITIONS_PER_STREAM_MAX: u32 = 10_000;
 
-/// A decision to be agreed on.
+/// A change of the cluster's metadata, to be committed to the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// A broker started.
     RegisterBroker(RegisterBroker),
-    /// Make a stream and place its partitions.
+    /// Create a stream and place its partitions.
     CreateStream(CreateStream),
-    /// Forget a stream and its data.
+    /// Delete a stream and its data.
     DeleteStream(DeleteStream),
-    /// Close partitions until somebody needs them.
+    /// Pause partitions: close them until a client uses them again.
     PauseStream(PauseStream),
-    /// Open paused partitions again.
+    /// Resume paused partitions.
     ResumeStream(ResumeStream),
     /// Make partitions read-only or writable.
     SetReadonly(SetReadonly),
     /// Change settings of a stream.
     AlterStream(AlterStream),
-    /// A broker is not heard of any more, or takes its leave.
+    /// A broker stopped sending heartbeats, or announced that it shuts down.
     FenceBroker(BrokerLife),
-    /// A broker is heard of again.
+    /// A broker sends heartbeats again.
     UnfenceBroker(BrokerLife),
-    /// Other replicas than before have everything committed.
+    /// The set of in-sync replicas changes.
     ChangeInSync(ChangeInSync),
-    /// Another in-sync replica leads.
+    /// Another replica that has every committed record becomes leader.
     MoveLeader(MoveLeader),
-    /// A replica leads that has more than the leader.
+    /// A replica whose log is longer than the leader's becomes leader.
     GiveWay(GiveWay),
-    /// A replica leads though it may not have everything committed, because nobody is left who has.
+    /// A replica becomes leader though it may lack committed records, because no replica that has them all is left.
     ElectUnclean(ElectUnclean),
     /// A broker will never come back.
     RemoveBroker(RemoveBroker),
-    /// Commands and formats up to this level may be used: every server understands them.
+    /// Allow commands and formats up to this feature level. Every server understands them.
     SetFeatureLevel(u32),
-    /// A consumer joins a group, which is made if there is none.
+    /// A consumer joins a group. The first consumer creates the group.
     JoinGroup(JoinGroup),
-    /// A consumer leaves its group, or is not heard of any more.
+    /// A consumer leaves its group, or has stopped sending heartbeats.
     LeaveGroup(LeaveGroup),
-    /// A member does not reach its group's coordinator.
+    /// A member cannot reach its group's coordinator.
     ReportCoordinator(ReportCoordinator),
-    /// What happens to the cluster is noted from now on, because it will be published, or it is not any more.
+    /// Start or stop recording cluster activity. It is recorded only while it is to be published.
     RecordActivity(bool),
-    /// What was noted up to this index is published.
+    /// The activity recorded up to this index is published, and is dropped from the state.
     PassActivity(LogIndex),
-    /// Everything before an offset of a partition goes.
+    /// Remove all records before an offset of a partition.
     TrimPartition(TrimPartition),
-    /// A replica is to lead whenever it can.
+    /// Make a replica the preferred leader of a partition.
     PreferLeader(PreferLeader),
-    /// Other brokers keep a partition.
+    /// Choose which brokers keep a partition.
     AssignReplicas(AssignReplicas),
-    /// Each partition of a stream has more replicas than before, or fewer.
+    /// Change the number of replicas of each partition of a stream.
     SetReplicaCount(SetReplicaCount),
-    /// Others keep what a broker keeps.
+    /// Move all replicas of a broker to other brokers.
     DrainBroker(DrainBroker),
-    /// Brokers that keep less than others take over replicas from them.
+    /// Move replicas from brokers that keep more to brokers that keep fewer.
     RebalanceReplicas,
 }
 
 impl Command {
-    /// The feature level the cluster must have agreed on before this is used.
+    /// The feature level that the cluster must have reached before this command may be used.
     pub fn feature_level(&self) -> u32 {
         match self {
-            // It is how a level is reached, proposed only when every server understands it.
+            // This command raises the level. It is proposed only when every server understands the new one.
             Self::SetFeatureLevel(_) => 1,
             Self::RegisterBroker(_)
             | Self::CreateStream(_)
@@ -116,7 +116,7 @@ impl Command {
     }
 }
 
-/// A broker started, with a new incarnation: the index at which this is applied.
+/// A broker started. The index at which this command is applied becomes its new incarnation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegisterBroker {
     /// Its id.
@@ -125,47 +125,48 @@ pub struct RegisterBroker {
     pub host: String,
     /// The port clients reach it at.
     pub port: u16,
-    /// What a server of a cluster says besides; `None` from software of feature level 1, which knew no others.
+    /// What a server of a cluster adds. `None` from software of feature level 1, which ran only as a single server.
     pub member: Option<Member>,
 }
 
-/// What a broker says about itself as one of several.
+/// What a broker reports about itself as a member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Raft's number for its data directory.
+    /// The raft id of its data directory.
     pub raft_id: RaftId,
     /// Its data directory.
     pub directory: DirectoryId,
-    /// Where other servers reach it; `None` when it listens to none.
+    /// The address where other servers reach it. `None` if it does not listen for other servers.
     pub peer_address: Option<String>,
-    /// The place it shares its fate with, if that is known.
+    /// The rack it is in, if configured. Servers in one rack tend to fail together.
     pub rack: Option<String>,
     /// The newest feature level it understands.
     pub feature_level: u32,
-    /// Whether everything that it ever reported as durable is still there, but for what is `lost`.
+    /// Whether it still has everything that it ever reported as durable, apart from the partitions in `lost`.
     pub kept_log: bool,
-    /// Fewest in-sync replicas that may commit in partitions it leads, where the stream does not say; `None` = a majority.
+    /// The fewest in-sync replicas that may commit in partitions it leads, unless the stream sets a number. `None` =
+    /// a majority.
     pub in_sync_min: Option<NonZero<u32>>,
-    /// How long it trusts an answer to a sign of life, at most [`SESSION_TIMEOUT_MAX`](crate::SESSION_TIMEOUT_MAX); `None` = as
-    /// long as the controller is configured with.
+    /// How long a heartbeat's answer keeps its session alive, at most
+    /// [`SESSION_TIMEOUT_MAX`](crate::SESSION_TIMEOUT_MAX). `None` = as long as the controller's configuration says.
     pub session_timeout: Option<Duration>,
-    /// Partitions whose files were there once and are not there any more; at most [`LOST_PARTITIONS_MAX`].
+    /// Partitions whose files existed once and are missing now, at most [`LOST_PARTITIONS_MAX`].
     pub lost: BTreeSet<(StreamId, PartitionId)>,
 }
 
-/// The most partitions a broker names as lost. Whoever has lost more has kept nothing.
+/// The most partitions a broker lists as lost. A broker that lost more reports that it lost everything.
 pub const LOST_PARTITIONS_MAX: usize = 10_000;
 
-/// One life of a broker's process.
+/// One incarnation of a broker: the time from one start of its process to the next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerLife {
-    /// The broker.
+    /// The broker's id.
     pub id: BrokerId,
-    /// Which of its lives.
+    /// Its incarnation.
     pub incarnation: BrokerIncarnation,
 }
 
-/// Which partition is meant, in which life of its stream.
+/// Names a partition. The stream's id tells the stream from a deleted one of the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionName {
     /// The stream's name.
@@ -176,63 +177,65 @@ pub struct PartitionName {
     pub partition: PartitionId,
 }
 
-/// Other replicas than before have everything committed: what a leader proposes, compared with what is agreed on and then
-/// set.
+/// Changes the set of in-sync replicas. The leader proposes it. It is applied only if the partition is still at the
+/// given epochs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeInSync {
     /// The partition.
     pub partition: PartitionName,
-    /// Which leadership proposes it.
+    /// The leader epoch of the leader that proposes it.
     pub leader_epoch: LeaderEpoch,
-    /// Which version of leader and in-sync replicas this follows.
+    /// The partition epoch this change is based on.
     pub epoch: PartitionEpoch,
-    /// The in-sync replicas from now on, with those of their lives that were seen to have everything.
+    /// The new in-sync replicas, each with the incarnation in which the leader saw that it has everything.
     pub in_sync: Vec<BrokerLife>,
-    /// Replicas that cannot read all they had, and so are not eligible either.
+    /// Replicas that can no longer read all their records. They are not eligible as leaders either.
     pub damaged: Vec<BrokerId>,
 }
 
-/// Another in-sync replica leads.
+/// Another replica that has every committed record becomes leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveLeader {
     /// The partition.
     pub partition: PartitionName,
-    /// Which version of leader and in-sync replicas this follows.
+    /// The partition epoch this change is based on.
     pub epoch: PartitionEpoch,
-    /// The leader from now on.
+    /// The new leader.
     pub to: BrokerId,
-    /// Whether the leader so far leaves the in-sync replicas: it cannot store what comes next. Else it would be given the
-    /// leadership back before it has said so to the new one.
+    /// Whether the former leader leaves the in-sync replicas, because it cannot store new records. If it stayed, it
+    /// could get the leadership back before it has told the new leader about this.
     pub leaves: bool,
 }
 
-/// A replica leads that has more than the leader so far, which has compared the two logs. So it has everything committed if the
-/// leader had, whatever is agreed on. The leader leaves the in-sync replicas: it may lack something.
+/// A replica whose log is longer than the leader's becomes leader. The leader has compared the two logs, so the new
+/// leader has every committed record that the old one had, whatever the in-sync replicas are. The old leader leaves
+/// the in-sync replicas because it may lack records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GiveWay {
     /// The partition.
     pub partition: PartitionName,
-    /// Which version of leader and in-sync replicas this follows.
+    /// The partition epoch this change is based on.
     pub epoch: PartitionEpoch,
-    /// The leader from now on, in the life it was heard in.
+    /// The new leader, with the incarnation in which the old leader heard from it.
     pub to: BrokerLife,
 }
 
-/// A replica leads though it may not have everything committed.
+/// A replica becomes leader though it may lack committed records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElectUnclean {
-    /// The partition, which nobody leads.
+    /// The partition. It has no leader.
     pub partition: PartitionName,
-    /// Who shall lead; `None` = any replica that is heard of.
+    /// The new leader. `None` = any replica that sends heartbeats.
     pub to: Option<BrokerId>,
 }
 
-/// A broker will never come back: others keep what it kept.
+/// A broker will never come back. Other brokers take over its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemoveBroker {
     /// The broker, which must be fenced.
     pub id: BrokerId,
-    /// Whether it goes even if only it has everything committed of some partition, which loses that.
+    /// Whether to remove it even if no other broker has every committed record of some partition. Those records are
+    /// then lost.
     pub forced: bool,
 }
 
@@ -243,11 +246,11 @@ pub enum ReplicaCount {
     EveryBroker,
     /// This many.
     Exactly(u32),
-    /// This many, or one on every broker while there are fewer.
+    /// This many, or one on every broker if the cluster has fewer brokers.
     UpTo(u32),
 }
 
-/// Make a stream; its id is the index at which this is applied.
+/// Creates a stream. Its id is the index at which this command is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateStream {
     /// Its name.
@@ -256,77 +259,79 @@ pub struct CreateStream {
     pub subject: Subject,
     /// Its load-balance group, if it is in one.
     pub group: Option<String>,
-    /// How many partitions.
+    /// The number of partitions.
     pub partitions: u32,
-    /// How many replicas of each.
+    /// The number of replicas of each partition.
     pub replicas: ReplicaCount,
     /// Settings that differ from the server's.
     pub overrides: SettingOverrides,
-    /// When it was asked for.
+    /// When the client asked for it.
     pub at: Timestamp,
 }
 
-/// Forget a stream.
+/// Deletes a stream and its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteStream {
     /// Its name.
     pub name: StreamName,
 }
 
-/// Close partitions until somebody needs them.
+/// Pauses partitions: closes them until a client uses them again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PauseStream {
     /// The stream.
     pub name: StreamName,
     /// Which partitions; empty = all.
     pub partitions: Vec<PartitionId>,
-    /// Whether resuming one of them resumes every paused partition of the stream; `None` = as it was, and they pause themselves.
+    /// Whether resuming one partition resumes every paused partition of the stream. `None` = leave that setting as it
+    /// is; the partitions pause themselves because they are idle.
     pub resume_all: Option<bool>,
-    /// When it was asked for.
+    /// When the client asked for it.
     pub at: Timestamp,
 }
 
-/// Open paused partitions again. Those that are not paused stay as they are.
+/// Resumes paused partitions. Partitions that are not paused do not change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResumeStream {
     /// The stream.
     pub name: StreamName,
-    /// Which partitions are needed.
+    /// The partitions that a client wants to use.
     pub partitions: Vec<PartitionId>,
-    /// When it was asked for.
+    /// When the client asked for it.
     pub at: Timestamp,
 }
 
-/// Change settings of a stream.
+/// Changes settings of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterStream {
     /// The stream.
     pub name: StreamName,
-    /// What is set anew; the rest stays as it is.
+    /// The settings to set. All others keep their values.
     pub changes: SettingOverrides,
-    /// What is not set any more, so that the server's configuration counts again.
+    /// The settings to remove, so that the server's configuration applies again.
     pub unset: Vec<StreamSetting>,
 }
 
-/// Everything before an offset of a partition goes, on every replica, whoever leads it then.
+/// Removes all records before an offset, on every replica and whichever replica leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrimPartition {
     /// The partition.
     pub partition: PartitionName,
-    /// The first offset that stays. Everything before it was committed when this was asked for.
+    /// The first offset to keep. Everything before it was committed when the client asked for this.
     pub start: Offset,
 }
 
-/// A replica is to lead whenever it can: whoever does instead gives the leadership back to it.
+/// Makes a replica the preferred leader. Another replica that leads gives the leadership to it as soon as it can
+/// lead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PreferLeader {
     /// The partition.
     pub partition: PartitionName,
-    /// The replica.
+    /// The preferred leader.
     pub leader: BrokerId,
 }
 
-/// Make partitions read-only or writable.
+/// Makes partitions read-only or writable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetReadonly {
     /// The stream.
@@ -335,6 +340,6 @@ pub struct SetReadonly {
     pub partitions: Vec<PartitionId>,
     /// Whether they become read-only.
     pub readonly: bool,
-    /// When it was asked for.
+    /// When the client asked for it.
     pub at: Timestamp,
 }

@@ -1,8 +1,8 @@
-//! What the controller does by itself: fence and unfence brokers, elect unclean leaders, raise the feature level, let servers
-//! vote that have caught up and let those go that were removed. Owns when each is due; never raft or a clock.
+//! The controller's own duties: it fences and unfences brokers, holds unclean elections, raises the feature level,
+//! lets servers vote that have caught up, and removes members whose broker was removed.
 //!
-//! A pure core: time is an argument. What is due is decided anew each time from what is agreed on, so a duty that was lost
-//! on the way is due again. Nothing is decided while something decided before may still be on the way.
+//! It is a pure core: the caller passes in the time. Each call decides anew from the committed state, so a duty that
+//! got lost becomes due again. No duty is decided while an earlier one may still be under way.
 
 use std::time::Duration;
 
@@ -16,54 +16,54 @@ use crate::log_index::LogIndex;
 use crate::node_id::RaftId;
 use crate::sessions::{Heartbeat, HeartbeatAnswer, Sessions};
 
-/// How often the partitions are looked at for those that nobody leads.
+/// How often to look for partitions without a leader.
 const BALANCE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How the controller decides.
+/// The settings of the controller.
 #[derive(Clone, Debug)]
 pub(crate) struct ControllerOptions {
-    /// How long a broker may be silent.
+    /// How long a broker may send no heartbeat before it is fenced.
     pub(crate) session_timeout: Duration,
-    /// How many servers vote at most; 0 = all.
+    /// The most servers that vote. 0 = all.
     pub(crate) voters_max: usize,
-    /// Whether a partition without in-sync replicas gets a leader that may lack what was committed.
+    /// Whether a partition without in-sync replicas gets a leader that may lack committed records.
     pub(crate) unclean_elections: bool,
 }
 
-/// Something to be agreed on.
+/// Something that the controller wants to have committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Duty {
     Propose(Command),
     Change(MembershipChange),
 }
 
-/// The controller's own work.
+/// The state of the controller's duties.
 #[derive(Debug)]
 pub(crate) struct Controller {
     options: ControllerOptions,
     sessions: Sessions,
-    /// When leaderships were looked at last, and up to which index was agreed on then.
+    /// When partitions without a leader were last looked for, and the last applied entry at that time.
     balanced: Option<(Duration, LogIndex)>,
 }
 
 impl Controller {
-    /// A controller that does nothing until it begins.
+    /// Creates a controller that has no duties before `begin` is called.
     pub(crate) fn new(options: ControllerOptions) -> Self {
         Self { sessions: Sessions::new(options.session_timeout), options, balanced: None }
     }
 
-    /// This server has become the controller after `predecessor`.
+    /// Starts the duties, because this server has become the controller after `predecessor`.
     pub(crate) fn begin(&mut self, now: Duration, state: &ClusterState, predecessor: Option<&BrokerId>) {
         self.sessions.begin(now, &state.brokers, predecessor);
         self.balanced = None;
     }
 
-    /// Takes in a sign of life.
+    /// Records a heartbeat and returns the answer.
     pub(crate) fn on_heartbeat(&mut self, now: Duration, beat: &Heartbeat, state: &ClusterState) -> HeartbeatAnswer {
         self.sessions.on_heartbeat(now, beat, &state.brokers)
     }
 
-    /// What is due now. `has_caught_up` says whether a server has what the others have.
+    /// The duties that are due now. `has_caught_up` tells whether a server has nearly all committed entries.
     pub(crate) fn due(
         &mut self,
         now: Duration,
@@ -84,7 +84,8 @@ impl Controller {
         duties
     }
 
-    /// Unclean ones. Once a second, and only if anything was agreed on since there was nothing to do.
+    /// The unclean elections to hold. They are looked for once a second at most, and only if an entry was applied
+    /// since the last time.
     fn elections(&mut self, now: Duration, applied: LogIndex, state: &ClusterState) -> Vec<Command> {
         if !self.options.unclean_elections {
             return Vec::new();
@@ -99,7 +100,8 @@ impl Controller {
         leaderless(&state.streams, &state.brokers).map(elect).collect()
     }
 
-    /// One at a time: first those who leave, then the one that has taken part longest and may vote.
+    /// The next change of the members, one at a time. Servers that must leave come first. Then the longest-standing
+    /// learner that has caught up gets a vote, if there is room.
     fn next_membership_change(
         &self,
         state: &ClusterState,
@@ -117,10 +119,10 @@ impl Controller {
     }
 }
 
-/// The level that every server understands, if it is above the one agreed on.
+/// The feature level that every server supports, if it is above the present one.
 pub(crate) fn next_feature_level(state: &ClusterState) -> Option<u32> {
     let understood = state.brokers.iter().map(|(_, broker)| broker.feature_level).min()?.min(FEATURE_LEVEL);
-    // A server that takes part but has not registered may be of any version.
+    // A member that has not registered may run any version.
     let all_registered = state.nodes.iter().all(|(_, node)| state.brokers.get(&node.broker).is_some() || node.leaving);
     (understood > state.feature_level && all_registered).then_some(understood)
 }
@@ -136,7 +138,7 @@ mod tests {
         Controller::new(ControllerOptions { session_timeout, voters_max, unclean_elections: false })
     }
 
-    /// What a controller that has just begun does about members, when these have caught up.
+    /// Checks which change of the members a new controller makes when the servers in `caught_up` have caught up.
     #[track_caller]
     fn check(cluster: &Cluster, voters_max: usize, caught_up: &[u64], expected: Option<MembershipChange>) {
         let mut controller = controller(voters_max);
@@ -175,7 +177,7 @@ mod tests {
         cluster.state.feature_level = 1;
         assert_eq!(next_feature_level(&cluster.state), Some(2));
         cluster.state.change_membership(added(3));
-        assert_eq!(next_feature_level(&cluster.state), None, "nobody knows what the third one understands");
+        assert_eq!(next_feature_level(&cluster.state), None, "it is unknown what the third one understands");
     }
 
     #[test]

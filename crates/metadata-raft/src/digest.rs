@@ -1,9 +1,9 @@
-//! A digest of everything that was agreed on up to one entry, and a memory of the latest ones, to compare with what another
-//! server came to. Owns how it follows from the entries; never what is done about a difference.
+//! A digest of all committed entries up to an index, and a history of recent digests to compare with other servers.
 //!
-//! It is a checksum over the bytes that were applied, each with its index and the digest before it. Equal logs have equal
-//! digests wherever snapshots were taken, because those carry it. Raft compares logs by index and term, and so takes two
-//! entries for the same that are not, where a server voted twice after its directory was set back.
+//! The digest is a checksum of the applied bytes. It covers each entry's index and the digest before it. Snapshots
+//! contain the digest, so equal logs have equal digests wherever snapshots were taken. Raft compares logs only by
+//! index and term. If a server voted twice because its directory was set back, two different entries can have the
+//! same index and term. Raft takes them for the same, and the digest shows the difference.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,7 @@ use liftbridge_types::BrokerId;
 
 use crate::log_index::LogIndex;
 
-/// How many digests are remembered: how far another server may be behind when what it says is compared.
+/// The number of digests to remember. A server that is further behind cannot be compared.
 const REMEMBERED_MAX: usize = 1024;
 
 /// The digest after one entry.
@@ -19,7 +19,7 @@ const REMEMBERED_MAX: usize = 1024;
 pub(crate) struct Digest(u64);
 
 impl Digest {
-    /// That of a cluster that was just founded.
+    /// The digest of a newly founded cluster.
     pub(crate) fn founded(cluster_id: &str) -> Self {
         Self(0).then(LogIndex::default(), cluster_id.as_bytes())
     }
@@ -34,10 +34,10 @@ impl Digest {
         self.0
     }
 
-    /// The digest after these bytes were applied at `index`.
+    /// The digest after the entry with these bytes at `index`.
     #[must_use]
     pub(crate) fn then(self, index: LogIndex, bytes: &[u8]) -> Self {
-        // Persisted and compared with other servers: the same in every version.
+        // The digest is persisted and compared with other servers, so it must be the same in every version.
         let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc64Nvme);
         digest.update(&self.0.to_le_bytes());
         digest.update(&index.get().to_le_bytes());
@@ -46,38 +46,38 @@ impl Digest {
     }
 }
 
-/// What a server came to at one index.
+/// A server's digest at one index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
     pub(crate) index: LogIndex,
     pub(crate) digest: Digest,
 }
 
-/// This server came to something else at an index than another one.
+/// This server and another one have different digests at an index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Differs {
     pub(crate) index: LogIndex,
     pub(crate) from: BrokerId,
 }
 
-/// The latest digests of this server.
+/// The recent digests of this server.
 ///
-/// Invariant: in order; the one of an index is that of the last entry up to it that changed anything.
+/// Invariant: they are in order. The digest at an index is that of the last entry up to it that changed the digest.
 #[derive(Debug, Default)]
 pub(crate) struct DigestHistory {
     stamps: VecDeque<Stamp>,
-    /// What another server came to where this one has still to come.
+    /// The digest of another server at an index that this server has not reached yet.
     awaited: Option<(BrokerId, Stamp)>,
 }
 
 impl DigestHistory {
-    /// Begins anew with the state after `index`, of which the digest is known or not.
+    /// Starts a new history with the state after `index`. Its digest may be unknown.
     pub(crate) fn begin(&mut self, index: LogIndex, digest: Option<Digest>) {
         self.stamps.clear();
         self.note(index, digest);
     }
 
-    /// The entry at `index` led to this digest.
+    /// Adds the digest after the entry at `index`.
     pub(crate) fn note(&mut self, index: LogIndex, digest: Option<Digest>) {
         let Some(digest) = digest else { return };
         if self.stamps.len() == REMEMBERED_MAX {
@@ -86,7 +86,8 @@ impl DigestHistory {
         self.stamps.push_back(Stamp { index, digest });
     }
 
-    /// Compares what another server came to, now or once this one is as far. What is too old to be remembered is not compared.
+    /// Compares another server's digest with this one's. If this server has not applied that index yet, the
+    /// comparison waits. Digests that are no longer remembered are not compared.
     pub(crate) fn compare(&mut self, applied: LogIndex, from: &BrokerId, other: Stamp) -> Result<(), Differs> {
         if other.index > applied {
             self.awaited.get_or_insert_with(|| (from.clone(), other));
@@ -98,7 +99,7 @@ impl DigestHistory {
         }
     }
 
-    /// Everything up to `applied` is applied: compares what was waiting for that.
+    /// Makes the waiting comparison if its index is applied now.
     pub(crate) fn reach(&mut self, applied: LogIndex) -> Result<(), Differs> {
         match self.awaited.take_if(|(_, awaited)| awaited.index <= applied) {
             Some((from, awaited)) => self.compare(applied, &from, awaited),
@@ -129,7 +130,7 @@ mod tests {
         Err(Differs { index: index(number), from: broker("a") })
     }
 
-    /// Entries 3 and 5 changed something; everything up to 6 is applied.
+    /// A history in which entries 3 and 5 changed the digest. Everything up to 6 is applied.
     fn history() -> DigestHistory {
         let mut history = DigestHistory::default();
         history.begin(index(3), Some(Digest::new(30)));
@@ -143,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_applied_where_and_in_which_order_is_told_apart() {
+    fn digests_tell_clusters_commands_indexes_and_orders_apart() {
         let from = Digest::founded("c1");
         assert_ne!(from, Digest::founded("c2"));
         assert_ne!(from.then(index(2), b"ab"), from.then(index(2), b"ba"));
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_both_know_is_compared() {
+    fn digests_that_both_servers_know_are_compared() {
         check(stamp(3, 30), Ok(()));
         check(stamp(4, 30), Ok(()));
         check(stamp(4, 50), differs(4));
@@ -169,10 +170,10 @@ mod tests {
     }
 
     #[test]
-    fn what_another_server_knows_already_is_compared_when_this_one_is_as_far() {
+    fn a_digest_from_a_server_that_is_ahead_is_compared_when_this_one_is_as_far() {
         let mut history = history();
         assert_eq!(history.compare(index(6), &broker("a"), stamp(8, 80)), Ok(()));
-        // The first one that is waited for is not driven out by the next.
+        // The next digest does not replace the first one that waits.
         assert_eq!(history.compare(index(6), &broker("b"), stamp(9, 50)), Ok(()));
         history.note(index(7), Some(Digest::new(70)));
         assert_eq!(history.reach(index(7)), Ok(()));
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_unknown_here_is_not_compared() {
+    fn a_digest_that_is_unknown_here_is_not_compared() {
         let mut history = DigestHistory::default();
         history.begin(index(3), None);
         history.note(index(4), None);
@@ -189,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn only_so_many_are_remembered() {
+    fn a_history_remembers_a_bounded_number_of_digests() {
         let mut history = DigestHistory::default();
         for number in 0..2 * REMEMBERED_MAX as u64 {
             history.note(index(number), Some(Digest::new(number)));

@@ -1,4 +1,4 @@
-//! Whether what was agreed on is encrypted where it is stored. Owns nothing but that; the commit log's crate knows how.
+//! The settings for encrypting the metadata on the medium. The crate `liftbridge-commitlog` does the encryption.
 
 use std::collections::BTreeMap;
 
@@ -12,26 +12,26 @@ use crate::snapshot_store::master_keys_of;
 /// How the metadata log and its snapshots are stored.
 #[derive(Clone, Debug, Default)]
 pub struct EncryptionAtRest {
-    /// The master keys there are. What was encrypted once needs them, whatever is done from now on.
+    /// The master keys. Data that was encrypted before needs them, even if new data is not encrypted.
     pub keys: KeyRing,
-    /// Whether what is written from now on is encrypted.
+    /// Whether new data is encrypted.
     pub encrypts: bool,
 }
 
 impl EncryptionAtRest {
-    /// The keys of the log at `place`; `None` where there are none.
+    /// The keys of the log at `place`. `None` without master keys.
     pub(crate) fn log_keys(&self, place: &str) -> Option<LogKeys> {
         (!self.keys.is_empty()).then(|| LogKeys { ring: self.keys.clone(), place: place.into() })
     }
 }
 
-/// The metadata does not take the current master key.
+/// The metadata could not be encrypted with the current master key.
 #[derive(Debug, Error)]
 pub enum RewrapMetadataError {
-    /// A key cannot be had or written.
+    /// A key could not be obtained or written.
     #[error(transparent)]
     Keys(#[from] KeyFileError),
-    /// Nobody did it.
+    /// The request was dropped.
     #[error("the metadata log has too much to do or has ended: try again")]
     NotDone,
 }
@@ -42,7 +42,7 @@ impl Unanswered for Result<usize, RewrapMetadataError> {
     }
 }
 
-/// How many data keys of the metadata on `volume` each master key opens, by the master key's name.
+/// The number of the metadata's data keys on `volume` that each master key encrypts, by the master key's name.
 ///
 /// # Errors
 /// When the storage fails, or a key file is damaged.

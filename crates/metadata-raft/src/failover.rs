@@ -1,17 +1,21 @@
-//! Who leads a partition and who counts as in sync when brokers come and go. Pure: decisions about one partition, from what
-//! is agreed on; nothing else.
+//! Elects leaders and sets the in-sync replicas when brokers come and go. All functions are pure: they decide about
+//! one partition from the committed metadata only.
 //!
-//! - Only a replica that has everything committed is elected, when it is heard of: an in-sync one, or else an eligible one.
-//! - *Eligible* is who has left the in-sync replicas when nothing could be committed without it any more: so few are left that
-//!   the leader may not commit, or nobody leads (eligible leader replicas, Kafka KIP-966). Once enough are in sync under a
-//!   leader, only those are, because they commit without the others.
-//! - The last in-sync replica stays in sync even when it is gone.
-//! - A broker that came back without its log has nothing that others could not have. Where it was the last, nobody is in sync,
-//!   and only a decision to give something up elects a leader.
+//! - Only a replica that has every committed record and sends heartbeats is elected: an in-sync replica, or else an
+//!   eligible one.
+//! - An *eligible* replica left the in-sync replicas at a time when nothing could be committed without it any more:
+//!   too few replicas were in sync to commit, or the partition had no leader (eligible leader replicas, Kafka
+//!   KIP-966). Once a leader has enough in-sync replicas again, the eligible ones lose this status, because records
+//!   are committed without them.
+//! - The last in-sync replica stays in sync even when its broker is gone.
+//! - A broker that comes back without its log has no records that the others lack. If it was the last in-sync
+//!   replica, no replica is in sync any more. Then only an unclean election, which gives up records, finds a leader.
 //!
-//! Worked example, three replicas of which two must be in sync: all lose their power. 1 is back first and leaves `1 2 3`; then 2
-//! leaves `2 3`, so that 3 alone is in sync, and 2 is eligible. Whether 3 comes back empty or not at all: 2 is elected, and has
-//! what was committed. With the last in-sync replica as the only judge, one lost disk would have undone what two others hold.
+//! Worked example: a partition has three replicas, 1, 2 and 3, and two must be in sync. All three lose power. Broker
+//! 1 restarts first and leaves the in-sync replicas, so 2 and 3 remain. Then broker 2 restarts and leaves them, too.
+//! Now only 3 is in sync, and 2 is eligible. If 3 comes back empty or never, 2 is elected, and it has every committed
+//! record. If only the last in-sync replica could lead, one lost disk would destroy what two other replicas still
+//! hold.
 
 use std::sync::Arc;
 
@@ -19,9 +23,9 @@ use liftbridge_types::{BrokerId, SettingOverrides, minimum_in_sync};
 
 use crate::state::{Brokers, Partition};
 
-/// Who has which place in a partition.
+/// The role of each replica of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Seats {
+pub(crate) struct ReplicaRoles {
     pub(crate) leader: Option<BrokerId>,
     pub(crate) replicas: Arc<[BrokerId]>,
     pub(crate) isr: Arc<[BrokerId]>,
@@ -31,16 +35,17 @@ pub(crate) struct Seats {
     pub(crate) majority_of: usize,
 }
 
-impl Seats {
-    /// The places as they are.
+impl ReplicaRoles {
+    /// The current roles.
     pub(crate) fn of(partition: &Partition) -> Self {
         let Partition { leader, replicas, isr, eligible, leaving, majority_of, .. } = partition;
         let (leader, replicas, leaving) = (leader.clone(), replicas.clone(), leaving.clone());
         Self { leader, replicas, isr: isr.clone(), eligible: eligible.clone(), leaving, majority_of: *majority_of }
     }
 
-    /// `wanted` keep the partition from now on, the first being preferred as its leader. Whoever else has everything leaves when they are in
-    /// sync; others at once, unless nobody leads: then what they have may be all that is left.
+    /// Places the replicas on `wanted`. The first of them is the preferred leader. Other replicas that have every
+    /// committed record leave once the wanted ones are in sync. The rest leave at once, unless the partition has no
+    /// leader: then their records may be all that is left.
     pub(crate) fn kept_by(mut self, wanted: &[BrokerId]) -> Self {
         let has_all = |id: &BrokerId| self.isr.contains(id) || self.eligible.contains(id);
         let is_needed = |id: &&BrokerId| !wanted.contains(id) && (has_all(id) || self.leader.is_none());
@@ -50,12 +55,13 @@ impl Seats {
         self.with_in_sync(|id| in_sync.contains(id))
     }
 
-    /// Who keeps the partition in the end.
+    /// The replicas that remain after the leaving ones are gone.
     pub(crate) fn staying(&self) -> Vec<BrokerId> {
         self.replicas.iter().filter(|id| !self.leaving.contains(id)).cloned().collect()
     }
 
-    /// Lets go whoever is to leave, if nobody misses it any more. Where those who were to stay are gone, it stays.
+    /// Removes the leaving replicas once the partition can do without them: all staying replicas are in sync and one
+    /// of them leads. If no staying replica exists any more, the leaving ones stay.
     fn without_leavers(mut self) -> Self {
         if self.leaving.is_empty() {
             return self;
@@ -72,7 +78,8 @@ impl Seats {
         self
     }
 
-    /// These replicas are in sync, in the partition's order, and nobody else is. Who was stays eligible.
+    /// Sets the in-sync replicas, in the order of the partition's replicas. Replicas that were in sync before become
+    /// eligible.
     pub(crate) fn with_in_sync(mut self, is_in_sync: impl Fn(&BrokerId) -> bool) -> Self {
         let had_all = |id: &BrokerId| self.isr.contains(id) || self.eligible.contains(id);
         let eligible = self.replicas.iter().filter(|id| had_all(id) && !is_in_sync(id)).cloned().collect();
@@ -81,17 +88,18 @@ impl Seats {
         self
     }
 
-    /// `gone` does not have everything any more.
+    /// Records that `gone` no longer has every committed record.
     pub(crate) fn lose(mut self, gone: &BrokerId) -> Self {
         self.isr = all_but(&self.isr, gone);
         self.eligible = all_but(&self.eligible, gone);
         self
     }
 
-    /// The places as they are decided on: where enough are in sync under a leader, nobody else is eligible, and whoever is to leave goes.
+    /// Completes a change of roles. If a leader has enough in-sync replicas, no other replica stays eligible. Leaving
+    /// replicas go if they can.
     pub(crate) fn settled(self, overrides: &SettingOverrides, brokers: &Brokers) -> Self {
         let mut settled = self.without_leavers();
-        // Whoever comes has nothing yet: nobody is to wait for it before it has everything.
+        // New replicas have no records yet. They count towards the majority only once they have caught up.
         let staying = || settled.replicas.iter().filter(|id| !settled.leaving.contains(id));
         let (staying_count, arrived_count) =
             (staying().count(), staying().filter(|id| settled.isr.contains(id)).count());
@@ -108,56 +116,58 @@ impl Seats {
     }
 }
 
-/// The places once `gone`, which is fenced already, is not heard of any more.
-pub(crate) fn without(partition: &Partition, gone: &BrokerId, brokers: &Brokers) -> Seats {
-    let mut seats = Seats::of(partition);
-    if seats.isr.len() > 1 && seats.isr.contains(gone) {
-        let left = all_but(&seats.isr, gone);
-        seats = seats.with_in_sync(|id| left.contains(id));
+/// The roles after `gone` stopped sending heartbeats. It is already fenced.
+pub(crate) fn without(partition: &Partition, gone: &BrokerId, brokers: &Brokers) -> ReplicaRoles {
+    let mut roles = ReplicaRoles::of(partition);
+    if roles.isr.len() > 1 && roles.isr.contains(gone) {
+        let left = all_but(&roles.isr, gone);
+        roles = roles.with_in_sync(|id| left.contains(id));
     }
-    with_serving_leader(seats, brokers)
+    with_serving_leader(roles, brokers)
 }
 
-/// The places once `lost` has come back without its log: it has nothing that others could not have, and nobody else has what
-/// only it had. The only replica there is keeps its place, because nothing better will ever come.
-pub(crate) fn without_log_of(partition: &Partition, lost: &BrokerId, brokers: &Brokers) -> Seats {
-    let mut seats = Seats::of(partition);
-    if seats.replicas.len() > 1 {
-        seats = seats.lose(lost);
+/// The roles after `lost` came back without its log. It has no records that the others lack, and the records that
+/// only it had are lost. A partition's only replica keeps its role, because no better one will ever come.
+pub(crate) fn without_log_of(partition: &Partition, lost: &BrokerId, brokers: &Brokers) -> ReplicaRoles {
+    let mut roles = ReplicaRoles::of(partition);
+    if roles.replicas.len() > 1 {
+        roles = roles.lose(lost);
     }
-    with_serving_leader(seats, brokers)
+    with_serving_leader(roles, brokers)
 }
 
-/// The places with a leader that has everything and is heard of, if there is one: the present one if it is, else of those
-/// in sync, or else of those eligible, the one that leads least, the earlier replica where that is equal.
-pub(crate) fn with_serving_leader(mut seats: Seats, brokers: &Brokers) -> Seats {
-    let can_lead = |id: &&BrokerId| seats.isr.contains(*id) && brokers.is_serving(id);
-    if seats.leader.as_ref().filter(can_lead).is_some() {
-        return seats;
+/// Chooses a leader that has every committed record and sends heartbeats, if there is one. The present leader stays
+/// if it qualifies. Otherwise the in-sync replicas are considered, then the eligible ones. The replica whose broker
+/// leads the fewest partitions wins, and the earlier one in the list if they are equal.
+pub(crate) fn with_serving_leader(mut roles: ReplicaRoles, brokers: &Brokers) -> ReplicaRoles {
+    let can_lead = |id: &&BrokerId| roles.isr.contains(*id) && brokers.is_serving(id);
+    if roles.leader.as_ref().filter(can_lead).is_some() {
+        return roles;
     }
-    seats.leader = least_leading(seats.replicas.iter().filter(can_lead), brokers);
-    if seats.leader.is_some() {
-        return seats;
+    roles.leader = least_leading(roles.replicas.iter().filter(can_lead), brokers);
+    if roles.leader.is_some() {
+        return roles;
     }
-    let eligible = seats.replicas.iter().filter(|id| seats.eligible.contains(id) && brokers.is_serving(id));
+    let eligible = roles.replicas.iter().filter(|id| roles.eligible.contains(id) && brokers.is_serving(id));
     match least_leading(eligible, brokers) {
-        Some(leader) => Seats { leader: Some(leader.clone()), ..seats.with_in_sync(|id| *id == leader) },
-        None => seats,
+        Some(leader) => ReplicaRoles { leader: Some(leader.clone()), ..roles.with_in_sync(|id| *id == leader) },
+        None => roles,
     }
 }
 
-/// The places with `leader`, who nobody knows to have everything committed. What others may have more is given up.
-pub(crate) fn led_uncleanly(seats: Seats, leader: BrokerId) -> Seats {
-    Seats { isr: [leader.clone()].into(), eligible: Arc::default(), leader: Some(leader), ..seats }
+/// Makes `leader` the leader though it may lack committed records. Records that only other replicas have are given
+/// up.
+pub(crate) fn led_uncleanly(roles: ReplicaRoles, leader: BrokerId) -> ReplicaRoles {
+    ReplicaRoles { isr: [leader.clone()].into(), eligible: Arc::default(), leader: Some(leader), ..roles }
 }
 
-/// A leader that nobody knows to have everything committed: `wanted`, or any replica that is heard of.
+/// Chooses a leader that may lack committed records: `wanted`, or any replica that sends heartbeats.
 pub(crate) fn unclean_leader(replicas: &[BrokerId], wanted: Option<&BrokerId>, brokers: &Brokers) -> Option<BrokerId> {
     let candidates = replicas.iter().filter(|id| wanted.is_none_or(|wanted| wanted == *id));
     least_leading(candidates.filter(|id| brokers.is_serving(id)), brokers)
 }
 
-/// The same list without one of them.
+/// The list without one broker.
 pub(crate) fn all_but(brokers: &Arc<[BrokerId]>, without: &BrokerId) -> Arc<[BrokerId]> {
     match brokers.contains(without) {
         true => brokers.iter().filter(|id| *id != without).cloned().collect(),

@@ -1,4 +1,4 @@
-//! Files that are written whole and checked whole. Owns their frame; never what is in one.
+//! Files that are written and checked as a whole. Each has this frame around its contents:
 //!
 //! ```text
 //! +---------+---------+----------+------------+--------------+
@@ -7,12 +7,12 @@
 //! +---------+---------+----------+------------+--------------+
 //! ```
 //!
-//! The checksum covers the length and the body. A file is written under another name, synced, renamed and its directory
-//! synced, so under its own name it is complete or damaged, never half written.
+//! The checksum covers the length and the body. A file is written under another name, synced and renamed, and then
+//! its directory is synced. So under its own name it is complete or damaged, never half written.
 
-use std::io::{self, IoSlice};
+use std::io;
 
-use liftbridge_commitlog::{KeyError, LogError, Storage, StorageFile};
+use liftbridge_commitlog::{KeyError, LogError, Storage, StorageFile, replace_file};
 use thiserror::Error;
 
 const VERSION: u8 = 1;
@@ -30,12 +30,12 @@ pub enum FramedReadError {
         /// Which file.
         file: String,
     },
-    /// The file is encrypted, and does not open.
+    /// The file is encrypted and cannot be decrypted.
     #[error("cannot decrypt `{file}`: {source}")]
     Key {
         /// Which file.
         file: String,
-        /// Why.
+        /// The reason.
         source: KeyError,
     },
     /// The file was written by a newer version of this software.
@@ -53,7 +53,7 @@ pub(crate) fn read_framed(storage: &dyn Storage, magic: [u8; 4], name: &str) -> 
     read_body(&*storage.open(name).map_err(failed("open", name))?, magic, name)
 }
 
-/// The same as the medium has it, whatever is cached.
+/// Reads the body from the medium, bypassing caches.
 pub(crate) fn read_framed_medium(
     storage: &dyn Storage,
     magic: [u8; 4],
@@ -71,7 +71,7 @@ fn read_body(file: &dyn StorageFile, magic: [u8; 4], name: &str) -> Result<Vec<u
     unframe(contents, magic, name.to_owned())
 }
 
-/// Writes a file durably, by way of the name `unfinished`.
+/// Writes a file durably. It is first written under the name `unfinished`.
 pub(crate) fn write_framed(
     storage: &dyn Storage,
     magic: [u8; 4],
@@ -79,20 +79,10 @@ pub(crate) fn write_framed(
     name: &str,
     body: &[u8],
 ) -> Result<(), LogError> {
-    // What an earlier try left behind is in the way of creating the file anew.
-    match storage.remove(unfinished) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed("remove", unfinished)(error)),
-        _ => {}
-    }
-    let file = storage.create(unfinished).map_err(failed("create", unfinished))?;
-    let header = frame_header(magic, body);
-    file.append(0, &mut [IoSlice::new(&header), IoSlice::new(body)]).map_err(failed("write", unfinished))?;
-    file.sync().map_err(failed("sync", unfinished))?;
-    storage.rename(unfinished, name).map_err(failed("rename", unfinished))?;
-    storage.sync_directory().map_err(failed("sync the directory of", name))
+    replace_file(storage, unfinished, name, &[&frame_header(magic, body), body])
 }
 
-/// Puts a storage's complaint into the words of a [`LogError`].
+/// Turns an I/O error into a [`LogError`].
 pub(crate) fn failed(operation: &'static str, file: &str) -> impl FnOnce(io::Error) -> LogError {
     let file = file.to_owned();
     move |source| LogError { operation, file, source }

@@ -1,27 +1,28 @@
-//! Which paused partitions lack in-sync replicas that could be there. Pure.
+//! Finds paused partitions with replicas that could be in sync and are not.
 //!
-//! Who restarts leaves the in-sync replicas and comes back when its leader finds that it has everything. Of a paused partition nobody is
-//! at work to find that: with every restart there would be one less, until the last one is gone and nobody can lead.
+//! A replica that restarts leaves the in-sync replicas. It comes back when its leader finds that it has everything.
+//! The leader of a paused partition does not check that by itself. So each restart would leave one in-sync replica
+//! less, until no replica could lead.
 
 use liftbridge_types::{BrokerId, PartitionEpoch, PartitionId, StreamId};
 
 use crate::cluster_state::ClusterState;
 
-/// A paused partition with replicas that are heard of and not in sync.
+/// A paused partition with replicas whose brokers send heartbeats, but which are not in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct IncompletePause {
-    /// Its stream, in this life of the name.
+    /// The id of its stream.
     pub stream: StreamId,
     /// Its number.
     pub partition: PartitionId,
-    /// Which version of leader and in-sync replicas this is about.
+    /// The partition epoch that this describes.
     pub epoch: PartitionEpoch,
     /// How many replicas could be in sync and are not.
     pub missing_count: usize,
 }
 
 impl ClusterState {
-    /// Those that this broker leads.
+    /// The incomplete paused partitions that this broker leads.
     pub fn incomplete_pauses(&self, leader: &BrokerId) -> impl Iterator<Item = IncompletePause> {
         let led = self.streams.iter().flat_map(|stream| {
             let numbered = stream.numbered_partitions().map(|(id, partition)| (stream.id, id, partition));
@@ -42,7 +43,7 @@ mod tests {
     use crate::command::Command;
     use crate::test_commands::{broker, pause};
 
-    /// How many replicas the paused partition of broker 1 lacks, if any.
+    /// How many replicas each incomplete paused partition of broker 1 lacks.
     fn missing(cluster: &Cluster) -> Vec<usize> {
         cluster.state.incomplete_pauses(&broker("1")).map(|incomplete| incomplete.missing_count).collect()
     }

@@ -1,8 +1,8 @@
-//! The cluster's agreed decisions and the raft node that orders them.
+//! The cluster's metadata and the raft node that replicates it.
 //!
-//! Owns which brokers, streams and partitions there are ([`ClusterState`], a pure state machine), and a log and snapshots
-//! that bring every server to the same answer ([`Metadata`]). It never knows message data, client protocols or tokio, and
-//! carries nothing out: what a decision changed is handed on as [`ClusterEvent`]s.
+//! [`ClusterState`] is a pure state machine that holds the brokers, streams and partitions. [`Metadata`] keeps it in
+//! a log and in snapshots, so that every server reaches the same state. This crate does not know message data, client
+//! protocols or tokio. It only decides: it reports what changed as [`ClusterEvent`]s, and the broker acts on them.
 
 mod admission;
 mod agreed_state;

@@ -1,8 +1,8 @@
-//! Positions in the metadata log. Owns their meaning; never what stands at one.
+//! Positions in the metadata log.
 
 use std::fmt;
 
-/// The position of one entry in the metadata log, counted from 1; 0 is before the first.
+/// The position of an entry in the metadata log, counted from 1. 0 is the position before the first entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogIndex(u64);
 

@@ -1,7 +1,7 @@
-//! What a data directory that joined a cluster was told: raft's number for it, and the cluster. Owns the file `raft/member`,
-//! written before the server takes part, and anew only where it is damaged; never who let it in.
+//! The file `raft/member`. It holds the raft id and the cluster that a server got when it joined. It is written
+//! before the server takes part, and rewritten only if it is damaged.
 //!
-//! A directory without this file is the founder's, whose number is always the same.
+//! The founder has no such file. Its raft id is always the same.
 
 use std::io;
 use std::sync::Arc;
@@ -18,37 +18,37 @@ const MAGIC: [u8; 4] = *b"LBMM";
 const FILE: &str = "member";
 const UNFINISHED: &str = "member.unfinished";
 
-/// What is on a volume before anything is opened.
+/// The metadata on a volume before it is opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Presence {
     /// No metadata: a cluster can be founded or joined.
     Nothing,
-    /// What a cluster told this directory when it let it in, and nothing of its state yet.
+    /// The server has joined a cluster, and has received no metadata yet.
     Joined {
-        /// Raft's number for it.
+        /// Its raft id.
         raft_id: RaftId,
-        /// The cluster.
+        /// The cluster's id.
         cluster_id: String,
     },
-    /// A state, founded here or sent here.
+    /// There is metadata, from founding a cluster or from another server.
     State,
 }
 
-/// A joined cluster could not be noted down.
+/// The file could not be written.
 #[derive(Debug, Error)]
 pub enum NoteJoinedError {
-    /// There is metadata already.
+    /// The volume holds metadata already.
     #[error("there is metadata of a cluster already")]
     NotEmpty,
     /// The storage failed.
     #[error(transparent)]
     Storage(#[from] LogError),
-    /// What is there could not be looked at.
+    /// The existing files could not be read.
     #[error(transparent)]
     Open(#[from] OpenMetadataError),
 }
 
-/// Looks whether there is metadata on the volume.
+/// Checks whether there is metadata on the volume.
 ///
 /// # Errors
 /// When the storage fails or the file `raft/member` is damaged.
@@ -70,8 +70,7 @@ pub fn metadata_presence(volume: &dyn Volume) -> Result<Presence, OpenMetadataEr
     })
 }
 
-/// Notes down which cluster this directory belongs to from now on and under which number, durably. It has to happen before
-/// the metadata is opened.
+/// Durably records the cluster that this server has joined, and its raft id. Call it before opening the metadata.
 ///
 /// # Errors
 /// When there is metadata already, or the storage fails.
@@ -83,7 +82,7 @@ pub fn note_joined(volume: &dyn Volume, raft_id: RaftId, cluster_id: &str) -> Re
     Ok(write(&*volume.directory(LOG_DIRECTORY), &member)?)
 }
 
-/// The file of a directory that joined, while a server uses it. What it says is in memory, so damage costs nothing until the next start.
+/// The open file of a server that joined. Its contents are in memory, so damage does no harm until the next start.
 #[derive(Debug)]
 pub(crate) struct MemberFile {
     storage: Arc<dyn Storage>,
@@ -91,20 +90,20 @@ pub(crate) struct MemberFile {
 }
 
 impl MemberFile {
-    /// What it is called below the data directory.
+    /// Its path below the data directory.
     pub(crate) const NAME: &str = "raft/member";
 
-    /// The one in a directory; `None` in the founder's.
+    /// Opens the file in a directory. `None` on the founder.
     pub(crate) fn open(storage: Arc<dyn Storage>) -> Result<Option<Self>, OpenMetadataError> {
         Ok(load(&*storage)?.map(|member| Self { storage, member }))
     }
 
-    /// What it says.
+    /// The contents of the file.
     pub(crate) fn member(&self) -> &JoinedMember {
         &self.member
     }
 
-    /// Writes it anew if the medium does not have it as it was written. Returns whether that was so.
+    /// Rewrites the file if the medium no longer has what was written. Returns whether that was so.
     pub(crate) fn mend(&self) -> Result<bool, LogError> {
         let is_whole = match read_framed_medium(&*self.storage, MAGIC, FILE) {
             Ok(body) => body == encode_member(&self.member),
@@ -124,7 +123,7 @@ fn write(storage: &dyn Storage, member: &JoinedMember) -> Result<(), LogError> {
     write_framed(storage, MAGIC, UNFINISHED, FILE, &encode_member(member))
 }
 
-/// What the directory was told; `None` in the founder's.
+/// The contents of the file. `None` on the founder.
 fn load(storage: &dyn Storage) -> Result<Option<JoinedMember>, OpenMetadataError> {
     match read_framed(storage, MAGIC, FILE) {
         Ok(body) => decode_member(&body).map(Some).map_err(|_| OpenMetadataError::Member),

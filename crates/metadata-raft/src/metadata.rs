@@ -1,5 +1,4 @@
-//! The handle on the agreed metadata. Owns the thread raft runs on and the bounds between it and everybody else; never what
-//! is agreed on.
+//! The handle to the cluster's metadata. It runs raft on its own thread and limits how many requests may wait for it.
 
 use std::fmt;
 use std::ops::{ControlFlow, Deref};
@@ -33,40 +32,43 @@ use crate::scrub::{DamagedFiles, StoredFiles};
 use crate::sessions::{Heartbeat, HeartbeatAnswer};
 use crate::state::Stream;
 
-/// Commands that may wait to be stored. A proposal beyond them is refused as [`Unavailable::Busy`].
+/// The most proposals that callers should have waiting at once. All requests share one queue to raft's thread. A
+/// proposal that finds it full is refused as [`Unavailable::Busy`].
 pub const PROPOSALS_WAITING_MAX: usize = 1024;
-/// Messages of other servers, and their calls, that may wait; one beyond them is dropped, as the network might have done.
+/// The places added to the queue for messages and calls from other servers. One that finds the queue full is dropped,
+/// as the network might have done.
 const MESSAGES_WAITING_MAX: usize = 256;
-/// The largest encoded command. The largest useful one names every partition of the largest stream.
+/// The largest encoded command in bytes. The largest useful one lists every partition of the largest stream.
 const COMMAND_BYTES_MAX: usize = 128 * 1024;
-/// How often a full disk is tried again for those whose commands wait for room.
+/// How often storing is tried again on a full disk while commands wait for room.
 const ROOM_RETRY: Duration = Duration::from_secs(1);
 
-/// How the metadata is kept.
+/// The settings of the metadata.
 #[derive(Clone, Debug)]
 pub struct MetadataOptions {
-    /// Commands after which a snapshot is taken, at least 1.
+    /// The number of commands after which a snapshot is taken, at least 1.
     pub snapshot_threshold: u64,
-    /// Snapshots kept, at least 1.
+    /// The number of snapshots to keep, at least 1.
     pub snapshot_retain: usize,
-    /// What the cluster is called if it has to be founded.
+    /// The id of the cluster if it has to be founded.
     pub new_cluster_id: String,
-    /// Whether it may be founded: not where there is data already, which a new cluster would know nothing of.
+    /// Whether the cluster may be founded. It must not be where there is data already, because a new cluster would
+    /// not know of it.
     pub may_found: bool,
-    /// How long a broker may give no sign of life before it is fenced.
+    /// How long a broker may send no heartbeat before it is fenced.
     pub session_timeout: Duration,
-    /// How many servers vote at most; 0 = all.
+    /// The most servers that vote. 0 = all.
     pub voters_max: usize,
-    /// Whether a partition that lost all in-sync replicas gets a leader that may lack what was committed.
+    /// Whether a partition that lost all in-sync replicas gets a leader that may lack committed records.
     pub unclean_elections: bool,
-    /// What election timeouts follow from; another number on every server and in every life.
+    /// The seed for election timeouts. It must differ on every server and after every start.
     pub seed: u64,
-    /// Whether it is encrypted where it is stored.
+    /// Whether the metadata is encrypted on the medium, and with which keys.
     pub at_rest: EncryptionAtRest,
 }
 
 impl MetadataOptions {
-    /// The defaults, for a cluster that is founded under this id if it has to be.
+    /// The defaults. If the cluster has to be founded, it gets this id.
     pub fn new(new_cluster_id: String) -> Self {
         Self {
             snapshot_threshold: 8192,
@@ -99,20 +101,21 @@ impl MetadataOptions {
     }
 }
 
-/// What opening found. The state holds all of it; what cannot be seen there is which data has to go.
+/// What opening the metadata found. The state holds the rest, but it cannot tell which data of deleted streams must
+/// still be removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery {
-    /// Whether there was nothing and the cluster was founded.
+    /// Whether there was no metadata, so that the cluster was founded.
     pub founded: bool,
-    /// Raft's number for this server.
+    /// This server's raft id.
     pub raft_id: RaftId,
-    /// The last entry that was applied: to be reported as carried out when the deletions have been.
+    /// The last applied entry. The caller reports it as carried out once it has removed the deleted streams.
     pub index: LogIndex,
-    /// Streams deleted since the newest snapshot, whose data may still be there.
+    /// The streams deleted since the newest snapshot. Their data may still be there.
     pub deleted: Vec<DeletedStream>,
 }
 
-/// The agreed metadata. Cheap to clone; every clone is the same.
+/// The cluster's metadata. It is cheap to clone, and all clones share the same metadata.
 #[derive(Clone)]
 pub struct Metadata {
     shared: Arc<Shared>,
@@ -122,11 +125,11 @@ pub struct Metadata {
 struct Shared {
     state: Arc<AgreedState>,
     carried_out: AtomicU64,
-    /// Whether the thread has a [`Request::CarriedOut`] it has not taken in yet; one is enough.
+    /// Whether a [`Request::CarriedOut`] is on its way to the thread. One at a time is enough.
     nudged: AtomicBool,
     failure: RwLock<Option<Unavailable>>,
     files: StoredFiles,
-    /// The files that were found damaged and are not written anew yet.
+    /// The files that were found damaged and are not rewritten yet.
     damaged: RwLock<Vec<String>>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -149,7 +152,7 @@ enum Request {
         reply: CallReply<HeartbeatAnswer>,
     },
     Resign,
-    /// Files are damaged: write them anew, and say whether the log is among them.
+    /// Rewrite damaged files.
     Renew {
         log_is_damaged: bool,
     },
@@ -161,12 +164,12 @@ enum Request {
 }
 
 impl Metadata {
-    /// Opens the metadata on `volume`, or founds it. A server that votes alone returns when everything agreed on before is
-    /// applied; one with peers when that is applied which it knows to be. What is applied from then on goes to
-    /// `ports.deliver`, in order, on raft's thread.
+    /// Opens the metadata on `volume`, or founds the cluster. If this server is the only voter, all committed entries
+    /// are applied on return. If it has peers, those entries are applied that it knows to be committed. Raft's thread
+    /// passes everything applied later to `ports.deliver`, in order.
     ///
     /// # Errors
-    /// When it cannot be read back completely; it never starts with less than was agreed on.
+    /// When the metadata cannot be read back completely. A server never starts with less than what was committed.
     pub fn open(
         volume: &dyn Volume,
         options: &MetadataOptions,
@@ -186,7 +189,7 @@ impl Metadata {
             damaged: RwLock::default(),
             thread: Mutex::new(None),
         });
-        // One place more than for proposals and messages, so that news of what was carried out finds room.
+        // One place more than for proposals and messages, for [`Request::CarriedOut`].
         let (requests, received) = sync_channel(PROPOSALS_WAITING_MAX + MESSAGES_WAITING_MAX + 1);
         let of_thread = shared.clone();
         let thread =
@@ -195,17 +198,17 @@ impl Metadata {
         Ok((Self { shared, requests }, recovery))
     }
 
-    /// What is agreed on at this moment. Nothing is applied while the answer is held: look, and let go.
+    /// The present state. No entry is applied while the caller holds the returned guard, so drop it soon.
     pub fn state(&self) -> impl Deref<Target = ClusterState> + '_ {
         self.shared.state.read()
     }
 
-    /// The streams that are agreed on at this moment, and the last entry that made them what they are.
+    /// All streams at this moment, and the last entry that this state contains.
     pub fn streams(&self) -> (LogIndex, Vec<Arc<Stream>>) {
         self.shared.state.look(|state| state.streams().iter().cloned().collect())
     }
 
-    /// Proposes a command; never blocks. Those proposed together are stored together.
+    /// Proposes a command. Never blocks. Commands proposed at the same time are stored together.
     pub fn propose(&self, command: Command, reply: ProposalReply) {
         if let Some(failure) = self.failure() {
             return reply.answer(Err(failure.into()));
@@ -225,74 +228,78 @@ impl Metadata {
         }
     }
 
-    /// Takes in a message that another server's port has sent. Never blocks: what there is no room for is dropped.
+    /// Accepts a raft message from another server. Never blocks. The message is dropped if there is no room for it.
     pub fn receive(&self, from: BrokerId, bytes: Bytes) {
         let _ = self.requests.try_send(Request::Message { from, bytes });
     }
 
-    /// Lets another server into the cluster, or says why not; never blocks. The answer may take an agreement.
+    /// Lets another server join the cluster, or answers why it cannot. Never blocks. The answer may have to wait
+    /// until a change of membership is committed.
     pub fn join(&self, join: Join, reply: CallReply<JoinAnswer>) {
-        // Where there is no room the reply is dropped, and with it answered.
+        // If there is no room, the reply is dropped, which answers the caller.
         let _ = self.requests.try_send(Request::Join { join, reply });
     }
 
-    /// Hears a broker; never blocks. Only the controller has something to say to it.
+    /// Accepts a heartbeat from a broker. Never blocks. Only the controller renews sessions.
     pub fn heartbeat(&self, beat: Heartbeat, reply: CallReply<HeartbeatAnswer>) {
         let _ = self.requests.try_send(Request::Heartbeat { beat, reply });
     }
 
-    /// Hands the part of the controller to another server, if this one has it and there is one that can take it. That it has
-    /// happened is told as any change of this server's part.
+    /// Hands the controller role to another server, if this server has it and another one can take it. The change is
+    /// reported like any other change of this server's role.
     pub fn resign(&self) {
         let _ = self.requests.try_send(Request::Resign);
     }
 
-    /// Reads everything stored through, and has what is damaged written anew, out of what is in memory. Returns the damaged files.
-    /// `on_bytes` hears how much was read, may take its time, and may end it. Blocks on file I/O.
+    /// Reads all stored files and has damaged ones rewritten from memory. Returns the damaged files. `on_bytes`
+    /// receives the number of bytes read, may block to slow the scrub down, and may end it. Blocks on file I/O.
     ///
     /// # Errors
-    /// When a file cannot be read at all, or `raft/member` not be written.
+    /// When a file cannot be read at all, or `raft/member` cannot be written.
     pub fn scrub(&self, mut on_bytes: impl FnMut(u64) -> ControlFlow<()>) -> Result<Vec<String>, LogError> {
         let DamagedFiles { mut names, log: log_is_damaged } = self.shared.files.scrub(&mut on_bytes)?;
         if !names.is_empty() {
             self.shared.damaged.write().clone_from(&names);
-            // Without room for it there it is found again by the next scrub.
+            // If there is no room for the request, the next scrub finds the damage again.
             let _ = self.requests.try_send(Request::Renew { log_is_damaged });
         }
         names.extend(self.shared.files.mend_member()?);
         Ok(names)
     }
 
-    /// The files that were found damaged and could not be written anew yet.
+    /// The files that were found damaged and could not be rewritten yet.
     pub fn damaged_files(&self) -> Vec<String> {
         self.shared.damaged.read().clone()
     }
 
-    /// Has log and snapshots take the current master key, so that older ones can go; never blocks. Answers how many files did not.
+    /// Encrypts the data keys of log and snapshots with the current master key, so that older master keys can be
+    /// removed. Never blocks. Answers how many files did not use the current one.
     pub fn rewrap_keys(&self, reply: CallReply<Result<usize, RewrapMetadataError>>) {
-        // Where there is no room the reply is dropped, and with it answered.
+        // If there is no room, the reply is dropped, which answers the caller.
         let _ = self.requests.try_send(Request::RewrapKeys { reply });
     }
 
-    /// Reports that everything up to `index` was carried out on this server, so that a snapshot may contain it.
+    /// Reports that this server has carried out all events up to `index`, so that a snapshot may contain them.
     pub fn carried_out(&self, index: LogIndex) {
         self.shared.carried_out.fetch_max(index.get(), Ordering::AcqRel);
         if !self.shared.nudged.swap(true, Ordering::AcqRel) {
-            // It fails when the thread has ended, and then no snapshot is due.
-            let _ = self.requests.try_send(Request::CarriedOut);
+            // Sending fails if the thread has ended, and then no snapshot is due. It also fails if the queue is full.
+            // Then the next call tries again.
+            if self.requests.try_send(Request::CarriedOut).is_err() {
+                self.shared.nudged.store(false, Ordering::Release);
+            }
         }
     }
 
-    /// Why nothing can be agreed on any more; `None` while all is well.
+    /// Why nothing can be committed any more. `None` while the metadata works.
     pub fn failure(&self) -> Option<Unavailable> {
         self.shared.failure.read().clone()
     }
 
-    /// Finishes what was proposed before (but what a full disk does not take, whose proposers hear that it is
-    /// [`Unavailable::Closed`]), leaves clean files behind and ends the thread. Blocks until that is done; doing it
-    /// again does nothing.
+    /// Finishes the commands proposed before, writes clean files and ends the thread. Commands that do not fit on a
+    /// full disk are answered with [`Unavailable::Closed`]. Blocks until all is done. A second call does nothing.
     pub fn close(&self) {
-        // Without a thread to receive it there is nothing to close.
+        // If the thread has ended already, there is nothing to close.
         let _ = self.requests.send(Request::Close);
         let thread = self.shared.thread.lock().take();
         if thread.is_some_and(|thread| thread.join().is_err()) {
@@ -307,7 +314,7 @@ impl fmt::Debug for Metadata {
     }
 }
 
-/// Starts the node, which applies what its log holds, and notes what must go because of that.
+/// Starts the node, which applies the entries in its log. Returns the streams that these entries deleted.
 pub(crate) fn replay(
     storage: RaftStorage,
     state: &Arc<AgreedState>,
@@ -330,7 +337,8 @@ pub(crate) fn replay(
 }
 
 impl Shared {
-    /// Raft's thread. Raft asserts its invariants by panicking; such a panic ends the agreement, not the server.
+    /// Runs raft's thread. Raft panics if one of its invariants is broken. Such a panic ends the metadata log, not
+    /// the server.
     fn run(&self, mut node: RaftNode, requests: &Receiver<Request>) {
         let served = catch_unwind(AssertUnwindSafe(|| self.serve(&mut node, requests)));
         let reason = match served {
@@ -344,7 +352,7 @@ impl Shared {
         let failure = Unavailable::LogFailed { reason };
         *self.failure.write() = Some(failure.clone());
         node.refuse_waiting(&failure);
-        // Whoever waits for what is agreed on is not to wait any more.
+        // Drop the node now, so that callers that wait for a reply get one.
         drop(node);
         refuse_until_closed(requests, &failure);
     }
@@ -357,7 +365,7 @@ impl Shared {
             let mut closing = match first {
                 Ok(first) => self.take(node, first)?,
                 Err(RecvTimeoutError::Timeout) => false,
-                // Every handle is gone.
+                // All handles were dropped.
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             };
             while let Ok(request) = requests.try_recv() {
@@ -377,7 +385,7 @@ impl Shared {
         }
     }
 
-    /// Takes a request in; `true` when it is the last.
+    /// Handles a request. Returns `true` for the last one.
     fn take(&self, node: &mut RaftNode, request: Request) -> Result<bool, NodeFailure> {
         match request {
             Request::Propose { command, reply } => node.propose(command, reply).map(|()| false),
@@ -408,15 +416,15 @@ impl Shared {
     }
 }
 
-/// How long the node can do without anybody asking: until its next tick, or until something that waits for room is tried
-/// again; `None` = for ever.
+/// How long the thread may wait for a request: until the next tick, or until storing is tried again on a full disk.
+/// `None` = without limit.
 fn patience(node: &RaftNode, now: Duration) -> Option<Duration> {
     let tick = node.next_tick().map(|due| due.saturating_sub(now));
     let room = node.waits_for_room().then_some(ROOM_RETRY);
     tick.into_iter().chain(room).min()
 }
 
-/// Blocks until there is something to do.
+/// Blocks until a request arrives or `patience` has passed.
 fn next_request(requests: &Receiver<Request>, patience: Option<Duration>) -> Result<Request, RecvTimeoutError> {
     match patience {
         Some(patience) => requests.recv_timeout(patience),
@@ -428,7 +436,7 @@ fn refuse_until_closed(requests: &Receiver<Request>, failure: &Unavailable) {
     for request in requests {
         match request {
             Request::Propose { reply, .. } => reply.answer(Err(failure.clone().into())),
-            // Those who wait for an answer get one by being dropped.
+            // Dropping these requests answers their callers.
             Request::Message { .. }
             | Request::Join { .. }
             | Request::Heartbeat { .. }

@@ -1,8 +1,8 @@
-//! The agreed metadata without a thread or a clock of its own: whoever owns it says how late it is and what arrived. Owns that
-//! one call is one step, the same for the same calls; never when to call.
+//! The cluster's metadata without a thread or a clock of its own. Its owner passes in the time and the messages. Each
+//! call is one step, and the same calls always have the same results.
 //!
-//! [`Metadata`](crate::Metadata) is what servers use. This is the same node for those who decide about time themselves: a
-//! simulation of a whole cluster in one thread.
+//! Servers use [`Metadata`](crate::Metadata). This is the same node for callers that control time themselves, such as
+//! a simulation of a whole cluster in one thread.
 
 use std::fmt;
 use std::ops::Deref;
@@ -25,7 +25,7 @@ use crate::raft_node::{NodeFailure, Ports, RaftNode};
 use crate::raft_storage::{OpenMetadataError, OpenedStorage};
 use crate::sessions::{Heartbeat, HeartbeatAnswer};
 
-/// One server's part in the agreement, moved on by whoever owns it.
+/// One server's raft node, driven by its owner.
 pub struct MetadataNode {
     node: RaftNode,
     state: Arc<AgreedState>,
@@ -49,20 +49,20 @@ impl MetadataNode {
         Ok((Self { node, state }, recovery))
     }
 
-    /// What is agreed on, as far as it is applied here.
+    /// The committed state, as far as it is applied here.
     pub fn state(&self) -> impl Deref<Target = ClusterState> + '_ {
         self.state.read()
     }
 
-    /// The last index that is applied here.
+    /// The last entry applied here.
     pub fn applied(&self) -> LogIndex {
         self.node.applied()
     }
 
-    /// It is now this late, counted from any fixed moment.
+    /// Sets the current time, counted from any fixed moment.
     ///
     /// # Errors
-    /// When the node cannot go on, as all that follow.
+    /// When the node cannot go on. All later calls then fail, too.
     pub fn advance_to(&mut self, now: Duration) -> Result<(), Unavailable> {
         self.node.advance_to(now).map_err(failed)
     }
@@ -75,7 +75,7 @@ impl MetadataNode {
         self.node.propose(encode_command(command), reply).map_err(failed)
     }
 
-    /// Takes in a message that another server's port has sent.
+    /// Accepts a raft message from another server.
     ///
     /// # Errors
     /// When the node cannot go on.
@@ -83,7 +83,7 @@ impl MetadataNode {
         self.node.receive(from, bytes).map_err(failed)
     }
 
-    /// Lets another server into the cluster, or says why not.
+    /// Lets another server join the cluster, or answers why it cannot.
     ///
     /// # Errors
     /// When the node cannot go on.
@@ -91,18 +91,18 @@ impl MetadataNode {
         self.node.join(join, reply).map_err(failed)
     }
 
-    /// Hears a broker.
+    /// Accepts a heartbeat from a broker.
     pub fn heartbeat(&mut self, beat: &Heartbeat) -> HeartbeatAnswer {
         self.node.on_heartbeat(beat)
     }
 
-    /// Hands the part of the controller to another server, if there is one that can take it.
+    /// Hands the controller role to another server, if there is one that can take it.
     pub fn resign(&mut self) {
         self.node.resign();
     }
 
-    /// Does everything that what came before asks for: stores, sends, applies, delivers, answers. Everything up to
-    /// `carried_out` was carried out on this server, so that a snapshot may contain it.
+    /// Does all work that follows from the earlier calls: stores, sends, applies, delivers and answers. The caller
+    /// reports that it has carried out all events up to `carried_out`, so that a snapshot may contain them.
     ///
     /// # Errors
     /// When the node cannot go on.
@@ -113,7 +113,7 @@ impl MetadataNode {
         Ok(())
     }
 
-    /// Leaves clean files behind, and a snapshot of what `carried_out` covers.
+    /// Closes the files cleanly and writes a snapshot if all events up to the last applied entry were carried out.
     pub fn close(mut self, carried_out: LogIndex) {
         self.node.close(carried_out);
     }

@@ -1,20 +1,19 @@
-//! Who takes part in the agreement: raft's numbers for servers, and the data directories they belong to. Owns what a legal
-//! one is; never who has which.
+//! The ids of raft members and of their data directories.
 
 use std::fmt;
 
 use liftbridge_types::{BrokerId, InvalidName};
 
-/// Raft's number of one data directory, given once and never again: a server that lost its directory gets another one, so
-/// that it cannot vote twice in one term.
+/// The raft id of one data directory. It is given out once and never again. A server that lost its directory gets a
+/// new one, so that it cannot vote twice in one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RaftId(u64);
 
 impl RaftId {
-    /// The number of the server that founds a cluster.
+    /// The raft id of the server that founds a cluster.
     pub const FOUNDER: Self = Self(1);
 
-    /// The id with this number; `None` for 0, which raft means nobody by.
+    /// The id with this number. `None` for 0, which raft uses for "no node".
     pub const fn new(number: u64) -> Option<Self> {
         if number == 0 { None } else { Some(Self(number)) }
     }
@@ -24,7 +23,7 @@ impl RaftId {
         self.0
     }
 
-    /// The id to give out after this one.
+    /// The next id to give out.
     #[must_use]
     pub(crate) const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
@@ -37,16 +36,16 @@ impl fmt::Display for RaftId {
     }
 }
 
-/// Which data directory a server keeps its data in: random text, made when the directory is used first and kept in it. A
-/// server that comes back under its id with another one has lost its disk.
+/// The id of a server's data directory. It is random text, created when the directory is first used, and stored in
+/// it. If a server comes back under its id with another directory id, it has lost its disk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DirectoryId(BrokerId);
 
 impl DirectoryId {
-    /// The id, if `text` can be one: what can be a name can.
+    /// The id, if `text` is a valid name.
     ///
     /// # Errors
-    /// Why it cannot.
+    /// Why the text is not valid.
     pub fn new(text: &str) -> Result<Self, InvalidName> {
         BrokerId::new(text).map(Self)
     }

@@ -1,4 +1,5 @@
-//! Which brokers keep a partition and which of them leads it. Pure: a decision from loads and racks, nothing else.
+//! Chooses the brokers that keep a partition and the one that leads it. All functions are pure and depend only on
+//! loads and racks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use liftbridge_types::BrokerId;
 
 use crate::state::Brokers;
 
-/// How much a broker keeps; paused partitions do not count.
+/// How many partitions a broker keeps and leads, without paused ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
     /// Partitions it has a replica of.
@@ -21,27 +22,30 @@ pub struct Load {
 struct Candidate {
     id: BrokerId,
     rack: Option<String>,
-    /// Not heard of, or to keep nothing: it is taken only when there is nobody else.
+    /// Whether it sends no heartbeats or should keep nothing. It is chosen only if there is no other.
     fenced: bool,
-    /// What it keeps of the stream that is being placed.
+    /// Its load from the stream that is being placed.
     in_stream: Load,
-    /// What it keeps at all.
+    /// Its load from all streams.
     load: Load,
 }
 
-/// Where one partition goes.
+/// The place of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Placement {
-    /// Its replicas, the one to lead first.
+    /// Its replicas, with the preferred leader first.
     pub(crate) replicas: Arc<[BrokerId]>,
 }
 
-/// Places `partitions` partitions of `replica_count` replicas each. Replicas go to brokers that are heard of, on different
-/// racks where there are enough, to those that keep least of this stream, then to those that keep least at all. Of those the
-/// one is to lead that leads least, of this stream first; also one that is not heard of now: it leads when it is back. What is equal is
-/// decided by id. Each placement counts for the next.
+/// Places `partitions` partitions with `replica_count` replicas each.
 ///
-/// Returns nothing at all when there are fewer brokers than replicas, or no replicas are wanted.
+/// Replicas go to brokers that send heartbeats, on different racks if there are enough. Among those, the broker that
+/// keeps the fewest partitions of this stream is chosen, then the one that keeps the fewest of all streams. The
+/// preferred leader is the replica that leads the fewest partitions of this stream, then one that sends heartbeats,
+/// then the one that leads the fewest of all streams. A broker without heartbeats can also be preferred: it leads
+/// when it is back. If all is equal, the id decides. Each placement counts for the next.
+///
+/// Returns an empty list if there are fewer brokers than replicas, or if no replicas are wanted.
 pub(crate) fn place(brokers: &Brokers, replica_count: usize, partitions: u32) -> Vec<Placement> {
     let mut candidates = candidates(brokers);
     if replica_count == 0 || replica_count > candidates.len() {
@@ -68,8 +72,8 @@ pub(crate) fn place(brokers: &Brokers, replica_count: usize, partitions: u32) ->
     placements
 }
 
-/// A broker that is heard of and could keep the partition in place of one of these: on another rack than the others where
-/// there is one, then the one that keeps least.
+/// A broker that sends heartbeats and could take over a replica. It is on another rack than `others` if possible, and
+/// keeps the fewest partitions among the equal ones.
 pub(crate) fn replacement(brokers: &Brokers, others: &[BrokerId]) -> Option<BrokerId> {
     let mut candidates = candidates(brokers);
     candidates.retain(|broker| !broker.fenced || others.contains(&broker.id));
@@ -79,9 +83,9 @@ pub(crate) fn replacement(brokers: &Brokers, others: &[BrokerId]) -> Option<Brok
     candidates.get(next).map(|broker| broker.id.clone())
 }
 
-/// Which replica another broker should keep instead, and who: first one that shares its rack with fewer of the others. Else one that shares
-/// it with as many, and keeps two partitions fewer of the stream, or one fewer and two fewer at all. So doing this again and again comes
-/// to an end.
+/// Finds a replica that should move to another broker, and that broker. The best move leaves fewer replicas on one
+/// rack. If the racks stay equally good, the new broker must keep at least two partitions of the stream less, or one
+/// less of the stream and two less in total. So repeated moves come to an end.
 pub(crate) fn relief(
     brokers: &Brokers,
     replicas: &[BrokerId],
@@ -109,7 +113,7 @@ pub(crate) fn relief(
     best.map(|(_, from, to)| (from.clone(), to.clone()))
 }
 
-/// How many of the others are on the rack of a broker.
+/// How many of the others are on the broker's rack.
 pub(crate) fn neighbours(brokers: &Brokers, id: &BrokerId, others: &[BrokerId]) -> i64 {
     let rack = |id| brokers.get(id).and_then(|broker| broker.rack.as_ref());
     let Some(own) = rack(id) else { return 0 };
@@ -136,7 +140,7 @@ fn candidates(brokers: &Brokers) -> Vec<Candidate> {
     brokers.iter().map(candidate).collect()
 }
 
-/// The best broker besides those chosen.
+/// The best broker among those not chosen yet.
 fn next_replica(candidates: &[Candidate], chosen: &[usize]) -> Option<usize> {
     let mut taken: BTreeMap<&str, u32> = BTreeMap::new();
     for rack in chosen.iter().filter_map(|&at| candidates.get(at)).filter_map(|broker| broker.rack.as_deref()) {
@@ -150,7 +154,8 @@ fn next_replica(candidates: &[Candidate], chosen: &[usize]) -> Option<usize> {
     best.map(|(at, _)| at)
 }
 
-/// In a small cluster most partitions have the same replicas in the same order: they share one list.
+/// Reuses the last placement's list if it is the same. In a small cluster most partitions have the same replicas in
+/// the same order.
 fn shared_with_last(placements: &[Placement], replicas: Vec<BrokerId>) -> Arc<[BrokerId]> {
     match placements.last() {
         Some(last) if *last.replicas == *replicas => last.replicas.clone(),
@@ -165,7 +170,7 @@ mod tests {
     use super::*;
     use crate::state::Broker;
 
-    /// A broker by its id, an optional rack and what it keeps and leads; an id in capitals is fenced.
+    /// A broker with an id, an optional rack and its load. An id in capitals is fenced.
     fn broker(id: &str, rack: Option<&str>, hosted: u32, led: u32) -> (BrokerId, Broker) {
         let broker = Broker {
             host: String::new(),
@@ -191,7 +196,7 @@ mod tests {
         brokers
     }
 
-    /// Placements written as the ids of the replicas, the leader first.
+    /// Checks placements, written as the ids of the replicas with the leader first.
     #[track_caller]
     fn check(brokers: Vec<(BrokerId, Broker)>, replica_count: usize, partitions: u32, expected: &[&str]) {
         let placed = place(&all(brokers), replica_count, partitions);
@@ -244,7 +249,8 @@ mod tests {
         check(vec![], 1, 1, &[]);
     }
 
-    /// Whom `relief` takes a partition from and whom it gives it to, when each broker keeps as much of the stream as at all.
+    /// Checks which broker `relief` takes a replica from and which one gets it. Each broker's load is all from the
+    /// stream.
     #[track_caller]
     fn check_relief(brokers: Vec<(BrokerId, Broker)>, replicas: &str, expected: Option<(&str, &str)>) {
         let brokers = all(brokers);
@@ -254,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn who_keeps_more_is_relieved_as_far_as_racks_allow() {
+    fn a_broker_that_keeps_more_is_relieved_as_far_as_racks_allow() {
         let zones = |hosted: [u32; 4]| {
             let racks = [("a", "1"), ("b", "2"), ("c", "3"), ("d", "2")];
             let broker = |((id, rack), hosted)| broker(id, Some(rack), hosted, 0);

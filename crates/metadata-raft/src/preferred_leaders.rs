@@ -1,17 +1,18 @@
-//! Which replica of a partition is to lead when some are added: each broker is to lead its share of a stream. Pure.
+//! Chooses the preferred leader when replicas are added or replaced, so that each broker leads its share of a stream.
 
 use liftbridge_types::BrokerId;
 
 use crate::state::Stream;
 use crate::stream_counts::StreamCounts;
 
-/// Of how many partitions of a stream each broker is the first replica, which is to lead.
+/// The number of partitions of a stream for which each broker is the preferred leader, that is, the first replica.
 #[derive(Default)]
 pub(crate) struct PreferredLeaders(StreamCounts);
 
 impl PreferredLeaders {
-    /// These replicas and `id`, which is to lead if that leaves it with no more than the one that does so now: of a stream made by the
-    /// first of three servers, each leads a third in the end.
+    /// Adds `id` to the replicas. It becomes the preferred leader if it then leads no more partitions than the
+    /// present one. Example: one server has created a stream and two more join. In the end each is the preferred
+    /// leader of a third.
     pub(crate) fn with_another(&mut self, stream: &Stream, replicas: &[BrokerId], id: BrokerId) -> Vec<BrokerId> {
         let leads = replicas.first().is_some_and(|first| self.relieve(stream, first, &id));
         let mut replicas = replicas.to_vec();
@@ -19,7 +20,7 @@ impl PreferredLeaders {
         replicas
     }
 
-    /// These replicas with `to` instead of `from`.
+    /// Replaces `from` by `to`.
     pub(crate) fn with_instead(
         &mut self,
         stream: &Stream,
@@ -29,7 +30,7 @@ impl PreferredLeaders {
     ) -> Vec<BrokerId> {
         self.turn_to(stream);
         if replicas.first() == Some(from) {
-            self.0.hand_over(from, &to);
+            self.0.transfer(from, &to);
             return replicas.iter().map(|id| if id == from { &to } else { id }).cloned().collect();
         }
         let others: Vec<BrokerId> = replicas.iter().filter(|id| *id != from).cloned().collect();
@@ -40,7 +41,7 @@ impl PreferredLeaders {
         self.turn_to(stream);
         let leads = self.0.of(first) > self.0.of(id) + 1;
         if leads {
-            self.0.hand_over(first, id);
+            self.0.transfer(first, id);
         }
         leads
     }

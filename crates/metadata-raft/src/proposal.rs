@@ -1,4 +1,4 @@
-//! The answer a proposer is owed. Owns that exactly one is given; never how it travels.
+//! The answer to a proposed command. Every proposer gets exactly one.
 
 use std::fmt;
 
@@ -11,21 +11,21 @@ use crate::standing::ControllerAddress;
 /// A command was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ProposeError {
-    /// It was agreed on, and rejected when it was applied.
+    /// The command was committed, but rejected when it was applied.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// Whether it was, is, or will be agreed on is not known.
+    /// The command could not be proposed, or it is unknown whether it was or will be committed.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
 }
 
-/// Why nothing can be agreed on.
+/// Why a command cannot be committed, or why its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Unavailable {
-    /// As many commands wait as may; try again.
+    /// The limit of waiting commands is reached. The caller may try again.
     #[error("too many metadata commands are waiting")]
     Busy,
-    /// The log could not be written or took harm; the text says what and what to do.
+    /// The log could not be written or is damaged. The text says what happened and what to do.
     #[error("{reason}")]
     LogFailed {
         /// What happened.
@@ -39,13 +39,13 @@ pub enum Unavailable {
         /// The limit.
         limit: usize,
     },
-    /// This server ceased to be the controller before it knew what becomes of the command.
+    /// This server is no longer the controller, and the outcome of the command is unknown.
     #[error("leadership lost while committing")]
     LeadershipLost,
-    /// This server is not the controller; nothing was proposed.
+    /// This server is not the controller. The command was not proposed.
     #[error("not the metadata leader")]
     NotController {
-        /// Who is, as far as this server knows.
+        /// The controller, as far as this server knows.
         controller: Option<ControllerAddress>,
     },
     /// The metadata was closed.
@@ -53,15 +53,16 @@ pub enum Unavailable {
     Closed,
 }
 
-/// Where an applied command stands in the log, or why it was not applied.
+/// The log index of an applied command, or why it was not applied.
 pub type ProposalOutcome = Result<LogIndex, ProposeError>;
 
-/// An answer that is owed: given by [`ProposalReply::answer`], or [`Unavailable::Closed`] when dropped.
+/// The answer that a proposer waits for. [`ProposalReply::answer`] gives it. If it is dropped, the proposer gets
+/// [`Unavailable::Closed`].
 #[must_use = "a proposer waits for this answer"]
 pub struct ProposalReply(Option<Box<dyn FnOnce(ProposalOutcome) + Send>>);
 
 impl ProposalReply {
-    /// An answer that goes to `take`, called once, from any thread; it must not block.
+    /// Creates an answer that goes to `take`. It is called once, from any thread, and must not block.
     pub fn new(take: impl FnOnce(ProposalOutcome) + Send + 'static) -> Self {
         Self(Some(Box::new(take)))
     }
@@ -86,6 +87,6 @@ impl Drop for ProposalReply {
 
 impl fmt::Debug for ProposalReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ProposalReply").field("owed", &self.0.is_some()).finish()
+        f.debug_struct("ProposalReply").field("pending", &self.0.is_some()).finish()
     }
 }

@@ -1,18 +1,19 @@
-//! Raft's entries and hard state in a commit log. Owns how they become records and which records are still needed; never
-//! what raft decides.
+//! Stores raft's entries and hard state in a commit log, and knows which records are still needed.
 //!
-//! The commit log's offsets count records, raft's indexes count entries. They differ, because hard states are records too and
-//! because raft may take an entry back, which an append-only log does not:
-//! - An entry takes the place of any earlier entry with its index, and of everything after that one. So a conflicting suffix is
-//!   not cut off but overruled by what is appended, in one write, and a crash leaves either the old suffix or the new.
-//! - A snapshot that came from another server takes the place of every entry. A record says so behind it.
-//! - The latest hard state counts. It is repeated whenever older segments are about to go.
-//! - Everything before the entry that follows the oldest snapshot kept may go: whole segments, by the log's retention.
-//! - Damage in the middle takes away what stands before it: which entries it overruled is unknown. A snapshot has to cover
-//!   that, and the hard state has to stand behind it, or the metadata does not start.
-//! - Damage at the end, with no entry behind it, is never taken for "nothing was agreed on": the metadata does not start.
+//! The commit log's offsets count records, raft's indexes count entries. They differ because hard states are records,
+//! too, and because raft may replace entries, while the commit log only appends:
+//! - An entry replaces any earlier entry with its index and all entries after that one. So a conflicting suffix is
+//!   not cut off. The new entries are appended in one write, and a crash leaves either the old suffix or the new one.
+//! - A snapshot from another server replaces all entries. A record after them says so.
+//! - The latest hard state counts. It is written again whenever older segments are about to be removed.
+//! - All records before the entry that follows the oldest remaining snapshot may be removed. The log's retention
+//!   removes them in whole segments.
+//! - Damage in the middle makes everything before it useless, because it is unknown which entries the damaged ones
+//!   replaced. A snapshot must cover those entries, and the hard state must come after the damage. Otherwise the
+//!   metadata does not start.
+//! - Damage at the end, with no entry after it, is never taken for an empty log: the metadata does not start.
 //!
-//! Times and leader epochs of the commit log mean nothing here; raft's terms are in the entries.
+//! The commit log's timestamps and leader epochs have no meaning here. Raft's terms are in the entries.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -32,13 +33,13 @@ use crate::encryption_at_rest::EncryptionAtRest;
 use crate::log_index::LogIndex;
 use crate::raft_storage::REJOIN;
 
-/// What the log's keys are bound to. Persisted, never change.
+/// The name that the log's data keys are bound to. It is persisted, so never change it.
 const PLACE: &str = "raft";
-/// Size of a segment, and so the step in which old records go.
+/// The size of a segment in bytes. Old records are removed in steps of this size.
 const SEGMENT_BYTES_MAX: u64 = 1024 * 1024;
-/// Records are put into batches of about this size at most; a larger record has a batch of its own.
+/// The approximate largest size of a batch. A larger record gets a batch of its own.
 const BATCH_BYTES_MAX: usize = 1024 * 1024;
-/// How much is read at once at start.
+/// How many bytes one read returns at start.
 const READ_BYTES_MAX: usize = 1024 * 1024;
 
 /// The raft log could not be opened or read.
@@ -50,7 +51,7 @@ pub enum RaftLogError {
     /// The commit log could not be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// The newest records are damaged or gone, so that nobody can know what was agreed on last.
+    /// The newest records are damaged or missing, so the latest committed entries are unknown.
     #[error(
         "the newest records of `raft` are damaged or missing (records {start} to {end}), so what was agreed on last is \
          unknown; {REJOIN}"
@@ -61,15 +62,15 @@ pub enum RaftLogError {
         /// The record after the last damaged one.
         end: Offset,
     },
-    /// A batch with a good checksum is not made of records.
+    /// A batch has a good checksum but contains no valid records.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// A record is not what it should be.
+    /// A record cannot be decoded.
     #[error("record {offset}: {source}")]
     Record {
-        /// Which record.
+        /// The record's offset.
         offset: Offset,
-        /// What is wrong with it.
+        /// What is wrong with the record.
         source: DecodeError,
     },
 }
@@ -84,12 +85,12 @@ pub(crate) enum PersistError {
 }
 
 impl PersistError {
-    /// Whether nothing is broken but the medium is full, so that the same may succeed later.
+    /// Whether the disk is full and nothing is broken, so that a retry may succeed.
     pub(crate) fn is_disk_full(&self) -> bool {
         self.shortage() == Some(Shortage::Space)
     }
 
-    /// What there was too little of, if nothing is broken and the same may succeed later.
+    /// What ran short, space or file descriptors, if nothing is broken and a retry may succeed.
     pub(crate) fn shortage(&self) -> Option<Shortage> {
         match self {
             Self::Append(AppendError::Storage(error)) => error.shortage(),
@@ -98,26 +99,26 @@ impl PersistError {
     }
 }
 
-/// What a log held when it was opened.
+/// The contents of a log when it was opened.
 #[derive(Debug, Default)]
 pub(crate) struct Replayed {
-    /// The entries that were not overruled, contiguous.
+    /// The entries that were not replaced, contiguous.
     pub(crate) entries: Vec<Entry>,
     /// The latest hard state.
     pub(crate) hard_state: Option<HardState>,
 }
 
-/// Where the records are that are still needed.
+/// The offsets of the records that are still needed.
 #[derive(Debug, Default)]
 struct Positions {
     /// The offset of each entry, contiguous and ascending in index.
     entries: VecDeque<(u64, Offset)>,
     hard_state: Option<Offset>,
-    /// The newest word that a snapshot has taken the place of all before it.
+    /// The newest record that says that a snapshot replaced all entries before.
     reset: Option<Offset>,
 }
 
-/// The durable side of raft's storage.
+/// The part of raft's storage that holds entries and hard states on the medium.
 #[derive(Debug)]
 pub(crate) struct RaftLog {
     log: CommitLog,
@@ -137,7 +138,7 @@ impl RaftLog {
             tail_bytes_max: 0,
             sync: SyncPolicy::Commit,
             refuse_damaged_end: true,
-            // Any sealed segment may go; which ones do is said each time by how far `clean` may go.
+            // Any sealed segment may be removed. Each call of `clean` passes the limit.
             retention: RetentionLimits { bytes: Some(1), ..RetentionLimits::default() },
             ..LogOptions::default()
         };
@@ -157,7 +158,7 @@ impl RaftLog {
         let (replayed, damage_met) = opened.replay()?;
         let newest_damage = report.damaged.into_iter().chain(damage_met).max_by_key(|damaged| damaged.end);
         let first_entry = opened.positions.entries.front().map(|(_, offset)| *offset);
-        // Behind it the damage took nothing that is still needed.
+        // Damage before this offset took nothing that is still needed.
         let known_from = opened.positions.reset.or(first_entry);
         match newest_damage {
             Some(Range { start, end }) if known_from.is_none_or(|offset| offset < end) => {
@@ -168,13 +169,13 @@ impl RaftLog {
         Ok((opened, replayed))
     }
 
-    /// Whether it never held anything.
+    /// Whether the log never held a record.
     pub(crate) fn is_empty(&self) -> bool {
         self.log.log_end() == Offset::ZERO
     }
 
-    /// Appends entries and then a hard state, durably. After an error the same may be tried again: what was written of it
-    /// is overruled.
+    /// Appends entries and then a hard state. They are durable on return. After an error the same call may be
+    /// repeated, because its records replace those that were written already.
     pub(crate) fn append(&mut self, entries: &[Entry], hard_state: Option<&HardState>) -> Result<(), PersistError> {
         self.builder.clear();
         for entry in entries {
@@ -189,7 +190,7 @@ impl RaftLog {
         Ok(())
     }
 
-    /// Voids every entry, durably: a snapshot that was written already takes their place, and the next entry follows it.
+    /// Voids all entries, durably. A snapshot that is already written replaces them, and the next entry follows it.
     pub(crate) fn reset(&mut self, snapshot: LogIndex, hard_state: &HardState) -> Result<(), PersistError> {
         self.builder.clear();
         self.push(&encode_reset(snapshot))?;
@@ -200,7 +201,7 @@ impl RaftLog {
         Ok(())
     }
 
-    /// Lets go of what stands before the entry at `first_needed`, as far as whole segments hold nothing else.
+    /// Removes the segments that hold only records before the entry at `first_needed`.
     pub(crate) fn compact(&mut self, first_needed: u64, hard_state: &HardState) -> Result<(), PersistError> {
         self.append(&[], Some(hard_state))?;
         while self.positions.entries.front().is_some_and(|(index, _)| *index < first_needed) {
@@ -212,12 +213,12 @@ impl RaftLog {
         Ok(())
     }
 
-    /// Makes key files anew that are damaged on the medium.
+    /// Rewrites key files that are damaged on the medium.
     pub(crate) fn mend_keys(&mut self) -> Result<(), PersistError> {
         Ok(self.log.mend_keys().map(drop)?)
     }
 
-    /// Has every data key wrapped by the current master key. Returns how many were not.
+    /// Encrypts every data key with the current master key. Returns how many had used another one.
     pub(crate) fn rewrap_keys(&mut self) -> Result<usize, KeyFileError> {
         self.log.rewrap_keys()
     }
@@ -227,17 +228,17 @@ impl RaftLog {
         self.positions.first_needed().unwrap_or(self.log.log_end())
     }
 
-    /// The records, for others to read.
+    /// A view with which other threads can read the records.
     pub(crate) fn view(&self) -> LogView {
         self.log.view()
     }
 
-    /// Leaves clean files behind.
+    /// Closes the files cleanly.
     pub(crate) fn close(&mut self) -> Result<(), AppendError> {
         self.log.park(self.log.durable_end())
     }
 
-    /// Puts a record into the batch and says which offset it will have.
+    /// Adds a record to the batch and returns the offset it will have.
     fn push(&mut self, record: &[u8]) -> Result<Offset, PersistError> {
         if !self.builder.is_empty() && self.builder.bytes() + record.len() > BATCH_BYTES_MAX {
             self.write_batch()?;
@@ -254,7 +255,7 @@ impl RaftLog {
         Ok(())
     }
 
-    /// What can be read, and the last damage that was met on the way.
+    /// Reads the log. Returns its contents and the last damage found.
     fn replay(&mut self) -> Result<(Replayed, Option<Range<Offset>>), RaftLogError> {
         let mut replayed = Replayed::default();
         let mut damage_met = None;
@@ -304,8 +305,8 @@ impl RaftLog {
 }
 
 impl Positions {
-    /// Notes that the entry at `index` is now the record at `offset`, and that none follows it. What stands before a gap,
-    /// which only damage or a segment that went can leave, is of no use any more.
+    /// Notes that the entry at `index` is now the record at `offset` and the last entry. Entries before a gap are
+    /// dropped as useless. Only damage or a removed segment can leave a gap.
     fn overrule(&mut self, index: u64, offset: Offset) {
         let contiguous = self.entries.back().is_some_and(|(last, _)| index <= last.saturating_add(1));
         if !contiguous {
@@ -317,7 +318,7 @@ impl Positions {
         self.entries.push_back((index, offset));
     }
 
-    /// The offset of the first record that is still needed.
+    /// The first record that is still needed.
     fn first_needed(&self) -> Option<Offset> {
         let entry = self.entries.front().map(|(_, offset)| *offset);
         entry.into_iter().chain(self.hard_state).min()

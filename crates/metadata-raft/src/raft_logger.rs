@@ -1,10 +1,11 @@
-//! Raft's own log lines, passed on to `tracing`. Owns the translation of levels; never what is said.
+//! Passes raft's log lines to `tracing`.
 
 use std::fmt::{self, Write};
 
 use slog::{Drain, Level, Logger, Never, OwnedKVList, Record};
 
-/// A logger for raft. What raft reports about its ordinary doings is of interest to nobody but a debugger.
+/// A logger for raft. Raft's messages about normal operation are useful only for debugging, so they get the level
+/// debug.
 pub(crate) fn raft_logger() -> Logger {
     Logger::root(ToTracing, slog::o!())
 }

@@ -1,10 +1,11 @@
-//! Raft, driven. Owns the order of persisting, sending, applying and answering; never threads, channels, clocks or what a
-//! command means.
+//! Drives raft: stores, sends, applies and answers in the right order. It has no threads, channels or clocks of its
+//! own.
 //!
-//! A group of one needs no clock: it campaigns when it starts, wins by its own vote, and commits what it has stored. So
-//! nothing ticks there, and an idle server does nothing at all. With peers there are ticks, counted from the time that comes
-//! in as an argument, and messages, which go out through a port. What is deterministic stays so: raft draws election timeouts
-//! from a thread's own randomness, and here each is replaced by one that follows from a seed, the server and the term.
+//! A raft group of one server needs no clock. The server campaigns when it starts, wins by its own vote, and commits
+//! what it has stored. So it needs no ticks, and an idle server does nothing at all. With peers there are ticks and
+//! messages. Ticks are counted from the time that the caller passes in, and messages go out through a port. All of
+//! this is deterministic. Raft would draw election timeouts from a thread's own randomness. Here each is replaced by
+//! one computed from a seed, the server and the term.
 
 mod applying;
 mod comparing;
@@ -37,21 +38,21 @@ use crate::standing::Standing;
 
 use controlling::PendingJoin;
 
-/// Bytes of entries raft puts into one message, and of committed ones into one step.
+/// The most bytes of entries in one message, and of committed entries in one step.
 const STEP_BYTES_MAX: u64 = 1024 * 1024;
-/// Appends on their way to one peer at most.
+/// The most append messages under way to one peer.
 const INFLIGHT_MESSAGES_MAX: usize = 128;
-/// The unit of raft's time.
+/// The length of one raft tick.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
-/// Ticks without a leader after which there is an election, at least; the upper end is twice that.
+/// The shortest election timeout, in ticks without a leader. The longest is just under twice that.
 const ELECTION_TICKS: usize = 7;
-/// For how long a leader that has heard of most voters is sure that none of them has elected another: less than the shortest
-/// election timeout, by the tick that may have been about to come.
+/// How long a leader that has heard from most voters can be sure that they have not elected another one. It is less
+/// than the shortest election timeout, because a tick may be about to come.
 const SURE_FOR: Duration = Duration::from_millis(500);
-/// Ticks between a leader's heartbeats.
+/// The number of ticks between a leader's heartbeats.
 const HEARTBEAT_TICKS: usize = 2;
 
-/// The node cannot go on; what was agreed on is safe on the medium as far as the medium is.
+/// The node cannot go on. The committed metadata is safe as far as the medium is.
 #[derive(Debug, Error)]
 pub(crate) enum NodeFailure {
     #[error("{0}; mend the storage and restart the server")]
@@ -65,31 +66,32 @@ pub(crate) enum NodeFailure {
     #[error("entry {index} changes the membership in a way that is not known here: upgrade this server")]
     Membership { index: LogIndex },
     #[error(
-        "this server has confirmed entry {confirmed} of the metadata log to others, and its log ends at {last}: what it knew \
-         last is lost; {REJOIN}"
+        "this server has confirmed entry {confirmed} of the metadata log to others, and its log ends at {last}: its \
+         newest entries are lost; {REJOIN}"
     )]
     Forgotten { confirmed: u64, last: u64 },
     #[error(
-        "at entry {index} of the metadata log this server knows something else as agreed on than the controller `{controller}`: \
-         one of them was given an older or a foreign directory `raft`, and what only this server knows is not lost yet. Keep a \
-         copy of its data directory; then give the others back the directories `raft` they had together with it, or give up what \
-         only this one knows: run `liftbridge-admin cluster remove` for it and let it join again with an empty data directory"
+        "at entry {index} of the metadata log this server has different committed metadata than the controller \
+         `{controller}`: one of them was given an older or a foreign directory `raft`, and what only this server knows \
+         is not lost yet. Keep a copy of its data directory; then give the others back the directories `raft` they had \
+         together with it, or give up what only this one knows: run `liftbridge-admin cluster remove` for it and let \
+         it join again with an empty data directory"
     )]
     Diverged { index: LogIndex, controller: BrokerId },
     #[error("raft: {0}")]
     Raft(#[from] raft::Error),
 }
 
-/// Takes a message for another server; it may be lost.
+/// Sends a message to another server. The message may be lost.
 pub type SendMessage = Box<dyn FnMut(&BrokerId, Vec<u8>) + Send>;
 
-/// Where what happens goes. Everything is called on raft's thread, and while it blocks nothing is agreed on.
+/// Callbacks for what the node produces. Raft's thread calls them, and while one blocks, nothing is committed.
 pub struct Ports {
-    /// Takes what was applied, in order.
+    /// Receives the applied entries, in order.
     pub deliver: Box<dyn FnMut(Applied) + Send>,
-    /// Takes a message for another server; it may be lost.
+    /// Sends a message to another server. The message may be lost.
     pub send: SendMessage,
-    /// Takes this server's part each time it changes.
+    /// Receives this server's role each time it changes.
     pub stand: Box<dyn FnMut(&Standing) + Send>,
 }
 
@@ -106,24 +108,24 @@ impl fmt::Debug for Ports {
     }
 }
 
-/// How a node behaves.
+/// The settings of a node.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeOptions {
     pub(crate) snapshot_threshold: u64,
     pub(crate) controller: ControllerOptions,
-    /// What election timeouts follow from.
+    /// The seed for election timeouts.
     pub(crate) seed: u64,
 }
 
-/// Who waits for the entry at an index; nobody for what the controller proposed by itself.
+/// A proposed entry and the reply that its proposer waits for. The controller's own proposals have none.
 #[derive(Debug)]
-struct Waiting {
+struct PendingProposal {
     index: u64,
     term: u64,
     reply: Option<ProposalReply>,
 }
 
-/// A snapshot that is due but contains events nobody has carried out yet.
+/// A snapshot that must wait until this server has carried out the events in it.
 #[derive(Debug)]
 struct DueSnapshot {
     index: LogIndex,
@@ -135,14 +137,15 @@ struct DueSnapshot {
 /// One raft node.
 ///
 /// Invariants:
-/// - An entry is applied after it was stored and committed, once, in order.
-/// - A command's events are delivered before its proposer is answered.
-/// - Whoever proposed an entry is answered with what became of it, or that this is unknown; never with a refusal that may
-///   still turn out untrue. So while something waits for room on the medium, its proposers wait too, and whatever comes
-///   later is refused before raft knows of it.
-/// - A snapshot contains nothing whose events were not reported as carried out, so a restart delivers those again.
-/// - A change of membership is applied after it is durable that it is committed: a server that restarts never holds an
-///   election with fewer voters than it has acted with.
+/// - An entry is applied once, in order, after it was stored and committed.
+/// - A command's events are delivered before its proposer gets an answer.
+/// - The proposer of an entry learns its outcome, or that the outcome is unknown. It never gets a refusal that may
+///   turn out wrong later. So while entries wait for room on the medium, their proposers wait too. Later proposals
+///   are refused before raft sees them.
+/// - A snapshot contains only entries whose events were carried out. So a restart delivers all other events again.
+/// - A change of membership is applied only after its commit is durable, so a restarted server never holds an
+///   election with fewer voters than it has acted with. The exception is a shortage of space or file descriptors, see
+///   `persist_commit`.
 pub(crate) struct RaftNode {
     raw: RawNode<RaftStorage>,
     state: Arc<AgreedState>,
@@ -150,38 +153,40 @@ pub(crate) struct RaftNode {
     ports: Ports,
     applied: LogIndex,
     applied_term: u64,
-    waiting: VecDeque<Waiting>,
-    /// What raft wants stored and could not be stored now. Until it does, raft must not be told anything.
+    waiting: VecDeque<PendingProposal>,
+    /// Raft's output that could not be stored yet. Raft must get no input until it is stored.
     unstored: Option<Ready>,
-    /// For want of what.
+    /// What ran short: space or file descriptors.
     shortage: Option<Shortage>,
     commands_since_snapshot: u64,
     due_snapshot: Option<DueSnapshot>,
-    /// Whether damaged files are to be written anew, and whether the log is among them.
+    /// Whether damaged files must be rewritten, and if so, whether the log is one of them.
     renewal: Option<bool>,
-    /// The time, counted from any fixed moment, and up to when there were ticks.
+    /// The current time, counted from any fixed moment, and the time of the latest tick.
     now: Duration,
     ticked: Duration,
-    /// Who spoke under which of raft's numbers, for as long as the state does not say.
+    /// The broker that sent messages under each raft id. Needed as long as the committed state does not know the raft
+    /// id.
     introduced: BTreeMap<u64, BrokerId>,
-    /// What this server came to lately, to compare with the controller.
+    /// This server's recent digests, for comparison with the controller's.
     digests: DigestHistory,
-    /// When each peer was last heard of, while this server leads.
+    /// When each peer was last heard from, while this server leads.
     contacts: BTreeMap<u64, Duration>,
-    /// Since when each peer is being sent a snapshot.
+    /// When sending a snapshot to each peer began.
     snapshots_under_way: BTreeMap<u64, Duration>,
     controller: Controller,
     /// Whether this server acts as the controller.
     controls: bool,
-    /// The other broker that led last, since this one did.
+    /// The other broker that led most recently, since this server last led.
     predecessor: Option<BrokerId>,
     joins: VecDeque<PendingJoin>,
     standing: Option<Standing>,
 }
 
 impl RaftNode {
-    /// A node over an opened storage whose snapshot holds `state`. Before it returns everything is applied that is known to
-    /// be committed; the only voter of its group leads, too, and then that is everything the log holds.
+    /// Starts a node on an opened storage whose snapshot holds `state`. On return every entry that is known to be
+    /// committed is applied. The only voter of a group also becomes leader, and then that means every entry in the
+    /// log.
     pub(crate) fn start(
         storage: RaftStorage,
         state: Arc<AgreedState>,
@@ -232,7 +237,8 @@ impl RaftNode {
         };
         let failed = |failure: NodeFailure| OpenMetadataError::Raft { reason: failure.to_string() };
         node.set_election_timeout();
-        // What is known to be committed may change who votes, so it comes before the question whether anybody else does.
+        // Committed entries may change the set of voters. Apply them before checking whether this server is the only
+        // one.
         node.drive().map_err(failed)?;
         if node.is_sole_voter() {
             node.raw.campaign().map_err(refused)?;
@@ -248,19 +254,20 @@ impl RaftNode {
         Err(OpenMetadataError::Raft { reason: reason.to_owned() })
     }
 
-    /// The last entry that was applied.
+    /// The last applied entry.
     pub(crate) fn applied(&self) -> LogIndex {
         self.applied
     }
 
-    /// Sets where what happens goes from now on; the part this server has now is told anew.
+    /// Replaces the ports. The new ports receive this server's present role.
     pub(crate) fn connect(&mut self, ports: Ports) {
         self.ports = ports;
         self.standing = None;
         self.tell_standing();
     }
 
-    /// Proposes an encoded command. [`RaftNode::drive`] stores it, with whatever else was proposed before that, in one go.
+    /// Proposes an encoded command. [`RaftNode::drive`] stores it together with all commands proposed before that
+    /// call.
     pub(crate) fn propose(&mut self, command: Vec<u8>, reply: ProposalReply) -> Result<(), NodeFailure> {
         if self.unstored.is_some() {
             self.drive()?;
@@ -279,7 +286,7 @@ impl RaftNode {
                 reply.answer(Err(why.into()));
             }
         };
-        // Raft would hand it on to the leader by itself, and nobody would know what becomes of it.
+        // Raft would forward the command to the leader by itself, and then its outcome would be unknown here.
         if self.raw.raft.state != StateRole::Leader {
             let controller = self.controller_address();
             refused(reply, Unavailable::NotController { controller });
@@ -288,9 +295,9 @@ impl RaftNode {
         match self.raw.propose(Vec::new(), command) {
             Ok(()) => {
                 let (index, term) = (self.raw.raft.raft_log.last_index(), self.raw.raft.term);
-                self.waiting.push_back(Waiting { index, term, reply });
+                self.waiting.push_back(PendingProposal { index, term, reply });
             }
-            // The leadership is being handed over.
+            // The leadership is being transferred.
             Err(raft::Error::ProposalDropped) => refused(reply, Unavailable::NotController { controller: None }),
             Err(error) => {
                 refused(reply, Unavailable::LogFailed { reason: error.to_string() });
@@ -300,7 +307,7 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Does everything raft has to have done: stores, sends, applies, delivers, answers.
+    /// Does all work that raft has ready: stores, sends, applies, delivers and answers.
     pub(crate) fn drive(&mut self) -> Result<(), NodeFailure> {
         loop {
             self.store_ready()?;
@@ -322,9 +329,9 @@ impl RaftNode {
                 Some(ready) => ready,
                 None if self.raw.has_ready() => {
                     let mut ready = self.raw.ready();
-                    // A leader's own, which may leave before it has stored what they carry.
+                    // These messages come from a leader. It may send them before it has stored the entries in them.
                     self.send(ready.take_messages());
-                    // These were stored with an earlier ready.
+                    // These entries were stored with an earlier ready.
                     self.apply_entries(ready.take_committed_entries())?;
                     ready
                 }
@@ -343,8 +350,8 @@ impl RaftNode {
         }
     }
 
-    /// Stores what is ready, and only then tells raft, and others, that it is. `false` when the medium is full or no file
-    /// can be opened: then nothing has happened, and the same is tried again later.
+    /// Stores what is ready, and only then tells raft and the peers. Returns `false` if the disk is full or no file
+    /// can be opened. Then nothing has changed, and the same is tried again later.
     fn store(&mut self, mut ready: Ready) -> Result<bool, NodeFailure> {
         if !ready.snapshot().is_empty() && !self.take_in(&ready)? {
             self.unstored = Some(ready);
@@ -372,8 +379,8 @@ impl RaftNode {
         Ok(true)
     }
 
-    /// Writes the snapshot that is due, if everything in it was carried out. One that cannot be written costs a longer log
-    /// and a longer start, no more; the next threshold tries again.
+    /// Writes the waiting snapshot if everything in it was carried out. If it cannot be written, the log gets longer
+    /// and the next start takes longer, but nothing else happens. It is tried again at the next threshold.
     pub(crate) fn maybe_write_snapshot(&mut self, carried_out: LogIndex) -> Result<(), NodeFailure> {
         let Some(due) = self.due_snapshot.take_if(|due| due.index <= carried_out) else { return Ok(()) };
         let DueSnapshot { index, term, membership, body } = due;
@@ -391,27 +398,27 @@ impl RaftNode {
         }
     }
 
-    /// Whether something is to be stored for which the medium has no room: [`RaftNode::drive`] tries again.
+    /// Whether entries wait for room on the medium. [`RaftNode::drive`] tries again.
     pub(crate) fn waits_for_room(&self) -> bool {
         self.unstored.is_some()
     }
 
-    /// Takes back what was given up on a full medium, as far as there is room again.
+    /// Fills up the reserve that was used on a full disk, as far as there is room again.
     pub(crate) fn replenish_reserve(&mut self) {
         if !self.waits_for_room() {
             self.raw.mut_store().replenish_reserve();
         }
     }
 
-    /// Answers everybody who waits that it is unknown what comes of it.
+    /// Tells all waiting proposers that the outcome of their commands is unknown.
     pub(crate) fn refuse_waiting(&mut self, why: &Unavailable) {
         for reply in self.waiting.drain(..).filter_map(|waiting| waiting.reply) {
             reply.answer(Err(why.clone().into()));
         }
     }
 
-    /// Leaves clean files behind, and a snapshot of what `carried_out` covers: few logs get as long as the threshold, and without
-    /// a snapshot there is one copy of each entry here.
+    /// Closes the files cleanly and writes a snapshot if everything applied was carried out. Few logs reach the
+    /// snapshot threshold, and without a snapshot this server has only one copy of each entry.
     pub(crate) fn close(&mut self, carried_out: LogIndex) {
         if self.commands_since_snapshot > 0 && self.applied <= carried_out {
             self.prepare_snapshot(self.applied, self.applied_term);
@@ -428,7 +435,7 @@ impl RaftNode {
         self.raw.raft.id
     }
 
-    /// What mends it that something waits to be stored.
+    /// Why entries cannot be stored, and what the operator can do.
     fn why_unstored(&self) -> &'static str {
         match self.shortage {
             Some(Shortage::Files) => "no more files can be opened: raise the limit of open files, or close connections",
@@ -440,12 +447,13 @@ impl RaftNode {
         self.raw.store().membership().voters == [self.id()]
     }
 
-    /// Makes it durable how far is committed, before membership changes with it. Where it cannot be stored now it is done without.
+    /// Makes the commit index durable before the membership changes. On a shortage it only logs a warning and goes
+    /// on.
     fn persist_commit(&mut self) -> Result<(), NodeFailure> {
         let hard_state = self.raw.raft.hard_state();
         match self.raw.mut_store().persist(&[], Some(&hard_state)) {
             Err(error) if error.shortage().is_some() => {
-                tracing::warn!(%error, "a change of membership was not noted as committed");
+                tracing::warn!(%error, "could not record a membership change as committed");
                 Ok(())
             }
             other => Ok(other?),

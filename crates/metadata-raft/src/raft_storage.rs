@@ -1,18 +1,18 @@
-//! What raft remembers: hard state, membership, entries since the newest snapshot, snapshots. Owns that memory and medium agree;
-//! never what an entry means.
+//! Raft's storage: hard state, membership, the entries since the newest snapshot, and snapshots. It keeps memory and
+//! medium the same.
 //!
-//! Opening it tells these cases apart:
+//! Opening it distinguishes these cases:
 //!
 //! | case | snapshots | log | what happens |
 //! |---|---|---|---|
-//! | `missing` | none | empty | refused when there is data that a new cluster would know nothing of |
-//! | `founding` | none | empty | a snapshot at index 1 and term 1 is written: the cluster is founded |
-//! | `joined` | none, and a number that a cluster gave | no entry | it begins with nothing, and is sent a snapshot |
+//! | `missing` | none | empty | refused if there is data, because a new cluster would not know of it |
+//! | `founding` | none | empty | the cluster is founded: a snapshot at index 1 and term 1 is written |
+//! | `joined` | none, but the server has a raft id | no entry | the server starts empty and receives a snapshot |
 //! | `resuming` | newest whole | continues it | it is used |
-//! | `falling back` | newest damaged, an older one whole | continues the older one | the older one is used, with a warning |
-//! | `sent` | newest whole, sent by another server | another entry at its index | the log is void, the snapshot is used |
-//! | `unreachable` | none whole that the log continues | any | refused: what was agreed on cannot be known |
-//! | `forgetful` | beyond index 1, or there is data | without a hard state | refused: this server could vote twice in one term |
+//! | `falling back` | newest damaged, an older one whole | continues the older one | it is used, with a warning |
+//! | `sent` | newest whole, sent by another server | other entry at its index | the log is void, the snapshot used |
+//! | `unreachable` | none whole that the log continues | any | refused: the committed metadata is unknown |
+//! | `forgetful` | beyond index 1, or there is data | no hard state | refused: it could vote twice in one term |
 
 mod renewing;
 
@@ -36,18 +36,18 @@ use crate::raft_log::{PersistError, RaftLog, RaftLogError, Replayed};
 use crate::reserve::Reserve;
 use crate::snapshot_store::SnapshotStore;
 
-/// Where the raft log is on the volume, and the reserve with it.
+/// The directory of the raft log and the reserve, on the volume.
 pub(crate) const LOG_DIRECTORY: &str = "raft";
-/// Where the snapshots are.
+/// The directory of the snapshots.
 pub(crate) const SNAPSHOT_DIRECTORY: &str = "raft/snapshots";
-/// The first log index holds no entry but the founding snapshot, so that whoever joins later is sent a snapshot with the
-/// membership in it and never replays a membership change without one.
+/// The founding snapshot takes the place of the first log entry. So a server that joins later always receives a
+/// snapshot that contains the membership. It never replays a membership change without one.
 const FOUNDING_INDEX: LogIndex = LogIndex::new(1);
 const FOUNDING_TERM: u64 = 1;
-/// Before every entry: what a server has that joined and was sent nothing yet.
+/// The index before every entry, for a server that joined and has received nothing yet.
 const NOTHING_YET: LogIndex = LogIndex::new(0);
 
-/// The way out for one of several servers, whose peers have everything.
+/// What an operator can do if the server is one of several: its peers have all the metadata.
 pub(crate) const REJOIN: &str = "where the server is one of several, run `liftbridge-admin cluster remove` for it and let it \
     join again with an empty data directory, never with an older copy of this one; where it is the only one, restore the \
     directory `raft` from a backup";
@@ -64,33 +64,33 @@ pub enum OpenMetadataError {
     /// A snapshot or the file `raft/member` could not be read.
     #[error(transparent)]
     Snapshot(#[from] FramedReadError),
-    /// A snapshot or an entry with a good checksum makes no sense here.
+    /// A snapshot or an entry has a good checksum, but its content is invalid here.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// What the cluster told this server when it let it in cannot be read.
+    /// The file with the server's raft id and cluster, written when it joined, is damaged.
     #[error("`raft/member`, which says as which member of its cluster this server takes part, is damaged; {REJOIN}")]
     Member,
-    /// There is nothing, though there should be.
+    /// The metadata is missing though there is data.
     #[error("the directory `raft` is missing or empty though there is data; {REJOIN}")]
     Missing,
-    /// No whole snapshot is continued by the log.
+    /// The log continues none of the whole snapshots.
     #[error(
-        "what was agreed on cannot be read back: no whole snapshot in `raft/snapshots` is continued by the log in `raft`; \
-         {REJOIN}"
+        "the committed metadata cannot be read back: no whole snapshot in `raft/snapshots` is continued by the log in \
+         `raft`; {REJOIN}"
     )]
     Unreachable,
-    /// The latest vote is gone.
+    /// The hard state with the latest vote is missing.
     #[error("the log in `raft` lost its hard state; {REJOIN}")]
     Forgetful,
-    /// Raft refuses what was read, or could not commit what the log holds.
+    /// Raft refuses the stored state, or could not commit the entries in the log.
     #[error("raft: {reason}")]
     Raft {
-        /// Why.
+        /// The reason.
         reason: String,
     },
 }
 
-/// What raft remembers.
+/// Raft's storage, in memory and on the medium.
 #[derive(Debug)]
 pub(crate) struct RaftStorage {
     log: RaftLog,
@@ -99,31 +99,31 @@ pub(crate) struct RaftStorage {
     /// The entries after `snapshot_index`, contiguous.
     entries: VecDeque<Entry>,
     hard_state: HardState,
-    /// Who takes part as of the last entry that was applied.
+    /// The members as of the last applied entry.
     membership: ConfState,
     snapshot_index: LogIndex,
     snapshot_term: u64,
-    /// Who took part as of the newest snapshot.
+    /// The members as of the newest snapshot.
     snapshot_membership: ConfState,
-    /// What this server was told when it joined; `None` where it founded the cluster.
+    /// The raft id and cluster that this server got when it joined. `None` if it founded the cluster.
     joined: Option<Arc<MemberFile>>,
-    /// A newer snapshot than the one on the medium, for servers that do not take part in that one yet.
+    /// A newer snapshot than the one on the medium, for servers that the stored one does not list as members yet.
     for_others: Option<Snapshot>,
-    /// Whether somebody needs a newer snapshot than there is.
+    /// Whether another server needs a newer snapshot than the stored one.
     newer_wanted: AtomicBool,
 }
 
-/// A storage that was opened, and the state its newest usable snapshot holds.
+/// An opened storage, and the state from its newest usable snapshot.
 #[derive(Debug)]
 pub(crate) struct OpenedStorage {
     pub(crate) storage: RaftStorage,
     pub(crate) state: ClusterState,
-    /// Whether the cluster was founded just now.
+    /// Whether the cluster was founded by this call.
     pub(crate) founded: bool,
 }
 
 impl RaftStorage {
-    /// Opens what is on the volume, or founds the cluster called `new_cluster_id` if it may be founded.
+    /// Opens the storage on the volume. If there is none, founds the cluster `new_cluster_id`, if that is given.
     pub(crate) fn open(
         volume: &dyn Volume,
         snapshot_retain: usize,
@@ -148,11 +148,12 @@ impl RaftStorage {
         let has_nothing = contents.index == NOTHING_YET;
         let hard_state = match replayed.hard_state {
             Some(state) => state,
-            // Nothing was ever agreed on, which only a volume without data can bear out.
+            // Nothing was ever committed. That is certain only if the volume holds no data, which `new_cluster_id`
+            // tells.
             None if contents.index == FOUNDING_INDEX && replayed.entries.is_empty() && new_cluster_id.is_some() => {
                 HardState::default()
             }
-            // A vote of this number was never asked for.
+            // This raft id is new, so no other server has asked for its vote yet.
             None if has_nothing && log.is_empty() => HardState::default(),
             None => return Err(OpenMetadataError::Forgetful),
         };
@@ -182,36 +183,36 @@ impl RaftStorage {
         Ok(OpenedStorage { storage, state: contents.state, founded })
     }
 
-    /// Raft's number for this server.
+    /// This server's raft id.
     pub(crate) fn raft_id(&self) -> RaftId {
         self.joined.as_ref().map_or(RaftId::FOUNDER, |file| file.member().raft_id)
     }
 
-    /// Who takes part as of the last entry that was applied.
+    /// The members as of the last applied entry.
     pub(crate) fn membership(&self) -> &ConfState {
         &self.membership
     }
 
-    /// Notes who takes part from now on.
+    /// Sets the members.
     pub(crate) fn set_membership(&mut self, membership: ConfState) {
         self.membership = membership;
     }
 
-    /// Whether somebody has asked for a newer snapshot than there is, since this was asked last.
+    /// Whether another server has needed a newer snapshot than the stored one since the last call.
     pub(crate) fn take_newer_wanted(&mut self) -> bool {
         std::mem::take(self.newer_wanted.get_mut())
     }
 
-    /// Keeps a snapshot for others: the state after the entry at `index`, which was applied last.
+    /// Keeps a snapshot of `state` for other servers. The entry at `index` was the last one applied.
     pub(crate) fn offer(&mut self, index: LogIndex, term: u64, state: &ClusterState) {
         let body = self.encode_snapshot(index, term, state);
         self.for_others = Some(raft_snapshot(index, term, &self.membership, body));
     }
 
-    /// Takes in a snapshot that another server sent: durable on return, with the hard state that goes with it.
+    /// Installs a snapshot that another server sent, with its hard state. Both are durable on return.
     ///
-    /// The vote comes first, and as far committed as before; then the snapshot; then the word that the log is void. What a
-    /// crash leaves in between is told apart when the log is opened (`sent`).
+    /// The vote is written first, with the old commit index. Then comes the snapshot, then the record that the log is
+    /// void. If a crash comes in between, opening recognises the case `sent`.
     pub(crate) fn take_in(&mut self, snapshot: &Snapshot, hard_state: &HardState) -> Result<(), InstallSnapshotError> {
         let metadata = snapshot.get_metadata();
         let index = LogIndex::new(metadata.index);
@@ -230,15 +231,16 @@ impl RaftStorage {
         Ok(())
     }
 
-    /// The last entry the newest snapshot contains.
+    /// The last entry in the newest snapshot.
     pub(crate) fn snapshot_index(&self) -> LogIndex {
         self.snapshot_index
     }
 
-    /// Stores entries and, if it changed, the hard state; durable on return. On a full disk it makes use of the reserve.
+    /// Stores entries, and the hard state if it changed. Both are durable on return. On a full disk it uses the
+    /// reserve.
     ///
-    /// How far is committed is noted only as far as there are entries here: a follower may know of more than it has stored, and
-    /// a log that ends before what it calls committed would be taken for damaged.
+    /// The stored commit index never exceeds the last stored entry. A follower may know of a higher one, but a log
+    /// that ends before its own commit index would be taken for damaged.
     pub(crate) fn persist(&mut self, entries: &[Entry], hard_state: Option<&HardState>) -> Result<(), PersistError> {
         if entries.is_empty() && hard_state.is_none() {
             return Ok(());
@@ -252,7 +254,7 @@ impl RaftStorage {
             }
         }
         if entries.iter().any(|entry| !entry.data.is_empty()) {
-            // The first command of a life is the server's registration, with which it has started.
+            // The first command after each start is the server's registration. The start is complete with it.
             self.reserve.keep_for_starts();
         }
         if let Some(first) = entries.first() {
@@ -267,24 +269,24 @@ impl RaftStorage {
         Ok(())
     }
 
-    /// Makes the reserve whole again, as far as there is room.
+    /// Fills up the reserve, as far as there is room.
     pub(crate) fn replenish_reserve(&mut self) {
         self.reserve.replenish();
     }
 
-    /// Notes how far is committed. It reaches the medium with the next entries: what is in the log is committed again after
-    /// a restart.
+    /// Sets the commit index. It reaches the medium with the next entries. If it is lost in a restart, the entries in
+    /// the log are committed again.
     pub(crate) fn set_commit(&mut self, commit: u64) {
         self.hard_state.commit = commit;
     }
 
-    /// The snapshot of `state`, which is the one after the entry at `index`.
+    /// Encodes a snapshot of `state`, which is the state after the entry at `index`.
     pub(crate) fn encode_snapshot(&self, index: LogIndex, term: u64, state: &ClusterState) -> Vec<u8> {
         encode_snapshot(index, term, &self.membership.voters, &self.membership.learners, state)
     }
 
-    /// Writes a snapshot and lets go of what it makes superfluous: entries in memory, older snapshots, and log records
-    /// that not even the oldest snapshot kept needs.
+    /// Writes a snapshot and removes what it makes superfluous: entries in memory, older snapshots, and log records
+    /// that not even the oldest remaining snapshot needs.
     pub(crate) fn install_snapshot(
         &mut self,
         index: LogIndex,
@@ -306,7 +308,7 @@ impl RaftStorage {
         Ok(())
     }
 
-    /// Leaves clean files behind, and how far is committed with them, so that the next start notices if anything is missing.
+    /// Closes the files cleanly and stores the commit index, so that the next start notices missing entries.
     pub(crate) fn close(&mut self) -> Result<(), PersistError> {
         self.log.append(&[], Some(&self.hard_state))?;
         Ok(self.log.close()?)
@@ -325,7 +327,7 @@ impl RaftStorage {
     }
 }
 
-/// A snapshot could not be written, or what it made superfluous not be removed.
+/// A snapshot could not be written, or the files it makes superfluous could not be removed.
 #[derive(Debug, Error)]
 pub(crate) enum InstallSnapshotError {
     #[error(transparent)]
@@ -335,7 +337,7 @@ pub(crate) enum InstallSnapshotError {
 }
 
 impl InstallSnapshotError {
-    /// What there was too little of, if nothing is broken and the same may succeed later.
+    /// What ran short, space or file descriptors, if nothing is broken and a retry may succeed.
     pub(crate) fn shortage(&self) -> Option<Shortage> {
         match self {
             Self::Storage(error) => error.shortage(),
@@ -388,7 +390,7 @@ impl Storage for RaftStorage {
         Ok(self.last())
     }
 
-    /// The newest snapshot that `to` takes part in: a server ignores one that it does not occur in.
+    /// The newest snapshot that lists `to` as a member. A server ignores a snapshot that does not list it.
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
         let takes_part = |membership: &ConfState| membership.voters.contains(&to) || membership.learners.contains(&to);
         if let Some(offered) = &self.for_others {
@@ -419,7 +421,7 @@ fn raft_snapshot(index: LogIndex, term: u64, membership: &ConfState, body: Vec<u
     snapshot
 }
 
-/// What a directory holds that joined a cluster and was sent nothing yet.
+/// The contents for a server that has joined a cluster and received nothing yet.
 fn nothing_yet(member: &JoinedMember, replayed: &Replayed) -> Result<SnapshotContents, OpenMetadataError> {
     if !replayed.entries.is_empty() {
         return Err(OpenMetadataError::Unreachable);
@@ -428,14 +430,14 @@ fn nothing_yet(member: &JoinedMember, replayed: &Replayed) -> Result<SnapshotCon
     Ok(SnapshotContents { index: NOTHING_YET, term: 0, voters: Vec::new(), learners: Vec::new(), state })
 }
 
-/// Whether the log has another entry at the snapshot's index: then the snapshot was sent by another server to take the log's
-/// place, and a crash came before the log was said to be void.
+/// Whether the log has a different entry at the snapshot's index. Then another server sent the snapshot to replace
+/// the log, and a crash came before the log was marked as void.
 fn is_void(entries: &[Entry], snapshot: &SnapshotContents) -> bool {
     entries.iter().any(|entry| entry.index == snapshot.index.get() && entry.term != snapshot.term)
 }
 
-/// The newest snapshot that is whole and that the log continues. One with a good checksum that cannot be understood is no
-/// damage: it is refused, not passed over.
+/// The newest snapshot that is whole, if the log continues it. A snapshot with a good checksum that cannot be decoded
+/// is not damaged, so it is refused and not skipped.
 fn newest_usable(snapshots: &SnapshotStore, replayed: &Replayed) -> Result<SnapshotContents, OpenMetadataError> {
     for index in snapshots.kept().iter().rev() {
         match snapshots.read(*index) {
@@ -456,7 +458,7 @@ fn newest_usable(snapshots: &SnapshotStore, replayed: &Replayed) -> Result<Snaps
     Err(OpenMetadataError::Unreachable)
 }
 
-/// Whether nothing is missing between the snapshot's last entry and the log, up to what is known to be committed.
+/// Whether the log continues the snapshot without a gap and reaches the commit index.
 fn is_continued(snapshot: LogIndex, replayed: &Replayed) -> bool {
     let commit = replayed.hard_state.as_ref().map_or(0, |state| state.commit);
     let last = replayed.entries.last().map_or(0, |entry| entry.index);
@@ -467,8 +469,8 @@ fn is_continued(snapshot: LogIndex, replayed: &Replayed) -> bool {
     connected && commit <= last.max(snapshot.get())
 }
 
-/// The hard state reaches the medium later than the snapshot's entries may have been committed, never the other way round
-/// in what they mean: whatever a snapshot contains is committed in its term at least.
+/// Raises the hard state to the snapshot's index and term if it is behind. A hard state may reach the medium later
+/// than a snapshot, but everything in a snapshot is committed, and its term has been reached.
 fn not_behind(mut state: HardState, contents: &SnapshotContents) -> HardState {
     state.commit = state.commit.max(contents.index.get());
     if state.term < contents.term {

@@ -1,9 +1,9 @@
-//! Why a command cannot be applied. Owns the reasons; the same one on every server.
+//! The reasons for rejecting a command. Every server rejects a command for the same reason.
 
 use liftbridge_types::{BrokerId, GroupEpoch};
 use thiserror::Error;
 
-/// A command that was agreed on but changes nothing, because what it presupposes is not so.
+/// Why a committed command changes nothing: one of its preconditions does not hold.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Rejection {
     /// A stream needs at least one partition.
@@ -20,7 +20,7 @@ pub enum Rejection {
     /// A partition needs at least one replica.
     #[error("replication factor is {factor}")]
     NoReplicas {
-        /// What was asked for, or what "every broker" comes to.
+        /// The number asked for, or the number of brokers if one replica for every broker was asked for.
         factor: u32,
     },
     /// More replicas than brokers.
@@ -31,7 +31,7 @@ pub enum Rejection {
         /// How many brokers there are.
         brokers: u32,
     },
-    /// Not as many replicas were named as the stream has of each partition.
+    /// The number of brokers named differs from the stream's number of replicas.
     #[error("the stream has a replication factor of {wanted}: name as many servers")]
     ReplicaCount {
         /// How many it has.
@@ -40,7 +40,7 @@ pub enum Rejection {
     /// The name is taken.
     #[error("stream exists")]
     StreamExists,
-    /// No such stream, and all of its partitions were meant.
+    /// The stream does not exist, and the command meant all of its partitions.
     #[error("stream of all these partitions does not exist")]
     NotFoundForAll,
     /// No such stream.
@@ -49,53 +49,54 @@ pub enum Rejection {
     /// No such partition of the stream.
     #[error("partition does not exist")]
     PartitionNotFound,
-    /// What it follows is no longer so: leader, in-sync replicas or a broker's life have changed since.
-    #[error("what is agreed on has changed in the meantime")]
+    /// The metadata changed since the command was proposed: the leader, the in-sync replicas or a broker's
+    /// incarnation.
+    #[error("the metadata has changed in the meantime")]
     Stale,
-    /// A broker that cannot take this place: fenced, no replica, or out of sync.
+    /// The broker cannot take this role: it is fenced, is no replica or is out of sync.
     #[error("broker `{id}` is fenced, keeps no replica or is not in sync")]
     NotEligible {
         /// Which broker.
         id: BrokerId,
     },
-    /// Nobody who keeps the partition is heard of.
+    /// No replica of the partition sends heartbeats.
     #[error("no replica is there to lead")]
     NoCandidate,
-    /// The partition has a leader, so nothing has to be given up to get one.
+    /// The partition has a leader, so an unclean election is not needed.
     #[error("partition has a leader")]
     HasLeader,
     /// No such broker.
     #[error("broker does not exist")]
     BrokerNotFound,
-    /// The broker is there.
+    /// The broker is running.
     #[error("broker `{id}` is running: stop it first")]
     BrokerRunning {
         /// Which broker.
         id: BrokerId,
     },
-    /// The broker is the last one that has everything committed.
+    /// The broker is the last one that has every committed record of some partitions.
     #[error(
-        "broker `{id}` is the last one known to have everything committed of {partitions} partitions: bring it back, or remove \
-         it by force and go on with what the others have"
+        "broker `{id}` is the last one known to have all committed messages of {partitions} partitions: bring it back, \
+         or remove it by force and go on with what the others have"
     )]
     LastInSync {
         /// Which broker.
         id: BrokerId,
-        /// Of how many partitions.
+        /// How many partitions.
         partitions: u32,
     },
-    /// The data directory that speaks is not one of the cluster's.
+    /// The server's data directory is not known as a member of the cluster.
     #[error("server `{id}` is not a member of this cluster with this data directory")]
     NotAMember {
         /// The server's id.
         id: BrokerId,
     },
-    /// Some server does not understand this yet.
+    /// Some server does not understand this command yet.
     #[error("this needs feature level {needed} and the cluster is at {agreed}: upgrade every server first")]
     FeatureLevel {
-        /// The level it takes.
+        /// The feature level the command needs.
         needed: u32,
-        /// The level that is agreed on.
+        /// The cluster's present feature level.
         agreed: u32,
     },
     /// No such consumer group.
@@ -104,26 +105,26 @@ pub enum Rejection {
     /// The consumer has joined already.
     #[error("consumer is already a member of the consumer group")]
     AlreadyInGroup,
-    /// The consumer has not joined, or is not heard of.
+    /// The consumer has not joined, or was removed because it was silent.
     #[error("consumer is not a member of the consumer group")]
     NotInGroup,
-    /// More members and streams that they read than a group may have.
+    /// The group's members, plus the streams each of them reads, exceed the limit.
     #[error("consumer group has {size} members and streams that they read, the limit is {limit}")]
     GroupTooLarge {
-        /// How many there would be.
+        /// The size that the group would have.
         size: u32,
         /// The limit.
         limit: u32,
     },
-    /// The broker does not coordinate the group, or not at this epoch of it.
+    /// The broker does not coordinate the group, or the group has another epoch.
     #[error("the consumer group has another coordinator or epoch")]
     OtherCoordinator {
-        /// Who coordinates it.
+        /// The present coordinator.
         coordinator: Option<BrokerId>,
-        /// At which epoch.
+        /// The group's present epoch.
         epoch: GroupEpoch,
     },
-    /// Nobody else could coordinate the group.
+    /// No other broker can coordinate the group.
     #[error("no other broker can coordinate the consumer group")]
     NoCoordinator,
 }

@@ -1,40 +1,42 @@
-//! Room on the medium that nobody else can take. Owns the file that occupies it; never what the room is given up for.
+//! Keeps some room on the medium for the metadata.
 //!
-//! A server has to store its vote and its registration before it can serve reads, and a deletion, which makes room, has to
-//! be agreed on first. On a full disk all of that would fail. So the file `raft/reserve` occupies some room with bytes that
-//! no file system can leave out or compress. A write that finds the disk full cuts a slice off it and is tried again. Cut is
-//! little at a time, because whoever else writes may be quicker to take what becomes free.
+//! A server must store its vote and its registration before it can serve reads. A deletion makes room, but has to be
+//! committed first. On a full disk all of this would fail. So the file `raft/reserve` occupies some room with bytes
+//! that no file system can leave out or compress. A write that finds the disk full cuts a slice off the file and
+//! tries again. The slices are small, because other writers may be quicker to take the free room.
 //!
-//! Half of it is kept for starts: a server whose reserve was used up by changes would not start before there is room.
-//! The file's length is all that counts; what is missing is written again, best effort, as soon as there is room.
+//! Half of the reserve is kept for starts. If changes of the metadata could use all of it, the server would not start
+//! again until there is room. Only the file's length counts. Missing slices are written again as soon as there is
+//! room.
 
+use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use liftbridge_commitlog::{Storage, StorageFile};
 
 const FILE: &str = "reserve";
-/// What is given up at once; several blocks of any usual file system.
+/// The size of a slice. It covers several blocks of any usual file system.
 const SLICE_BYTES: usize = 32 * 1024;
-/// The whole reserve.
+/// The number of slices in a full reserve.
 const SLICES: u64 = 16;
-/// What is left to the next starts, each of which stores twice.
+/// The slices kept for the next starts. Each start stores twice.
 const SLICES_FOR_STARTS: u64 = 8;
 
 /// The reserve.
 #[derive(Debug)]
 pub(crate) struct Reserve {
     storage: Arc<dyn Storage>,
-    /// `None` while the file could not be made.
+    /// `None` if the file could not be created.
     file: Option<Arc<dyn StorageFile>>,
-    /// Whole slices in the file.
+    /// The number of whole slices in the file.
     slices: u64,
-    /// Slices that are not given up in this life.
+    /// The number of slices that are not given up before the next start.
     kept: u64,
 }
 
 impl Reserve {
-    /// The reserve in a directory, as large as there is room for. Starting may use all of it.
+    /// Opens the reserve in a directory and fills it up as far as there is room. The start may use all of it.
     pub(crate) fn open(storage: Arc<dyn Storage>) -> Self {
         let mut reserve = Self { storage, file: None, slices: 0, kept: 0 };
         if let Err(error) = reserve.measure() {
@@ -44,33 +46,33 @@ impl Reserve {
         reserve
     }
 
-    /// The server has started: from now on a part is kept for the next start.
+    /// Keeps a part of the reserve for the next start. Called when the server has started.
     pub(crate) fn keep_for_starts(&mut self) {
         self.kept = SLICES_FOR_STARTS;
     }
 
-    /// Makes a little room; `false` when there is nothing left to give.
+    /// Frees one slice. Returns `false` if no more may be given up.
     pub(crate) fn give_up_slice(&mut self) -> bool {
         if self.slices <= self.kept {
             return false;
         }
         let Some(file) = &self.file else { return false };
         let slices = self.slices - 1;
-        // File systems let others have the room only when the cut is on the medium.
+        // Most file systems free the room for other writers only after the shorter length is on the medium.
         let given_up = file.truncate(bytes_of(slices)).and_then(|()| file.sync());
         self.slices = slices;
         match given_up {
             Ok(()) => tracing::warn!(slices_left = slices, "disk is full: metadata uses its reserve"),
             Err(error) => {
                 tracing::warn!(%error, "the metadata's reserve could not be given up");
-                // Nothing is known about the file any more.
+                // The state of the file is unknown now.
                 self.file = None;
             }
         }
         self.file.is_some()
     }
 
-    /// Takes back what is missing, as far as there is room. What cannot be taken is left for later.
+    /// Writes missing slices again, as far as there is room. The rest is left for later.
     pub(crate) fn replenish(&mut self) {
         if self.slices == SLICES {
             return;
@@ -108,10 +110,10 @@ impl Reserve {
         let mut grown = Ok(());
         while grown.is_ok() && self.slices < SLICES {
             let end = bytes_of(self.slices);
-            grown = file.append(end, &mut [IoSlice::new(&incompressible(self.slices))]);
+            grown = file.append(end, &mut [IoSlice::new(incompressible(self.slices))]);
             match &grown {
                 Ok(()) => self.slices += 1,
-                // The part of a slice there was room for belongs to whoever needs it.
+                // Free the part of a slice that was written, so that other writers can use it.
                 Err(_) => file.truncate(end)?,
             }
         }
@@ -126,8 +128,15 @@ fn bytes_of(slices: u64) -> u64 {
     slices * SLICE_BYTES as u64
 }
 
-/// A slice of bytes without a pattern, other ones for each slice.
-fn incompressible(slice: u64) -> Vec<u8> {
+/// A slice of bytes without a pattern. Each slice has different bytes. They are kept, because a full disk is tried
+/// again and again.
+fn incompressible(slice: u64) -> &'static [u8] {
+    static SLICE_CONTENTS: LazyLock<BTreeMap<u64, Vec<u8>>> =
+        LazyLock::new(|| (0..SLICES).map(|slice| (slice, random_bytes(slice))).collect());
+    &SLICE_CONTENTS[&slice]
+}
+
+fn random_bytes(slice: u64) -> Vec<u8> {
     let mut state = slice.wrapping_add(0x9E37_79B9_7F4A_7C15);
     let next_word = || {
         state ^= state << 13;

@@ -1,7 +1,8 @@
-//! Reading the metadata's files through while they are in use. Owns what is read and what of it matters; never when, nor how fast.
+//! Checks the metadata's files for damage while they are in use.
 //!
-//! Everything that was agreed on is in memory, so damage costs nothing as long as the server runs: raft's thread writes down the state
-//! anew (`raft_node/renewing`). Found at the next start it could cost the server its place in the cluster.
+//! All committed metadata is in memory, so damage does no harm while the server runs: raft's thread rewrites the
+//! files (`raft_node/renewing`). If the damage were found only at the next start, the server could lose its place in
+//! the cluster.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -13,20 +14,20 @@ use liftbridge_types::Offset;
 use crate::member_file::MemberFile;
 use crate::snapshot_store::damaged_snapshots;
 
-/// The files raft's thread writes, for others to read, and what it began with.
+/// The files that raft's thread writes, so that other threads can read them, and the file `raft/member`.
 #[derive(Debug)]
 pub(crate) struct StoredFiles {
     log: LogView,
     snapshots: Arc<dyn Storage>,
     joined: Option<Arc<MemberFile>>,
-    /// The first record of the log that a start would need.
+    /// The first log record that a start would need.
     needed_from: AtomicU64,
 }
 
-/// Files of which something is not as it was written.
+/// The files that are damaged.
 #[derive(Debug, Default)]
 pub(crate) struct DamagedFiles {
-    /// What they are called below the data directory.
+    /// Their paths below the data directory.
     pub(crate) names: Vec<String>,
     /// Whether the log is among them.
     pub(crate) log: bool,
@@ -46,14 +47,15 @@ impl StoredFiles {
         self.needed_from.store(offset.get(), Ordering::Relaxed);
     }
 
-    /// Reads everything. `on_bytes` hears how much was read, may take its time, and may end it.
+    /// Reads all files. `on_bytes` receives the number of bytes read, may block to slow the check down, and may end
+    /// it.
     pub(crate) fn scrub(&self, on_bytes: &mut dyn FnMut(u64) -> ControlFlow<()>) -> Result<DamagedFiles, LogError> {
         let mut damaged = DamagedFiles::default();
         self.log.scrub(self.log.log_end(), |scrubbed| {
             let file = match scrubbed {
                 Scrubbed::File => return ControlFlow::Continue(()),
                 Scrubbed::Bytes(bytes) => return on_bytes(bytes),
-                // What a snapshot covers is of no use any more.
+                // A snapshot covers these records, so they are no longer needed.
                 Scrubbed::Damaged { offsets, .. } if offsets.end.get() <= self.needed_from.load(Ordering::Relaxed) => {
                     return ControlFlow::Continue(());
                 }
@@ -68,7 +70,8 @@ impl StoredFiles {
         Ok(damaged)
     }
 
-    /// Writes the file `raft/member` anew if it is damaged, which nobody else writes. Returns its name if it was.
+    /// Rewrites the file `raft/member` if it is damaged. No other code writes it while the server runs. Returns its
+    /// name if it was damaged.
     pub(crate) fn mend_member(&self) -> Result<Option<String>, LogError> {
         let was_damaged = self.joined.as_ref().map_or(Ok(false), |file| file.mend())?;
         Ok(was_damaged.then(|| MemberFile::NAME.to_owned()))

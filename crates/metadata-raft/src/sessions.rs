@@ -1,12 +1,14 @@
-//! Which brokers are heard of. Owns the signs of life and what follows from them; never how they travel or a clock.
+//! Keeps the sessions of brokers: which ones send heartbeats, and which ones must be fenced or unfenced.
 //!
-//! A pure core of the controller: time is an argument, counted from any fixed moment. A new controller knows nothing of
-//! what its predecessor heard, so every session begins afresh with it, but that of the predecessor's own broker: whoever was
-//! elected because that one fell silent need not wait for it once more.
+//! This is a pure part of the controller. The caller passes in the time, counted from any fixed moment. A new
+//! controller does not know which heartbeats its predecessor received, so it starts every session anew. There is one
+//! exception: the predecessor's own broker was already silent when this controller was elected, so its session ends
+//! after [`CONTROLLER_LEASE`].
 //!
-//! An answered sign of life is a promise: the broker keeps its leaderships for a session timeout from when it was sent. So
-//! nobody who is about to be fenced is answered that way, and nobody is fenced before the longer of two timeouts is over: that of
-//! this server and that which the broker has registered. Servers may be configured differently, for a moment or by mistake.
+//! The answer to a heartbeat is a promise: the broker keeps its leaderships for one session timeout, counted from
+//! when it sent the heartbeat. So a broker that is about to be fenced gets no such answer. A broker is fenced only
+//! after the longer of two timeouts: this server's, and the one the broker has registered. The two may differ for a
+//! moment, or by mistake.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,40 +20,41 @@ use crate::log_index::LogIndex;
 use crate::standing::CONTROLLER_LEASE;
 use crate::state::{Broker, Brokers};
 
-/// The longest session. Nobody waits longer for a partition without a leader, whatever a broker says of itself.
+/// The longest session. It limits how long a partition can wait for a new leader, whatever timeout a broker
+/// registers.
 pub const SESSION_TIMEOUT_MAX: Duration = Duration::from_mins(5);
 
-/// A sign of life.
+/// A heartbeat of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// Whose, in which of its lives.
+    /// The broker and its incarnation.
     pub life: BrokerLife,
-    /// How much of the metadata it has applied.
+    /// The last metadata entry that it has applied.
     pub applied: LogIndex,
 }
 
-/// What is said to a sign of life.
+/// The answer to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeartbeatAnswer {
-    /// It keeps its leaderships for a session timeout from when it sent this.
+    /// The broker keeps its leaderships for one session timeout, counted from when it sent the heartbeat.
     Alive,
-    /// It is heard, but fenced: it leads nothing until it is not.
+    /// The heartbeat counts, but the broker is fenced. It must not lead until it is unfenced.
     Fenced,
-    /// A later life of it is the present one.
+    /// The broker has started again since. This incarnation is over.
     Superseded,
-    /// It is no member any more.
+    /// The broker was removed from the cluster.
     Removed,
-    /// This server does not decide that now: ask the controller.
+    /// This server cannot decide: ask the controller.
     NotController,
 }
 
 /// The sessions of all brokers.
 #[derive(Debug)]
 pub(crate) struct Sessions {
-    /// How long every broker may be silent at least.
+    /// How long every broker may be silent, at least.
     timeout: Duration,
     heard: BTreeMap<BrokerId, Heard>,
-    /// Those who are about to be fenced.
+    /// The brokers that are about to be fenced.
     fencing: BTreeSet<BrokerId>,
 }
 
@@ -59,20 +62,21 @@ pub(crate) struct Sessions {
 struct Heard {
     incarnation: BrokerIncarnation,
     last: Duration,
-    /// How much it has applied, as it said since it is fenced; `None` before it has said anything then. What it said before
-    /// does not bring back a broker that took its leave.
+    /// How much metadata it has applied, as reported since it was fenced. `None` if it has reported nothing since. A
+    /// heartbeat from before does not bring back a broker that announced its shutdown.
     applied: Option<LogIndex>,
-    /// How much it has to have applied before it is unfenced, so that it knows what others lead since; `None` while it is not fenced.
+    /// How much metadata it must have applied before it is unfenced. Then it knows which partitions others have led
+    /// since. `None` while it is not fenced.
     needed: Option<LogIndex>,
 }
 
 impl Sessions {
-    /// No sessions yet.
+    /// Creates an empty set of sessions.
     pub(crate) fn new(timeout: Duration) -> Self {
         Self { timeout, heard: BTreeMap::new(), fencing: BTreeSet::new() }
     }
 
-    /// Begins every session afresh, because this server has become the controller after `predecessor`.
+    /// Starts every session anew, because this server has become the controller after `predecessor`.
     pub(crate) fn begin(&mut self, now: Duration, brokers: &Brokers, predecessor: Option<&BrokerId>) {
         self.heard.clear();
         self.fencing.clear();
@@ -83,13 +87,13 @@ impl Sessions {
         }
     }
 
-    /// Takes in a sign of life.
+    /// Records a heartbeat and returns the answer.
     pub(crate) fn on_heartbeat(&mut self, now: Duration, beat: &Heartbeat, brokers: &Brokers) -> HeartbeatAnswer {
         let BrokerLife { id, incarnation } = &beat.life;
         let Some(broker) = brokers.in_life(&beat.life) else {
             return match brokers.get(id) {
                 None => HeartbeatAnswer::Removed,
-                // A registration that this server has not applied yet may be the newer one.
+                // This server may not have applied the broker's latest registration yet.
                 Some(broker) if *incarnation > broker.incarnation => HeartbeatAnswer::Fenced,
                 Some(_) => HeartbeatAnswer::Superseded,
             };
@@ -105,8 +109,9 @@ impl Sessions {
         }
     }
 
-    /// What to propose now, with everything `applied` here: to fence who has fallen silent, to unfence who speaks again and has heard of
-    /// its registration, and of what others lead since it was fenced. What was proposed before has been applied, or never will be.
+    /// Returns the commands to propose now. `applied` is the last entry applied here. Silent brokers are fenced. A
+    /// fenced broker is unfenced when it sends heartbeats again and has applied its registration and what others have
+    /// led since. Every command proposed by an earlier call must be applied or lost by now.
     pub(crate) fn due(&mut self, now: Duration, applied: LogIndex, brokers: &Brokers) -> Vec<Command> {
         self.heard.retain(|id, _| brokers.get(id).is_some());
         self.fencing.clear();
@@ -136,7 +141,7 @@ impl Sessions {
         commands
     }
 
-    /// How long a broker may be silent: for as long as it believes in an answer.
+    /// How long a broker may be silent: as long as it relies on the last answer.
     fn timeout_of(&self, broker: &Broker) -> Duration {
         let registered = broker.session_timeout.unwrap_or_default();
         self.timeout.max(registered.min(SESSION_TIMEOUT_MAX))
@@ -150,7 +155,7 @@ mod tests {
     use crate::test_commands::{broker, life};
 
     const TIMEOUT: Duration = Duration::from_secs(2);
-    /// What the controller has applied.
+    /// The last entry that the controller has applied.
     const HERE: LogIndex = LogIndex::new(7);
 
     fn brokers(listed: &[(&str, u64, bool)]) -> Brokers {
@@ -182,7 +187,7 @@ mod tests {
         Heartbeat { life: life(id, incarnation), applied: LogIndex::new(applied) }
     }
 
-    /// A broker that has registered its own timeout.
+    /// Two brokers, of which the first has registered its own timeout.
     fn patient(timeout: Duration) -> Brokers {
         let mut brokers = brokers(&[("a", 5, false), ("b", 6, false)]);
         brokers.get_mut(&broker("a")).unwrap().session_timeout = Some(timeout);
@@ -226,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_about_to_be_fenced_is_promised_nothing() {
+    fn a_broker_that_is_about_to_be_fenced_is_promised_nothing() {
         let brokers = brokers(&[("a", 5, false)]);
         let mut sessions = begun(&brokers);
         assert_eq!(sessions.due(at(2000), HERE, &brokers), [Command::FenceBroker(life("a", 5))]);
@@ -251,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_life_is_told_so_and_keeps_nobody_alive() {
+    fn a_heartbeat_of_a_former_life_is_told_so_and_does_not_keep_the_broker_alive() {
         let brokers = brokers(&[("a", 5, false)]);
         let mut sessions = begun(&brokers);
         assert_eq!(sessions.on_heartbeat(at(1900), &beat("a", 4, 9), &brokers), HeartbeatAnswer::Superseded);
@@ -281,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn who_takes_its_leave_is_not_brought_back_by_what_it_said_before() {
+    fn a_broker_that_took_its_leave_is_not_brought_back_by_an_earlier_heartbeat() {
         let mut sessions = begun(&brokers(&[("a", 5, false)]));
         sessions.on_heartbeat(at(100), &beat("a", 5, 9), &brokers(&[("a", 5, false)]));
         let fenced = brokers(&[("a", 5, true)]);

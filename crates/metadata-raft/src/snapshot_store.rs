@@ -1,7 +1,7 @@
-//! Snapshot files, framed. Owns their names and how many are kept; never what is in one.
+//! The snapshot files: their names, how many are kept, and their encryption.
 //!
-//! `00000000000000008192.snapshot` holds the state after the entry at that index: a `MetadataSnapshot` of `liftbridge.v1`, or an
-//! encrypted one, which begins as no message does.
+//! `00000000000000008192.snapshot` holds the state after the entry at that index. It is a `MetadataSnapshot` of
+//! `liftbridge.v1`, possibly encrypted. Encrypted files start with bytes that no such message starts with.
 
 use std::borrow::Cow;
 use std::io;
@@ -24,12 +24,12 @@ pub(crate) struct SnapshotStore {
     storage: Arc<dyn Storage>,
     retain: usize,
     at_rest: EncryptionAtRest,
-    /// Ascending.
+    /// The indexes of the snapshots, ascending.
     kept: Vec<LogIndex>,
 }
 
 impl SnapshotStore {
-    /// Opens the directory; files that were never finished are removed. `retain` counts at least 1.
+    /// Opens the directory and removes unfinished files. At least one snapshot is kept, even if `retain` is 0.
     pub(crate) fn open(storage: Arc<dyn Storage>, retain: usize, at_rest: EncryptionAtRest) -> Result<Self, LogError> {
         let mut kept = Vec::new();
         for entry in storage.list().map_err(failed("list", "raft/snapshots"))? {
@@ -41,7 +41,8 @@ impl SnapshotStore {
         }
         kept.sort_unstable();
         if !kept.is_empty() {
-            // An earlier life may have renamed one and failed to sync that. The log goes on from what is found here, so it has to stay.
+            // The process may have renamed a snapshot before and failed to sync the directory. From now on the log
+            // relies on the snapshots found here, so they must be durable.
             storage.sync_directory().map_err(failed("sync", "raft/snapshots"))?;
         }
         let mut store = Self { storage, retain: retain.max(1), at_rest, kept };
@@ -49,8 +50,8 @@ impl SnapshotStore {
         Ok(store)
     }
 
-    /// Writes the snapshots again that are encrypted otherwise than new ones would be, so that older master keys can go. Those that
-    /// cannot be read are left to whoever needs them. Returns how many were written.
+    /// Rewrites snapshots that are not encrypted as new ones would be, so that older master keys can be removed.
+    /// Unreadable ones are skipped; an error is reported when their content is needed. Returns how many were written.
     pub(crate) fn encrypt_anew(&mut self) -> Result<usize, LogError> {
         let EncryptionAtRest { keys, encrypts } = self.at_rest.clone();
         let mut count = 0;
@@ -68,12 +69,12 @@ impl SnapshotStore {
         Ok(count)
     }
 
-    /// The indexes of the snapshots there are, ascending.
+    /// The indexes of the existing snapshots, ascending.
     pub(crate) fn kept(&self) -> &[LogIndex] {
         &self.kept
     }
 
-    /// The body of the snapshot at `index`.
+    /// Reads the body of the snapshot at `index`.
     pub(crate) fn read(&self, index: LogIndex) -> Result<Vec<u8>, FramedReadError> {
         let name = file_name(index);
         let body = read_framed(&*self.storage, MAGIC, &name)?;
@@ -94,7 +95,7 @@ impl SnapshotStore {
         };
         let written = write_framed(&*self.storage, MAGIC, &unfinished, &name, &body);
         if written.is_err() {
-            // The next start removes it when this does not; there is nothing else to be done about it here.
+            // If this fails, the next start removes the file.
             let _ = self.storage.remove(&unfinished);
         }
         written?;
@@ -104,8 +105,8 @@ impl SnapshotStore {
         Ok(())
     }
 
-    /// Removes the oldest snapshots beyond the number to keep, and returns the oldest that is left. One that is damaged is of no use
-    /// beside a newer one.
+    /// Removes the oldest snapshots beyond the number to keep. Damaged ones are removed, too, because a newer one
+    /// exists. Returns the oldest one that is left.
     pub(crate) fn prune(&mut self) -> Result<Option<LogIndex>, LogError> {
         let is_damaged = |index: &LogIndex| {
             matches!(read_framed(&*self.storage, MAGIC, &file_name(*index)), Err(FramedReadError::Damaged { .. }))
@@ -125,15 +126,15 @@ impl SnapshotStore {
     }
 }
 
-/// What the master keys are called that the snapshots in a directory take, one for each that takes one.
+/// The names of the master keys that the snapshots in a directory need. Each encrypted snapshot adds one name.
 pub(crate) fn master_keys_of(storage: &dyn Storage) -> Result<Vec<String>, LogError> {
     let entries = storage.list().map_err(failed("list", "raft/snapshots"))?;
     let names = entries.into_iter().map(|entry| entry.name).filter(|name| index_of(name).is_some());
     Ok(names.filter_map(|name| KeyRing::sealed_by(&read_framed(storage, MAGIC, &name).ok()?)).collect())
 }
 
-/// The snapshots in a directory that are not as they were written, by their names below the data directory. `on_bytes` hears how much
-/// was read, and may end it.
+/// The paths below the data directory of all damaged snapshots. `on_bytes` receives the number of bytes read, and may
+/// end the check.
 pub(crate) fn damaged_snapshots(
     storage: &dyn Storage,
     on_bytes: &mut dyn FnMut(u64) -> ControlFlow<()>,
@@ -145,7 +146,7 @@ pub(crate) fn damaged_snapshots(
         }
         match read_framed_medium(storage, MAGIC, &entry.name) {
             Err(FramedReadError::Damaged { file }) => damaged.push(format!("raft/snapshots/{file}")),
-            // A newer one took its place meanwhile.
+            // A newer snapshot has replaced this one in the meantime.
             Err(FramedReadError::Storage(error)) if error.source.kind() == io::ErrorKind::NotFound => {}
             Err(FramedReadError::Storage(error)) => return Err(error),
             Ok(_) | Err(FramedReadError::Key { .. } | FramedReadError::NewerFormat { .. }) => {}

@@ -1,40 +1,40 @@
-//! Which part this server has in the agreement at the moment. Owns the words for it; never how it comes about.
+//! The role of this server in the raft group.
 
 use std::time::Duration;
 
 use liftbridge_types::BrokerId;
 
-/// How long the controller may believe in its own session after it was last sure to be the controller: its successor waits
-/// as long for it before it fences its broker.
+/// How long a controller may rely on its own broker's session after it was last certain to be the controller. Its
+/// successor waits this long before it fences that broker.
 pub const CONTROLLER_LEASE: Duration = Duration::from_millis(800);
 
-/// Where changes are agreed on.
+/// The address of the controller, where changes are proposed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControllerAddress {
-    /// The broker it is.
+    /// Its broker id.
     pub broker: BrokerId,
-    /// Where other servers reach it.
+    /// The address where other servers reach it.
     pub peer_address: Option<String>,
 }
 
-/// This server's part.
+/// The role of this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// It is the controller: changes are proposed here.
+    /// This server is the controller. Changes are proposed here.
     Controller,
-    /// It takes part; changes are proposed elsewhere.
+    /// This server is a member. Changes are proposed at the controller.
     Member,
-    /// It was removed and takes no part any more.
+    /// This server was removed from the raft group.
     Removed,
 }
 
-/// This server's part, and who has the leading one.
+/// The role of this server, and the present controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standing {
-    /// This server's part.
+    /// The role of this server.
     pub part: Part,
     /// The controller, as far as this server knows one.
     pub controller: Option<ControllerAddress>,
-    /// Whether there are no other servers.
+    /// Whether this server is the only member.
     pub alone: bool,
 }

@@ -1,4 +1,5 @@
-//! The parts of the agreed state, one file per noun. Owns their invariants; never the commands that change them.
+//! The parts of the committed state and their invariants, one file for each kind of object. The commands that change
+//! them are in `apply`.
 
 mod activity;
 mod brokers;

@@ -1,4 +1,5 @@
-//! How often something is true of each broker in the partitions of one stream, while brokers take over from each other. Pure.
+//! Counts for each broker in how many partitions of a stream it has some role, while brokers take over from each
+//! other.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,7 @@ use liftbridge_types::{BrokerId, StreamId};
 
 use crate::state::{Partition, Stream};
 
-/// Brokers counted in one stream at a time.
+/// The counts of one stream at a time.
 #[derive(Default)]
 pub(crate) struct StreamCounts {
     stream: Option<StreamId>,
@@ -14,7 +15,7 @@ pub(crate) struct StreamCounts {
 }
 
 impl StreamCounts {
-    /// Counts the brokers that each partition is `counted` for, unless this stream is the one counted already.
+    /// Counts the brokers that `counted` returns for each partition. Does nothing if this stream is counted already.
     pub(crate) fn turn_to<'a, I>(&mut self, stream: &'a Stream, counted: impl Fn(&'a Partition) -> I)
     where
         I: IntoIterator<Item = &'a BrokerId>,
@@ -27,13 +28,13 @@ impl StreamCounts {
         }
     }
 
-    /// How often a broker counts.
+    /// The broker's count.
     pub(crate) fn of(&self, id: &BrokerId) -> u32 {
         self.counts.get(id).copied().unwrap_or(0)
     }
 
-    /// One partition counts for `to` and no longer for `from`.
-    pub(crate) fn hand_over(&mut self, from: &BrokerId, to: &BrokerId) {
+    /// Moves one partition from the count of `from` to that of `to`.
+    pub(crate) fn transfer(&mut self, from: &BrokerId, to: &BrokerId) {
         let (theirs, own) = (self.of(from), self.of(to));
         self.counts.insert(from.clone(), theirs.saturating_sub(1));
         self.counts.insert(to.clone(), own + 1);

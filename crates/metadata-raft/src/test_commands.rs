@@ -1,4 +1,4 @@
-//! Commands for tests, written short, and random ones.
+//! Short forms of commands for tests, and random commands.
 
 use std::collections::BTreeSet;
 use std::num::NonZero;
@@ -42,7 +42,7 @@ pub(crate) fn register(id: &str) -> Command {
     Command::RegisterBroker(RegisterBroker { id: broker(id), host, port: 9292, member: None })
 }
 
-/// The server whose raft number is `number` starts with its log, as a broker of the same name.
+/// The server with raft id `number` starts with its log, as a broker of the same name.
 pub(crate) fn start(number: u64) -> Command {
     Command::RegisterBroker(RegisterBroker {
         id: broker(&number.to_string()),
@@ -52,7 +52,7 @@ pub(crate) fn start(number: u64) -> Command {
     })
 }
 
-/// The same with something else to say about itself.
+/// The same with a change to what the server reports.
 pub(crate) fn start_as(number: u64, change: impl FnOnce(&mut Member)) -> Command {
     let Command::RegisterBroker(mut command) = start(number) else { unreachable!("that is what it makes") };
     change(command.member.as_mut().unwrap());
@@ -99,7 +99,7 @@ pub(crate) fn life(id: &str, incarnation: u64) -> BrokerLife {
     BrokerLife { id: broker(id), incarnation: BrokerIncarnation::new(incarnation) }
 }
 
-/// The server whose raft number is `number` is heard of in this life.
+/// The server with raft id `number` sends heartbeats in this incarnation.
 pub(crate) fn unfenced(number: u64, incarnation: u64) -> Command {
     Command::UnfenceBroker(life(&number.to_string(), incarnation))
 }
@@ -145,7 +145,7 @@ pub(crate) fn join(group: &str, consumer: &str, streams: &[&str]) -> Command {
     join_within(None, group, consumer, streams)
 }
 
-/// Of somebody who was told how many seconds it may be silent.
+/// A consumer joins that was told how many seconds it may be silent.
 pub(crate) fn join_within(timeout: Option<u64>, group: &str, consumer: &str, streams: &[&str]) -> Command {
     let (group, consumer) = (GroupId::new(group).unwrap(), ConsumerId::new(consumer).unwrap());
     let (streams, timeout) = (streams.iter().map(|stream| name(stream)).collect(), timeout.map(Duration::from_secs));
@@ -157,7 +157,7 @@ pub(crate) fn leave(group: &str, consumer: &str, silent_at: Option<u64>) -> Comm
     Command::LeaveGroup(LeaveGroup { group, consumer, silent_at: silent_at.map(GroupEpoch::new), joined_at: None })
 }
 
-/// Reports count for five milliseconds.
+/// A report that counts for five milliseconds.
 pub(crate) fn report(group: &str, consumer: &str, coordinator: &str, epoch: u64, nanos: i64) -> Command {
     Command::ReportCoordinator(ReportCoordinator {
         group: GroupId::new(group).unwrap(),
@@ -169,7 +169,7 @@ pub(crate) fn report(group: &str, consumer: &str, coordinator: &str, epoch: u64,
     })
 }
 
-/// Any command, over few names and numbers so that they meet.
+/// Any command, with few names and numbers, so that commands concern the same objects.
 pub(crate) fn any_command() -> impl Strategy<Value = Command> {
     let stream = || "[ab]{1,2}".prop_map(|text| name(&text));
     let numbers = || proptest::collection::vec(0..4u32, 0..4).prop_map(|numbers| partitions(&numbers));

@@ -1,9 +1,9 @@
-//! What a publisher waits for, in the domain's words and in those of the API, both ways. Owns the translation; never what follows.
+//! Translates ack policies between the types of the broker and those of the API.
 
 use liftbridge_proto::api;
 use liftbridge_types::AckPolicy;
 
-/// The policy as enveloped messages and acks have it.
+/// The policy in the form that enveloped messages and acknowledgements have.
 pub(crate) fn to_wire(policy: AckPolicy) -> api::AckPolicy {
     match policy {
         AckPolicy::Leader => api::AckPolicy::Leader,
@@ -12,7 +12,7 @@ pub(crate) fn to_wire(policy: AckPolicy) -> api::AckPolicy {
     }
 }
 
-/// The policy an enveloped message names.
+/// The policy of an enveloped message.
 pub(crate) fn from_wire(policy: api::AckPolicy) -> AckPolicy {
     match policy {
         api::AckPolicy::Leader => AckPolicy::Leader,

@@ -1,4 +1,4 @@
-//! Telling senders of NATS messages what became of them. Owns the three forms of an answer; never when one is due.
+//! Acknowledgements to the senders of NATS messages, in their three forms.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,27 +14,29 @@ use crate::dropped::{Dropped, dropped};
 use crate::envelope::{self, EnvelopeKind};
 use crate::network::Network;
 
-/// How an answer is written.
+/// The form of an acknowledgement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum AckForm {
     /// An API `Ack` in an envelope.
     Envelope {
-        /// What the sender knows its message by.
+        /// The id by which the sender knows its message.
         correlation_id: String,
     },
-    /// `{"stream":"orders","partition":0,"offset":12,"timestamp":1767225600000000000}`, or `{"error":"…"}` with the reason.
+    /// `{"stream":"orders","partition":0,"offset":12,"timestamp":1767225600000000000}`, or `{"error":"…"}` with the
+    /// reason.
     Json,
     /// `+OK orders 0 12 1767225600000000000`, or `-ERR` and the reason.
     Text,
 }
 
-/// Who wants to hear what becomes of a message: each partition that it reaches says so. Cheap to clone.
+/// The address for the acknowledgements of one message. Each partition that the message reaches sends one. Cheap to
+/// clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Recipient(Arc<Address>);
 
 #[derive(Debug, PartialEq, Eq)]
 struct Address {
-    /// The subject that answers go to.
+    /// The subject that acknowledgements are sent to.
     inbox: String,
     /// The subject the message was published on.
     subject: String,
@@ -47,12 +49,12 @@ impl Recipient {
         Self(Arc::new(Address { inbox, subject: subject.to_owned(), policy, form }))
     }
 
-    /// The subject that answers go to.
+    /// The subject that acknowledgements are sent to.
     pub(crate) fn inbox(&self) -> &str {
         &self.0.inbox
     }
 
-    /// What is said of a message that reached this partition; `None` = nothing.
+    /// The acknowledgement of this partition; `None` = none is sent.
     pub(crate) fn answer(&self, route: &PartitionRoute, outcome: &PublishOutcome) -> Option<Bytes> {
         self.0.answer(route, outcome)
     }
@@ -70,26 +72,27 @@ impl Refusals for Counted {
             PublishError::NotLeader | PublishError::LeadershipMoved => Dropped::LeaderMoved,
             _ => Dropped::Refused,
         };
-        // Rare enough to be looked up.
+        // Drops are rare, so looking up the counter here is cheap enough.
         dropped(reason).increment(count);
     }
 }
 
-/// Gives answers through a network.
+/// Sends acknowledgements through a network.
 #[derive(Clone)]
 pub(crate) struct Acks {
     network: Arc<dyn Network>,
-    /// Whether somebody else answers when the partition is led elsewhere.
+    /// Whether the partition's leader gets the message as well and answers itself.
     leader_answers: bool,
 }
 
 impl Acks {
-    /// Answers for messages that were handed to whoever leads.
-    pub(crate) fn for_everybody(network: Arc<dyn Network>) -> Self {
+    /// For messages that this server passes on to the leaders. It answers for all partitions.
+    pub(crate) fn for_any_leader(network: Arc<dyn Network>) -> Self {
         Self { network, leader_answers: false }
     }
 
-    /// Answers for messages that every leader gets by itself: who does not lead says nothing.
+    /// For messages that each leader gets from the NATS servers. A server that does not lead the partition sends
+    /// nothing.
     pub(crate) fn for_leaders(network: Arc<dyn Network>) -> Self {
         Self { network, leader_answers: true }
     }
@@ -111,7 +114,7 @@ impl Acks {
         })
     }
 
-    /// Tells that a message was not let in at all.
+    /// Tells the sender that its message was refused before it reached a partition.
     pub(crate) fn refuse(&self, Recipient(address): &Recipient, reason: &dyn fmt::Display) {
         let answer = match &address.form {
             AckForm::Envelope { correlation_id } => {
@@ -132,7 +135,7 @@ impl fmt::Debug for Acks {
 }
 
 impl Address {
-    /// What is said of a message that reached this partition; `None` = nothing.
+    /// The acknowledgement of this partition; `None` = none is sent.
     fn answer(&self, route: &PartitionRoute, outcome: &PublishOutcome) -> Option<Bytes> {
         let (stream, partition) = (route.stream.as_str(), route.partition.get());
         let answer = match (&self.form, outcome) {
@@ -182,7 +185,7 @@ impl Address {
     }
 }
 
-/// What an enveloped ack says of a refusal.
+/// The error code for an enveloped acknowledgement.
 fn code(error: &PublishError) -> api::ack::Error {
     match error.in_ack() {
         Some(AckRefusal::IncorrectOffset) => api::ack::Error::IncorrectOffset,
@@ -193,6 +196,7 @@ fn code(error: &PublishError) -> api::ack::Error {
 
 #[cfg(test)]
 mod tests {
+    use liftbridge_broker::Copies;
     use liftbridge_types::{Offset, PartitionId, StreamName, Subject, Timestamp};
     use prost::Message as _;
 
@@ -208,14 +212,14 @@ mod tests {
 
     fn acked() -> PublishOutcome {
         let (received_at, acked_at) = (Timestamp::from_nanos(5), Timestamp::from_nanos(6));
-        Ok(Acked { route: route(), offset: Offset::new(12), received_at, acked_at })
+        Ok(Acked { route: route(), offset: Offset::new(12), received_at, acked_at, copies: Copies::default() })
     }
 
     /// What is sent to the inbox for this outcome.
     fn answer(policy: AckPolicy, form: AckForm, outcome: PublishOutcome) -> Option<Bytes> {
         let network = Arc::new(Sent::default());
         let recipient = Recipient::new("inbox".to_owned(), "orders.1", policy, form);
-        Acks::for_everybody(network.clone()).reply(Some(&recipient), &route()).answer(outcome);
+        Acks::for_any_leader(network.clone()).reply(Some(&recipient), &route()).answer(outcome);
         let (subject, payload) = network.take().pop()?;
         assert_eq!(subject, "inbox");
         Some(payload)
@@ -266,13 +270,13 @@ mod tests {
     }
 
     #[test]
-    fn who_wants_no_ack_hears_of_refusals_only() {
+    fn a_publisher_that_wants_no_ack_hears_of_refusals_only() {
         assert_eq!(enveloped(AckPolicy::None, acked()), None);
         assert!(enveloped(AckPolicy::None, Err(PublishError::DiskFull)).is_some());
     }
 
     #[test]
-    fn who_does_not_lead_is_silent_where_the_leader_answers_itself() {
+    fn a_server_that_does_not_lead_is_silent_where_the_leader_answers_itself() {
         let recipient = Recipient::new("inbox".to_owned(), "orders", AckPolicy::All, AckForm::Json);
         for (error, answers) in [(PublishError::NotLeader, 0), (PublishError::DiskFull, 1)] {
             let network = Arc::new(Sent::default());

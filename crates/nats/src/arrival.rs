@@ -1,9 +1,9 @@
-//! What a NATS message asks of streams. Owns telling enveloped messages from plain ones and who wants an answer; never where a
-//! message goes.
+//! Reads a NATS message as a message for streams. It tells enveloped messages from plain ones and finds out whether
+//! the sender wants an acknowledgement.
 //!
-//! An envelope says everything itself, as in the Go server: key, value, headers, what is waited for and where acks go. Any
-//! other message is stored whole, with its NATS headers. It is answered only when it asks for that by [`ACK_HEADER`]: a reply
-//! subject alone belongs to whoever responds to requests.
+//! An envelope holds everything, as in the Go server: key, value, headers, ack policy and ack inbox. Any other
+//! message is stored whole, with its NATS headers. The server acknowledges it only if it has the header
+//! [`ACK_HEADER`]. A reply subject alone is not enough: it belongs to the service that responds to the request.
 
 use bytes::Bytes;
 use liftbridge_broker::SubjectMessage;
@@ -17,26 +17,28 @@ use crate::acks::{AckForm, Recipient};
 use crate::envelope::{self, EnvelopeKind};
 use crate::headers;
 
-/// The header by which a plain message asks for an acknowledgement on its reply subject: `all` or `leader`, and `text` behind it
-/// for one that is no JSON.
+/// The header by which a plain message asks for an acknowledgement on its reply subject. Its value is `all` or
+/// `leader`. A second word `text` asks for a plain text answer instead of JSON.
 pub const ACK_HEADER: &str = "Liftbridge-Ack";
 
-/// A plain message expects this offset (behaviour spec, section 5).
+/// The expected offset of a plain message.
 const EXPECTED_OFFSET_OF_PLAIN: i64 = 0;
 
-/// A message as streams take it, and who wants to hear what becomes of it.
+/// A message as streams take it, and the address for its acknowledgement.
 #[derive(Debug)]
 pub(crate) struct Arrival<'a> {
     pub(crate) message: SubjectMessage<'a>,
     pub(crate) recipient: Option<Recipient>,
 }
 
-/// An acknowledgement was asked for that does not exist. The message is not stored: its sender would not know.
+/// The header asks for an unknown kind of acknowledgement. The message is not stored, because its sender would
+/// never learn that it was.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("`{ACK_HEADER}` must be `all` or `leader`, and may have `text` behind it: publish again with one of these")]
 pub(crate) struct UnknownAck;
 
-/// What most messages are: a payload and nothing else, and nobody wants to hear of it. The payload comes back where there is more to it.
+/// The fast path for most messages: a payload without headers, and no acknowledgement. Returns the payload as an
+/// error if it is an envelope, which [`read`] has to open.
 #[inline]
 pub(crate) fn bare<'a>(subject: &'a str, reply: Option<&str>, payload: Bytes) -> Result<SubjectMessage<'a>, Bytes> {
     if envelope::is_enveloped(&payload) {
@@ -47,7 +49,7 @@ pub(crate) fn bare<'a>(subject: &'a str, reply: Option<&str>, payload: Bytes) ->
     Ok(SubjectMessage { subject, message, reply_subject: bytes_of(reply), ack_policy, expected_offset })
 }
 
-/// Reads a message. The error comes with who is to be told.
+/// Reads a message. An error comes with the address that has to be told.
 pub(crate) fn read<'a>(
     subject: &'a str,
     reply: Option<&str>,
@@ -98,7 +100,7 @@ fn read_plain<'a>(
     Ok(Arrival { message: SubjectMessage { subject, message, reply_subject, ack_policy, expected_offset }, recipient })
 }
 
-/// What the header's value asks for.
+/// Parses the value of the header.
 fn asked_for(value: &[u8]) -> Option<(AckPolicy, AckForm)> {
     let value = std::str::from_utf8(value).ok()?.to_ascii_lowercase();
     let mut words = value.split_ascii_whitespace();
@@ -147,8 +149,8 @@ mod tests {
             let arrival = plain(Some("inbox"), &asking).unwrap();
             assert_eq!(arrival.message.ack_policy, policy);
             assert_eq!(arrival.recipient, Some(Recipient::new("inbox".to_owned(), "a.b", policy, form)));
-            assert_eq!(arrival.message.message.headers, [header("b", "2")], "what was for the server is not stored");
-            assert!(plain(None, &asking).unwrap().recipient.is_none(), "there is nobody to answer");
+            assert_eq!(arrival.message.message.headers, [header("b", "2")], "a header for the server is not stored");
+            assert!(plain(None, &asking).unwrap().recipient.is_none(), "there is no inbox for an answer");
         }
     }
 
@@ -157,7 +159,7 @@ mod tests {
         for asked in ["", "none", "all json", "all text please"] {
             let (error, _) = plain(Some("inbox"), &[header("Liftbridge-Ack", asked)]).unwrap_err();
             assert!(error.to_string().contains("`all` or `leader`"), "{asked}");
-            assert!(plain(None, &[header("Liftbridge-Ack", asked)]).is_ok(), "nobody could be told");
+            assert!(plain(None, &[header("Liftbridge-Ack", asked)]).is_ok(), "there is no inbox for a refusal");
         }
     }
 
@@ -184,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_looks_like_an_envelope_is_stored_whole() {
+    fn a_message_that_only_looks_like_an_envelope_is_stored_whole() {
         for data in [
             &b"\xb9\x0e\x43\xb4"[..],
             b"\xb9\x0e\x43\xb4\x00\xff\x00\x00content",

@@ -1,8 +1,9 @@
-//! Servers of the cluster that are NATS clients of this server's endpoint. Owns which of their messages streams have already, and what they
-//! are answered; never how an attached server asks.
+//! Servers of the cluster that are clients of this server's endpoint. This module answers their questions and
+//! recognises messages that streams already have.
 //!
-//! The endpoint stores what its clients publish in all partitions of the cluster. So an attached server makes no subscriptions for the
-//! partitions that it leads, and what it publishes here for NATS subscribers is not stored again.
+//! The endpoint stores what its clients publish in all partitions of the cluster. So an attached server makes no
+//! subscriptions for the partitions that it leads. When it publishes messages here for NATS subscribers, they are
+//! not stored again.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,25 +17,25 @@ use crate::network::Network;
 use crate::own_messages::{OwnMessagesAtEndpoint, is_of_other_cluster};
 use crate::questions::Questions;
 
-/// Servers of the cluster that are NATS clients of this server's endpoint.
+/// Servers of the cluster that are clients of this server's endpoint.
 pub struct AttachedServers {
-    /// Answers go out through this.
+    /// Sends the answers.
     network: Arc<dyn Network>,
     broker: Broker,
     questions: Questions,
     members: String,
     known: String,
-    /// Its own question: whether it is reached.
+    /// The subject on which other servers ask whether this one is reached.
     reached: String,
     own_messages: OwnMessagesAtEndpoint,
     namespace: String,
     cluster_id: Arc<str>,
-    /// Where other servers reach this one; empty = nowhere.
+    /// The address at which other servers reach this one; empty = there is none.
     peer_address: Bytes,
 }
 
 impl AttachedServers {
-    /// Those of this broker's cluster. Other servers reach the broker at `peer_address`, if it listens to any.
+    /// Answers for this broker. Other servers reach it at `peer_address`; `None` = it does not listen for them.
     pub fn new(broker: &Broker, network: Arc<dyn Network>, namespace: &str, peer_address: Option<String>) -> Self {
         let (questions, cluster_id) = (Questions::new(namespace), Arc::<str>::from(broker.cluster_id()));
         Self {
@@ -51,7 +52,7 @@ impl AttachedServers {
         }
     }
 
-    /// Whether a server asks something by a message on `subject`.
+    /// Whether a message on `subject` is a question of a server.
     pub(crate) fn ask_on(&self, subject: &str) -> bool {
         self.questions.asked_on(subject).is_some()
             && [&self.members, &self.known, &self.reached].into_iter().any(|question| *question == subject)
@@ -66,7 +67,7 @@ impl AttachedServers {
             }
             self.peer_address.clone()
         } else {
-            // A server that is not answered asks again.
+            // A server that gets no answer asks again.
             if !str::from_utf8(payload).is_ok_and(|name| self.broker.knows_stream(name)) {
                 return;
             }
@@ -77,13 +78,14 @@ impl AttachedServers {
         }
     }
 
-    /// Whether streams have a message already because a server of the cluster sent it here for NATS subscribers.
+    /// Whether streams already have this message, because a server of the cluster published it here for NATS
+    /// subscribers.
     pub(crate) fn have_stored(&self, subject: &str, headers: Option<&Bytes>) -> bool {
         headers.is_some_and(|headers| self.own_messages.is_own(subject, headers))
     }
 }
 
-/// Tells operators that servers may join the wrong cluster.
+/// Warns operators that new servers may join the wrong cluster.
 pub(crate) fn tell_of_other_cluster(namespace: &str) {
     tracing::error!(
         namespace,

@@ -1,17 +1,20 @@
-//! The attachment to NATS servers that are there already. Owns the connection and what goes over it; never which partitions there
-//! are, or how a message is read.
+//! Attaches the cluster to existing NATS servers: the connections to them, and what is sent over these.
 //!
-//! Each partition has its leader subscribe to its subject, with the stream's load-balance group as queue group. So NATS itself
-//! decides whom a message reaches, and a leadership that moves takes its subscription along. What servers of the cluster
-//! publish is marked by a header ([`own_messages`](crate::own_messages)): streams have it already, so the subscriptions pass over it.
+//! The leader of each partition subscribes to the partition's subject, with the stream's load-balance group as
+//! queue group. So NATS itself decides which leader gets a message, and a new leader makes its own subscription.
+//! Messages that servers of this cluster publish have a header that marks them
+//! ([`own_messages`](crate::own_messages)). Streams already have those messages, so the subscriptions skip them.
 //!
-//! If the NATS server is the endpoint of another server of the same cluster, there are no such subscriptions: that server stores what its
-//! clients publish in all partitions, whichever server leads them. It is known by the cluster's id in its greeting, so every new connection
-//! decides anew.
+//! The NATS server may be the endpoint of another server of the same cluster. Then there are no such subscriptions,
+//! because that server stores what its clients publish in all partitions, whichever server leads them. The cluster
+//! id in its greeting tells this case, so it is decided again for each new connection.
 //!
-//! One task has a connection for all subscriptions ([`feeds`]): those of partitions, and those over which servers of the cluster ask each
-//! other ([`mailboxes`]). What is published goes over the client library's ([`outbox`]). Nothing comes over that one, as the library takes
-//! a message that it cannot read for a broken connection, and anybody may publish one.
+//! There are two connections:
+//!
+//! - One task ([`feeds`]) has a connection for all subscriptions: those of partitions, and those by which servers
+//!   of the cluster ask each other questions ([`mailboxes`]).
+//! - Messages go out over the connection of the client library ([`outbox`]). It has no subscriptions: the library
+//!   closes the connection when it gets a message that it cannot parse, and any publisher can send one.
 
 mod answers;
 mod arrivals;
@@ -22,6 +25,7 @@ mod destination;
 mod dial;
 mod dialer;
 mod discovery;
+mod errors;
 mod feeds;
 mod lending;
 mod link;
@@ -44,7 +48,6 @@ use std::time::Duration;
 
 use async_nats::Client;
 use liftbridge_broker::Broker;
-use thiserror::Error;
 use tokio::task::JoinSet;
 
 use crate::audience::NatsAudience;
@@ -61,36 +64,10 @@ use reached::Reached;
 
 pub use config::{AttachmentConfig, Credentials, Secret, TlsFiles};
 pub use discovery::NatsDiscovery;
+pub use errors::AttachError;
 pub use unattached::UnattachedServer;
 
-/// What is configured cannot be used. Each text is one line that says what to do.
-#[derive(Debug, Error)]
-pub enum AttachError {
-    /// An address that is none.
-    #[error("`{address}` is no address of a NATS server, write it like `nats://127.0.0.1:4222`: {reason}")]
-    Address {
-        /// The address, without what may be secret in it.
-        address: String,
-        /// What is wrong.
-        reason: String,
-    },
-    /// A file with credentials cannot be read, or holds none.
-    #[error("cannot take NATS credentials from `{path}`: {reason}")]
-    Credentials {
-        /// The file.
-        path: String,
-        /// Why not.
-        reason: String,
-    },
-    /// The client refuses the configuration.
-    #[error("cannot use the NATS servers: {reason}")]
-    Client {
-        /// Why.
-        reason: String,
-    },
-}
-
-/// A broker's attachment to NATS. Dropping it ends it at once.
+/// A broker's attachment to NATS servers. Dropping it ends the attachment at once.
 pub struct Attachment {
     client: Client,
     link: Arc<Link>,
@@ -100,9 +77,11 @@ pub struct Attachment {
 }
 
 impl Attachment {
-    /// Attaches the broker, which other servers reach at `peer_address` if it listens to any. Those of them that are not attached get
-    /// their messages through `tunnels`. NATS servers that cannot be reached are no error: they are tried for ever. To be called within a
-    /// tokio runtime.
+    /// Attaches the broker to the configured NATS servers. Must be called within a tokio runtime.
+    ///
+    /// Other servers reach this one at `peer_address`; `None` = it does not listen for them. Servers that are not
+    /// attached themselves get their messages through `tunnels`. Unreachable NATS servers are not an error: the
+    /// attachment keeps trying to connect.
     ///
     /// # Errors
     /// See [`AttachError`].
@@ -147,21 +126,22 @@ impl Attachment {
         Ok(Self { client, link, outbox, reached, tasks })
     }
 
-    /// Waits until what is published reaches the partitions that are led here, for `patience` at most; whether it does.
+    /// Waits for at most `patience` until messages that are published at the NATS servers reach the partitions led
+    /// here. Returns whether they do.
     pub async fn settled(&self, patience: Duration) -> bool {
         tokio::time::timeout(patience, self.reached.first_round()).await.is_ok()
     }
 
-    /// Why there is no connection, or which partition is not reached over it; `None` when all is well.
+    /// Why there is no connection, or which partition gets no messages over it; `None` = all is well.
     pub fn trouble(&self) -> Option<String> {
         self.link.trouble()
     }
 
-    /// Ends it, after what was to be sent by now, for which it waits for `patience` at most.
+    /// Ends the attachment. First waits for at most `patience` until the messages that are waiting have been sent.
     pub async fn stop(mut self, patience: Duration) {
         let sent = async {
             self.outbox.emptied().await;
-            // A connection that has ended has nothing left to send.
+            // This fails only if the connection has ended. Then nothing is left to send.
             let _ = self.client.flush().await;
         };
         if self.link.is_connected() && tokio::time::timeout(patience, sent).await.is_err() {

@@ -1,5 +1,4 @@
-//! NATS subscribers, as the broker knows them: those who hear what is published through the API. Owns the form in which they get it;
-//! never how the network reaches them.
+//! Sends what clients publish through the API to NATS subscribers.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -15,8 +14,8 @@ use crate::acks::{AckForm, Recipient};
 use crate::envelope::{self, EnvelopeKind};
 use crate::network::Network;
 
-/// The subscribers of a network. They get an enveloped `Message`, as the Go server sends it. It names no inbox for acks: the
-/// server that the publisher has called sends them.
+/// The subscribers of a network. They get an enveloped `Message`, as the Go server sends it. It has no ack inbox,
+/// because the server that the publisher called sends the acknowledgement itself.
 #[derive(Debug)]
 pub struct NatsAudience {
     network: Arc<dyn Network>,

@@ -1,29 +1,30 @@
-//! Counts messages between NATS and streams that were dropped, whoever serves NATS. Owns the counter's name and the reasons.
+//! Counts dropped messages between NATS and streams, for the embedded endpoint and for existing NATS servers.
 
 use metrics::{Counter, counter, describe_counter};
 
 const DROPPED: &str = "liftbridge_nats_messages_dropped_total";
 
-/// Why a message between NATS and streams was dropped: the values of the label `reason`.
+/// Why a message between NATS and streams was dropped. These are the values of the label `reason`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dropped {
     /// There is no connection to send it over.
     Disconnected,
-    /// The NATS servers take in less than is to be sent to them.
+    /// The NATS servers take messages more slowly than this server has to send them.
     Full,
-    /// It is larger than the NATS servers, or the streams, take in.
+    /// The message is larger than the NATS servers or the streams accept.
     TooLarge,
-    /// Its subject is none to NATS servers, or too long for them: somebody wants an answer there.
+    /// The subject is illegal for NATS servers, or too long. Such subjects come from clients that ask for an
+    /// acknowledgement.
     NoSubject,
-    /// It came faster than streams store.
+    /// The messages come faster than streams store them.
     Overloaded,
     /// A partition did not store it, for example because its disk is full.
     Refused,
-    /// It came to a server that does not lead its partition any more. Whoever does may have it.
+    /// The message came to a server that no longer leads the partition. The new leader may have got it.
     LeaderMoved,
 }
 
-/// Says what is counted.
+/// Registers the description of the counter.
 pub(crate) fn describe_dropped() {
     describe_counter!(DROPPED, "Messages between NATS and streams that were dropped, by reason.");
 }

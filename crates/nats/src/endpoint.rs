@@ -1,10 +1,11 @@
-//! A NATS server of its own, for where there is none: the core protocol, as every NATS client speaks it.
+//! An embedded NATS server, for installations without one. It speaks the core protocol, so every NATS client can
+//! use it.
 //!
-//! Owns the listener, its clients and who of them gets what, here and at the cluster's other servers. It never knows what
-//! becomes of a message in a stream: that is its [`Intake`](crate::Intake)'s part.
+//! It has the listener and the clients, and delivers messages between clients here and at the cluster's other
+//! servers. An [`Intake`](crate::Intake) hands the messages to streams.
 //!
-//! Written here because nothing to build on was found: the one kept crate for the protocol, `watermelon-proto`, reads what
-//! servers say and writes what clients say, which is the other half.
+//! This is our own implementation because no library was found to build on. The one maintained crate for the
+//! protocol, `watermelon-proto`, is the client's half: it parses what servers send and writes what clients send.
 
 mod authorization;
 mod client_options;
@@ -53,7 +54,7 @@ pub use listener::IntakeOfClient;
 pub use permissions::{Permissions, SubjectRules};
 
 use crate::Network;
-use crate::seldom::Seldom;
+use crate::log_throttle::LogThrottle;
 use connect_urls::ConnectUrls;
 use connection::ConnectionRules;
 use demands::Demands;
@@ -69,13 +70,13 @@ use shared_budget::SharedBudget;
 use subscribers::Subscribers;
 use terms::CurrentTerms;
 
-/// An address that clients cannot be listened for at.
+/// The endpoint cannot listen on the configured address.
 #[derive(Debug, Error)]
 #[error("cannot listen on `{address}` for NATS clients: {error}")]
 pub struct EndpointError {
     /// The address.
     pub address: String,
-    /// Why not.
+    /// The reason.
     #[source]
     pub error: io::Error,
 }
@@ -85,7 +86,7 @@ pub struct EndpointError {
 pub struct Endpoint {
     config: EndpointConfig,
     address: SocketAddr,
-    /// Taken when serving begins.
+    /// `None` = clients are being served already.
     listener: Option<TcpListener>,
     dispatch: Dispatch,
     terms: Arc<CurrentTerms>,
@@ -94,11 +95,11 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Binds the address; clients queue until [`Endpoint::serve`]. To be called before the broker starts, which is when links
-    /// to other servers come up.
+    /// Begins to listen on the address. Clients wait in the system's queue until [`Endpoint::serve`]. Call this before
+    /// the broker starts, because links to other servers come up from then on.
     ///
     /// # Errors
-    /// When the address cannot be listened on.
+    /// When the endpoint cannot listen on the address.
     pub async fn bind(config: EndpointConfig) -> Result<Self, EndpointError> {
         let failed = |error| EndpointError { address: config.address.clone(), error };
         let listener = TcpListener::bind(&config.address).await.map_err(failed)?;
@@ -130,18 +131,18 @@ impl Endpoint {
         Ok(Self { config, address, listener: Some(listener), dispatch, terms, rules, tasks })
     }
 
-    /// Where clients find it.
+    /// The address that the endpoint listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Its subscribers, as streams see them.
+    /// The endpoint's subscribers, as a network that streams publish to.
     pub fn network(&self) -> Arc<dyn Network> {
         Arc::new(Subscribers::new(self.dispatch.clone()))
     }
 
-    /// Begins to let clients in, who are told that the server is called `server_id` and belongs to the cluster `cluster_id`; what each
-    /// publishes goes to an intake of its own. Does nothing the second time.
+    /// Begins to accept clients. They are told the server's id and the cluster's id. Each client's messages go to
+    /// its own intake. Does nothing when called a second time.
     pub fn serve(&mut self, server_id: &str, cluster_id: &str, intake: IntakeOfClient) {
         let Some(listener) = self.listener.take() else { return };
         let limits = self.config.limits;
@@ -163,13 +164,14 @@ impl Endpoint {
             intake,
             free: Arc::new(Semaphore::new(limits.connections_max.min(Semaphore::MAX_PERMITS))),
             client_count: AtomicU64::new(0),
-            slow_told: Seldom::default(),
+            slow_told: LogThrottle::default(),
         };
         self.tasks.spawn(Arc::new(reception).run(listener, self.tasks.clone()));
     }
 
-    /// From now on this says who gets in and how. Clients that it would not let in any more are sent away, and those that may do something
-    /// else now have to come again; a warning names what others need no more.
+    /// Changes the users and the TLS settings. Clients that the new settings do not admit are disconnected. Clients
+    /// whose permissions change are disconnected as well and have to connect again. A warning names each requirement
+    /// that is dropped: a password or token, TLS, or a client certificate.
     pub fn readmit(&self, authorization: Authorization, tls: Option<EndpointTls>) {
         let now = Demands::of(&authorization, tls.as_ref());
         let mut dropped = Vec::new();
@@ -184,15 +186,16 @@ impl Endpoint {
         }
     }
 
-    /// Begins to stop: clients are told so, nobody is let in any more and nothing more is read. Returns when everything that was
-    /// read is on its way. Answers and messages still get to the clients.
+    /// Begins to stop. Clients are told that the server stops, new clients are refused, and nothing more is read.
+    /// Returns when all messages that were read are on their way. Answers and messages still reach the clients.
     pub async fn begin_stop(&self) {
         self.tell_of_stop();
         self.rules.readers.close();
         self.rules.readers.wait().await;
     }
 
-    /// Ends it once clients were told what waits for them; those that take longer than `grace` to read it are cut off.
+    /// Closes the connections once everything that waits for their clients is written. Clients that take longer
+    /// than `grace` to read it are cut off.
     pub async fn stop(&self, grace: Duration) {
         self.tell_of_stop();
         self.rules.ending.cancel();

@@ -1,4 +1,4 @@
-//! The envelope of Liftbridge messages on NATS (behaviour spec 4.1). Owns its bytes; never what becomes of its content.
+//! The envelope format of Liftbridge messages on NATS.
 //!
 //! ```text
 //! byte     0        4         5               6       7      8                        header length
@@ -8,72 +8,72 @@
 //!          +--------+---------+---------------+-------+------+------------------------+---------
 //! ```
 //!
-//! What is written never has a checksum; one that comes along is verified.
+//! Envelopes written here have no checksum. If a received envelope has one, it is verified.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use thiserror::Error;
 
 const MAGIC: [u8; 4] = [0xb9, 0x0e, 0x43, 0xb4];
 const VERSION: u8 = 0;
-/// Bytes of the shortest header.
+/// The length of the shortest header.
 const HEADER_BYTES: usize = 8;
-/// What is written before the type: the shortest header, without a flag.
+/// The header up to the type: the shortest form, without flags.
 const HEADER: [u8; HEADER_BYTES - 1] = [0xb9, 0x0e, 0x43, 0xb4, VERSION, 8, 0];
-/// Bytes of a header with a checksum.
+/// The length of a header with a checksum.
 const HEADER_BYTES_WITH_CRC: usize = 12;
-/// The flag that says that there is a checksum.
+/// The flag for a header with a checksum.
 const FLAG_CRC: u8 = 1;
 
-/// What an envelope holds. The numbers are on the wire.
+/// The kind of an envelope's content. The numbers are part of the format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum EnvelopeKind {
     /// A message for streams: the API's `Message`.
     Publish = 0,
-    /// What became of one: the API's `Ack`.
+    /// An acknowledgement: the API's `Ack`.
     Ack = 1,
 }
 
-/// Bytes that are no envelope of the wanted kind. The texts are those of the Go server.
+/// The bytes are not an envelope of the expected kind. The texts are those of the Go server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum EnvelopeError {
-    /// Shorter than any header.
+    /// The data is shorter than any header.
     #[error("data missing envelope header")]
     Short,
-    /// Something else altogether.
+    /// The data does not begin with the magic number.
     #[error("unexpected envelope magic number")]
     Magic,
-    /// A version nobody has written yet.
+    /// The version is unknown.
     #[error("unknown envelope protocol: {version}")]
     Version {
-        /// What it says.
+        /// The version in the header.
         version: u8,
     },
-    /// The header is said to end beyond the data, or before itself.
+    /// According to its length, the header ends beyond the data or is too short.
     #[error("envelope header length {header_bytes} does not fit {bytes} bytes of data")]
     HeaderLength {
-        /// What it says.
+        /// The length in the header.
         header_bytes: usize,
-        /// How much there is.
+        /// The length of the data.
         bytes: usize,
     },
-    /// It holds something else.
+    /// The envelope has content of another kind.
     #[error("MsgType mismatch: expected {expected}, got {found}")]
     Kind {
-        /// The number of what was wanted.
+        /// The number of the expected kind.
         expected: u8,
-        /// The number it has.
+        /// The number in the header.
         found: u8,
     },
-    /// There is to be a checksum, and no room for one.
+    /// A flag announces a checksum, but the header has no room for one.
     #[error("incorrect envelope header size")]
     CrcMissing,
-    /// The payload is not what was sent.
+    /// The payload was changed on the way.
     #[error("crc mismatch: expected {expected}, got {found}")]
     Crc {
         /// The checksum in the header.
         expected: u32,
-        /// That of the payload.
+        /// The checksum of the payload.
         found: u32,
     },
 }
@@ -87,15 +87,15 @@ pub fn encode(kind: EnvelopeKind, content: &impl prost::Message) -> Bytes {
     bytes.freeze()
 }
 
-/// Whether data may be an envelope: cheap, for the many messages that are none.
+/// Whether data begins like an envelope. This check is fast, because most messages are not envelopes.
 pub fn is_enveloped(data: &[u8]) -> bool {
     data.starts_with(&MAGIC)
 }
 
-/// The payload of an envelope of this kind.
+/// Returns the payload of an envelope of this kind.
 ///
 /// # Errors
-/// See [`EnvelopeError`], whose order is that in which the header is looked at.
+/// See [`EnvelopeError`]. The variants are in the order in which the header is checked.
 pub fn open(kind: EnvelopeKind, data: &Bytes) -> Result<Bytes, EnvelopeError> {
     let Some((header, behind)) = data.split_first_chunk::<HEADER_BYTES>() else { return Err(EnvelopeError::Short) };
     let [m0, m1, m2, m3, version, header_bytes, flags, found] = *header;
@@ -167,7 +167,7 @@ mod tests {
         assert_eq!(refused.to_string(), expected);
     }
 
-    /// Each of these has all the mistakes of those below it.
+    /// Each of these headers also has all the mistakes of those below it.
     #[test]
     fn the_first_mistake_of_a_header_is_told() {
         let short = open(EnvelopeKind::Publish, &Bytes::from_static(b"\xb9\x0e\x43\xb4\x00\x08\x00")).unwrap_err();
@@ -183,7 +183,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_put_in_comes_out(value in proptest::collection::vec(any::<u8>(), 0..100)) {
+        fn a_message_comes_out_of_its_envelope_as_it_went_in(value in proptest::collection::vec(any::<u8>(), 0..100)) {
             let message = api::Message { value: value.into(), ..message() };
             let opened = open(EnvelopeKind::Publish, &encode(EnvelopeKind::Publish, &message)).unwrap();
             prop_assert_eq!(api::Message::decode(opened).unwrap(), message);

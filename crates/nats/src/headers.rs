@@ -1,11 +1,13 @@
-//! Header blocks of NATS messages, as they stand on the wire. Owns how one becomes headers of a stored message; never what a header
-//! means.
+//! Parses header blocks of NATS messages into headers of stored messages.
 
 use bytes::Bytes;
 use liftbridge_types::Header;
 
-/// The headers of a block, by name. Its first line is `NATS/1.0`, perhaps with a status behind it, which is for NATS clients. The values of one that comes several times are joined with `, `, as HTTP has it: a message of the
-/// API has each name once. What is no header line is passed over.
+/// The headers in a block, sorted by name.
+///
+/// The first line is `NATS/1.0`, perhaps with a status for NATS clients, and is left out. If a name comes several
+/// times, its values are joined with `, ` as in HTTP, because a message of the API has each name only once. Lines
+/// that are not headers are skipped.
 pub(crate) fn parse(block: &Bytes) -> Vec<Header> {
     let mut headers: Vec<Header> = Vec::new();
     for line in block.split(|byte| *byte == b'\n').skip(1) {
@@ -19,13 +21,14 @@ pub(crate) fn parse(block: &Bytes) -> Vec<Header> {
     joined(headers)
 }
 
-/// Headers by name, each once.
+/// Sorts headers by name and joins those with the same name.
 pub(crate) fn joined(mut headers: Vec<Header>) -> Vec<Header> {
     headers.sort_by(|a, b| a.name.cmp(&b.name));
     headers.chunk_by(|a, b| a.name == b.name).filter_map(one_of).collect()
 }
 
-/// Headers of one name as one. Each value is copied once: there may be hundreds of thousands of them.
+/// Joins headers of the same name. Each value is copied only once, because there may be hundreds of thousands of
+/// them.
 fn one_of(headers: &[Header]) -> Option<Header> {
     let (first, others) = headers.split_first()?;
     if others.is_empty() {
@@ -61,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_header_is_passed_over() {
+    fn lines_that_are_no_headers_are_passed_over() {
         check("", &[]);
         check("NATS/1.0", &[]);
         check("NATS/1.0\r\nno colon\r\n: no name\r\nA: 1", &[("A", "1")]);

@@ -1,31 +1,31 @@
-//! What was read of a connection and not understood yet. Owns how much memory is held for it: much for who says much, next to none
-//! for who is silent.
+//! The buffer for bytes that were read from a connection and not parsed yet. It is large for a client that sends a
+//! lot, and small for a silent one.
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// Room for what a silent client may say.
+/// The buffer size for a silent client.
 const ROOM_BYTES_MIN: usize = 512;
-/// Room for what is read at once of one that says much.
+/// The most bytes that are read at once.
 pub(crate) const ROOM_BYTES_MAX: usize = 64 * 1024;
 
-/// What was read of a connection and not understood yet.
+/// Bytes that were read from a connection and not parsed yet.
 #[derive(Debug)]
 pub(crate) struct Input {
     buffer: BytesMut,
-    /// How much is read at once.
+    /// How many bytes are read at once.
     room: usize,
-    /// What is missing of something that is known to be larger.
+    /// How many bytes are missing of an unfinished message, if this is known.
     missing: Option<usize>,
 }
 
 impl Input {
-    /// Nothing yet.
+    /// An empty buffer.
     pub(crate) fn new() -> Self {
         Self { buffer: BytesMut::new(), room: ROOM_BYTES_MIN, missing: None }
     }
 
-    /// Reads more; `false` when there will be no more. Cancelling loses nothing.
+    /// Reads more. Returns `false` at the end of the stream. Cancel safe.
     pub(crate) async fn read(&mut self, reader: &mut (impl AsyncRead + Unpin)) -> std::io::Result<bool> {
         if self.buffer.capacity() - self.buffer.len() < self.missing.unwrap_or(self.room) {
             self.buffer.reserve(self.room.max(self.missing.unwrap_or(0)));
@@ -40,25 +40,25 @@ impl Input {
         Ok(count > 0)
     }
 
-    /// Whether the client says so much that there is probably more to read at once.
+    /// Whether the client sends so much that there is probably more to read at once.
     pub(crate) fn is_pouring(&self) -> bool {
         self.room == ROOM_BYTES_MAX
     }
 
-    /// What is there, to be shared; what is left of it comes back with [`Input::put_back`].
+    /// Takes all bytes out as a shared buffer. The caller returns the unparsed rest with [`Input::put_back`].
     pub(crate) fn take(&mut self) -> Bytes {
         self.missing = None;
         std::mem::take(&mut self.buffer).freeze()
     }
 
-    /// Keeps the beginning of something for when the rest of it has come. It is copied only where others hold what stood
-    /// before it.
+    /// Keeps the beginning of an operation until the rest of it arrives. The bytes are copied only if another task
+    /// still holds a part of the same buffer.
     pub(crate) fn put_back(&mut self, rest: Bytes) {
         self.buffer = rest.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
     }
 
-    /// The same, with memory of its own for the `missing` bytes, too: what stood before it was so large that nothing of that is
-    /// to be kept.
+    /// Like [`Input::put_back`], but copies the bytes into a new buffer that also has room for the `missing` bytes.
+    /// This frees the old buffer, which was large.
     pub(crate) fn put_back_apart(&mut self, rest: &[u8], missing: usize) {
         self.buffer = BytesMut::new();
         if !rest.is_empty() {
@@ -67,12 +67,13 @@ impl Input {
         }
     }
 
-    /// So many bytes are missing of what was put back: room is made for all of them at once, and not again for what follows.
+    /// Announces that `missing` bytes are missing of what was put back. The next read makes room for all of them at
+    /// once. This does not change the room for later reads.
     pub(crate) fn expect(&mut self, missing: usize) {
         self.missing = Some(missing);
     }
 
-    /// Gives memory back that a silent client has no use for.
+    /// Frees memory that a silent client does not need.
     pub(crate) fn rest(&mut self) {
         self.room = ROOM_BYTES_MIN;
         if self.buffer.is_empty() {

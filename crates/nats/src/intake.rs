@@ -1,4 +1,4 @@
-//! What NATS clients publish, on its way into streams. Owns the port; never which partitions there are.
+//! The interface through which the messages of NATS clients get into streams.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,52 +8,54 @@ use liftbridge_auth::Identity;
 
 use crate::endpoint::Permissions;
 
-/// One message as it came from a NATS client.
+/// One message from a NATS client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Published<'a> {
-    /// The literal subject it was published on.
+    /// The subject it was published on, without wildcards.
     pub subject: &'a str,
-    /// Where an answer is expected, if one is.
+    /// The reply subject, if the sender expects an answer.
     pub reply: Option<&'a str>,
-    /// The header block as it stands on the wire, from `NATS/1.0` to the empty line; `None` = it has none.
+    /// The header block with its original bytes, from `NATS/1.0` to the empty line; `None` = there are no headers.
     pub headers: Option<Bytes>,
-    /// Its payload.
+    /// The payload.
     pub payload: Bytes,
 }
 
-/// Who publishes.
+/// The publisher of a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sender {
-    /// Who that is to access policies.
+    /// Its identity for access policies.
     pub identity: Identity,
     /// What it may do at the endpoint.
     pub permissions: Arc<Permissions>,
 }
 
-/// Something the sender of a message may not do; so the message was not taken in.
+/// The sender lacks this permission, so its message was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Forbidden {
-    /// Have streams store what it publishes on this subject.
+    /// To publish on a subject that streams store.
     Publish,
-    /// Have an acknowledgement sent there.
+    /// To have an acknowledgement sent to this subject.
     Answer(String),
 }
 
-/// What has to be awaited before the next message is taken in: room for what was published, a partition that is being resumed.
+/// The caller must await this before it hands over the next message. It stands for missing room in a partition, or
+/// for a partition that is being resumed.
 pub type Waiting = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Where one connection's messages go. They are stored in the order in which they were taken in.
+/// Takes the messages of one connection. They are stored in the order in which they were taken.
 pub trait Intake: Send {
-    /// Whether a partition takes what is published on `subject`: then somebody responds to requests there.
+    /// Whether a partition stores messages on `subject`. Then requests on this subject count as having a responder.
     fn reaches(&mut self, subject: &str) -> bool;
 
-    /// Takes a message in. What has to be waited for is awaited before anything else is asked.
+    /// Takes a message. If this returns a future, the caller must await it before it calls any other method.
     ///
     /// # Errors
-    /// When its sender may not do what it asks for.
+    /// When the sender lacks a permission that the message needs.
     fn take(&mut self, sender: &Sender, message: Published<'_>) -> Result<Option<Waiting>, Forbidden>;
 
-    /// No more messages are at hand: those that were taken in are handed over. To be called before waiting for more.
+    /// Hands over the messages that were taken. Call this when no more messages are at hand, before waiting for
+    /// more.
     #[must_use = "the publisher may have to wait"]
     fn hand_over(&mut self) -> Option<Waiting>;
 }

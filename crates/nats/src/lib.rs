@@ -1,9 +1,9 @@
-//! NATS as a front door to streams: what NATS clients publish on a stream's subject is stored, and what is published through
-//! the API reaches NATS subscribers.
+//! Connects NATS and streams. A message that a NATS client publishes on a stream's subject is stored. A message
+//! that is published through the API reaches NATS subscribers.
 //!
-//! Owns the envelope, the way from a NATS message to the partitions on its subject and back to whoever waits for an
-//! acknowledgement, the connection to NATS servers that are there already, and an endpoint of its own for where there are none.
-//! It never knows gRPC, logs on disk or raft.
+//! The crate has the envelope format, the way from a NATS message to the partitions on its subject, and the way of
+//! acknowledgements back to their senders. It connects to existing NATS servers, or provides an endpoint itself
+//! where there are none. It does not depend on gRPC, log files or Raft.
 
 mod ack_policy;
 mod acks;
@@ -17,10 +17,10 @@ pub mod envelope;
 mod headers;
 mod input;
 mod intake;
+mod log_throttle;
 mod network;
 mod own_messages;
 mod questions;
-mod seldom;
 mod subject_intake;
 #[cfg(test)]
 mod testing;

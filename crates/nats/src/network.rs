@@ -1,4 +1,5 @@
-//! A NATS network as streams see it: the embedded endpoint, or servers that are there already. Owns the port.
+//! The interface to a NATS network, as streams use it. The network is either the embedded endpoint or a set of
+//! existing NATS servers.
 
 use std::fmt;
 use std::pin::Pin;
@@ -6,23 +7,26 @@ use std::pin::Pin;
 use bytes::Bytes;
 use liftbridge_types::{BrokerId, StreamName};
 
-/// Where NATS subscribers are.
+/// A network with NATS subscribers.
 pub trait Network: fmt::Debug + Send + Sync + 'static {
-    /// Whether anybody may listen on the literal `subject`. Cheap; `true` where nobody can tell.
+    /// Whether `subject`, which has no wildcards, may have a subscriber. Fast. Returns `true` if this cannot be
+    /// known.
     fn has_interest(&self, subject: &str) -> bool;
 
-    /// Publishes a message to NATS subscribers and nobody else: what streams have of it is theirs already. Never waits: NATS
-    /// delivers at most once, and what there is no room for is dropped and counted. `subject` may come from anybody: nothing
-    /// is published on what is none.
+    /// Publishes a message to NATS subscribers only. It is not stored again, because streams already have it.
+    ///
+    /// Never waits. NATS delivers at most once, so a message is dropped and counted if there is no room for it.
+    /// Nothing is published if `subject` is not a legal subject: it may come from any client.
     fn publish(&self, subject: &str, payload: Bytes);
 
-    /// Why nobody can be reached; `None` when that is not so.
+    /// Why no subscriber can be reached; `None` = subscribers can be reached.
     fn trouble(&self) -> Option<String> {
         None
     }
 
-    /// Waits until what is published there reaches the partitions of a new stream, which these brokers lead; not for long. Where
-    /// the servers of the cluster are the network, as soon as they know of the stream: nothing else has to happen.
+    /// Waits, for a short time at most, until messages published on this network reach the partitions of a new
+    /// stream. These brokers lead the partitions. The default returns at once. It is for a network that consists of
+    /// the cluster's own servers, which store messages as soon as they know the stream.
     fn reaches<'a>(
         &'a self,
         _stream: &'a StreamName,

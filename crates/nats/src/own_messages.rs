@@ -1,11 +1,13 @@
-//! Telling what this cluster has published from what comes from others. Owns the header that says so; never what is stored.
+//! Tells messages that this cluster has published to NATS from messages of other publishers, by a header.
 //!
-//! Streams have what their cluster publishes, so their subscriptions pass over it, and so does an endpoint of the cluster. Consumers may
-//! publish a message again with the headers that it came with, and that one is to be stored. Two things tell it from the first:
+//! The streams of a cluster already have what the cluster publishes. So their subscriptions skip those messages,
+//! and so does an endpoint of the cluster. A consumer may publish such a message again, with the headers it came
+//! with, and this copy must be stored. Two things tell the copy from the original:
 //!
-//! - The first has two blanks before the mark. NATS servers pass headers on byte by byte, but client libraries read them: blanks before a
-//!   value are none of it, and they write one.
-//! - For those who do send headers on byte by byte, each message has a number, and every subscription passes over it once.
+//! - The original has two blanks between the header's name and the mark. NATS servers pass headers on byte by byte.
+//!   Client libraries parse them, drop all blanks before a value and write one blank.
+//! - Some clients do pass headers on byte by byte. For them each message has a number, and a subscription skips
+//!   each number only once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,21 +20,22 @@ use parking_lot::Mutex;
 
 use crate::words::CRLF;
 
-/// The header by which a cluster knows what it has published itself: its id, who of it has published the message, the message's
-/// number there, and the subject.
+/// The header that marks what a cluster has published. Its value holds the cluster id, the publishing server's
+/// source name, the number of the message at that server, and the subject.
 pub(crate) const CLUSTER_HEADER: &str = "Liftbridge-Cluster";
 
-/// What stands before a mark on a message that nobody has published again: the second blank is the mark's own.
+/// The bytes before the mark in an original message. The second blank belongs to the mark.
 const MARK_BEGIN: &[u8] = b"\r\nLiftbridge-Cluster:  ";
 
-/// Publishers that are remembered, the latest. Each start of a server is another one.
+/// The most publishers that are remembered. The one that has been silent for longest is forgotten first. A server that
+/// restarts counts as a new publisher.
 const SOURCES_MAX: usize = 64;
 
-/// Marks the messages of one publisher. They are to be sent in the order in which they are marked.
+/// Marks the messages of one publisher. They must be sent in the order in which they are marked.
 #[derive(Debug)]
 pub(crate) struct Marks {
     cluster_id: Arc<str>,
-    /// Which publisher that is, in one word that nobody else has.
+    /// The name of this publisher: one word, unique in the cluster.
     source: String,
     latest: AtomicU64,
 }
@@ -42,10 +45,11 @@ impl Marks {
         Self { cluster_id, source, latest: AtomicU64::new(0) }
     }
 
-    /// The headers of the next message. Where the mark can be no header's value there is none, and the message is one like others'.
+    /// The headers of the next message. If the mark is not a legal header value, there are no headers, and the
+    /// message counts as one of another publisher.
     pub(crate) fn next_headers(&self, subject: &str) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        // Read, as the client library panics over a text that is no value.
+        // Parsed, because the client library's conversion panics on an illegal value.
         if let Ok(mark) = self.next(subject).parse::<HeaderValue>() {
             headers.insert(CLUSTER_HEADER, mark);
         }
@@ -58,7 +62,7 @@ impl Marks {
     }
 }
 
-/// What the subscriptions of partitions here have heard of what their cluster has published.
+/// The cluster's own messages that the subscriptions of partitions on this server have received.
 #[derive(Debug)]
 pub(crate) struct OwnMessages {
     cluster_id: Arc<str>,
@@ -70,8 +74,9 @@ impl OwnMessages {
         Self { cluster_id, heard: HashMap::new() }
     }
 
-    /// Whether streams have this message already, which came on `subject` with this block of headers for `partition`. Asked once for each
-    /// that comes.
+    /// Whether this message is the cluster's own, so that streams already have it. The message came on `subject`
+    /// with this block of headers for `partition`. Call this exactly once for each message, because it notes the
+    /// message's number.
     pub(crate) fn is_own(
         &mut self,
         (stream, partition): (StreamId, PartitionId),
@@ -82,14 +87,14 @@ impl OwnMessages {
         self.heard.entry(stream).or_default().entry(partition).or_default().is_first(name, number)
     }
 
-    /// A stream is gone.
+    /// Forgets a deleted stream.
     pub(crate) fn forget(&mut self, stream: StreamId) {
         self.heard.remove(&stream);
     }
 }
 
-/// What an endpoint has heard of what its cluster has published. One record is enough: the endpoint stores a message for all partitions
-/// at once.
+/// The cluster's own messages that an endpoint has received. One record is enough, because the endpoint stores a
+/// message for all partitions at once.
 #[derive(Debug)]
 pub(crate) struct OwnMessagesAtEndpoint {
     cluster_id: Arc<str>,
@@ -101,14 +106,15 @@ impl OwnMessagesAtEndpoint {
         Self { cluster_id, heard: Mutex::default() }
     }
 
-    /// Whether streams have this message already. Asked once for each message that clients publish.
+    /// Whether this message is the cluster's own, so that streams already have it. Call this exactly once for each
+    /// message that clients publish.
     pub(crate) fn is_own(&self, subject: &str, headers: &[u8]) -> bool {
         let mark = read(&self.cluster_id, subject, headers);
         mark.is_some_and(|(name, number)| self.heard.lock().is_first(name, number))
     }
 }
 
-/// Which server published a message and its number there, if it has the mark of this cluster for this subject.
+/// The source name and the message number in the mark, if the message has a mark of this cluster for this subject.
 fn read<'a>(cluster_id: &str, subject: &str, headers: &'a [u8]) -> Option<(&'a str, u64)> {
     let rest = str::from_utf8(mark(headers)?).ok()?.strip_prefix(cluster_id)?.strip_prefix(' ')?;
     let (source, rest) = rest.split_once(' ')?;
@@ -116,12 +122,13 @@ fn read<'a>(cluster_id: &str, subject: &str, headers: &'a [u8]) -> Option<(&'a s
     (published_on == subject).then_some((source, number.parse().ok()?))
 }
 
-/// Takes the mark out of a message that is to be stored: it was published again, so that the mark says nothing any more.
+/// Removes the mark from a message that is about to be stored. The message was published again, so the mark no
+/// longer applies.
 pub(crate) fn remove_mark(headers: &mut Vec<Header>) {
     headers.retain(|header| !header.name.eq_ignore_ascii_case(CLUSTER_HEADER.as_bytes()));
 }
 
-/// Whether a message was marked by another cluster than this one.
+/// Whether a message has the mark of another cluster.
 pub(crate) fn is_of_other_cluster(cluster_id: &str, headers: &[Header]) -> bool {
     let mark = headers.iter().find(|header| header.name == CLUSTER_HEADER.as_bytes());
     let is_own =
@@ -129,42 +136,55 @@ pub(crate) fn is_of_other_cluster(cluster_id: &str, headers: &[Header]) -> bool 
     mark.is_some_and(|mark| !is_own(mark))
 }
 
-/// The mark in a block of headers, if it stands there as it was written first.
+/// The mark in a block of headers, if it still has its original bytes.
 fn mark(headers: &[u8]) -> Option<&[u8]> {
     let begin = memmem::find(headers, MARK_BEGIN)? + MARK_BEGIN.len();
     let rest = headers.get(begin..)?;
     rest.get(..memmem::find(rest, CRLF)?)
 }
 
-/// The publishers that were heard, the latest last.
+/// The publishers that were heard.
 #[derive(Debug, Default)]
-struct Sources(Vec<Source>);
+struct Sources {
+    sources: Vec<Source>,
+    /// How many messages have come from all of them.
+    message_count: u64,
+}
 
 impl Sources {
-    /// Notes a message; whether it has not come before.
+    /// Notes a message. Returns whether this is the first time that it comes.
     fn is_first(&mut self, name: &str, number: u64) -> bool {
-        if let Some(source) = self.0.iter_mut().find(|source| *source.name == *name) {
+        self.message_count += 1;
+        let heard_at = self.message_count;
+        if let Some(source) = self.sources.iter_mut().find(|source| *source.name == *name) {
+            source.heard_at = heard_at;
             return source.is_news(number);
         }
-        if self.0.len() >= SOURCES_MAX {
-            self.0.remove(0);
+        let silent = self.sources.iter().enumerate().min_by_key(|(_, source)| source.heard_at).map(|(index, _)| index);
+        if let Some(silent) = silent.filter(|_| self.sources.len() >= SOURCES_MAX) {
+            self.sources.swap_remove(silent);
         }
-        self.0.push(Source { name: name.into(), highest: number, lately: 1 });
+        self.sources.push(Source { name: name.into(), highest: number, lately: 1, heard_at });
         true
     }
 }
 
-/// A publisher, and which messages of it have come. They come in order, but for some when it changes its way through the NATS servers.
+/// A publisher and its messages that have come. They come in order, except for some when the publisher's route
+/// through the NATS servers changes.
 #[derive(Debug)]
 struct Source {
     name: Box<str>,
     highest: u64,
-    /// Whether the highest has come, and each of those before it, from the lowest bit up.
+    /// The last 128 numbers as bits: the lowest bit stands for `highest`, the next one for the number before it. A
+    /// set bit means that the message has come.
     lately: u128,
+    /// The number of the latest message, counted over all publishers.
+    heard_at: u64,
 }
 
 impl Source {
-    /// Notes a message; whether it has not come before. Of what is long past it is taken that it has.
+    /// Notes a message. Returns whether this is the first time that it comes. Numbers older than `lately` covers
+    /// count as having come.
     fn is_news(&mut self, number: u64) -> bool {
         let distance = u32::try_from(number.abs_diff(self.highest)).unwrap_or(u32::MAX);
         if number > self.highest {
@@ -200,7 +220,7 @@ mod tests {
         for number in [0, 1] {
             assert!(own.is_own(partition(number), "x.y", &first));
             assert!(own.is_own(partition(number), "x.y", &second));
-            assert!(!own.is_own(partition(number), "x.y", &first), "somebody has published it again");
+            assert!(!own.is_own(partition(number), "x.y", &first), "a client has published it again");
             assert!(!own.is_own(partition(number), "x.y", &second));
         }
         let later = marks.next("x.y");
@@ -230,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_has_not_heard_the_first_takes_nobodys_copy_for_it() {
+    fn a_partition_that_has_not_heard_the_first_message_takes_no_clients_copy_for_it() {
         let mut own = OwnMessages::new("c".into());
         let mark = Marks::new("c".into(), "a".to_owned()).next("x.y");
         assert!(!own.is_own(partition(0), "x.y", &marked(mark.trim())), "a client library has read and written it");
@@ -238,8 +258,20 @@ mod tests {
     }
 
     #[test]
-    fn some_may_overtake_others() {
-        let mut source = Source { name: "a".into(), highest: 5, lately: 1 };
+    fn a_publisher_that_goes_on_is_never_forgotten() {
+        let mut sources = Sources::default();
+        assert!(sources.is_first("steady", 1));
+        for other in 0..2 * SOURCES_MAX {
+            assert!(sources.is_first(&other.to_string(), 1));
+            assert!(!sources.is_first("steady", 1), "{other} others came after it");
+        }
+        assert!(sources.is_first("0", 1), "it has been silent for longest");
+        assert_eq!(sources.sources.len(), SOURCES_MAX);
+    }
+
+    #[test]
+    fn messages_may_overtake_each_other() {
+        let mut source = Source { name: "a".into(), highest: 5, lately: 1, heard_at: 1 };
         let news = [7, 6, 6, 5, 4, 200, 199, 7, 72, 73, 73, 1000, 1000].map(|number| source.is_news(number));
         assert_eq!(news, [true, true, false, false, true, true, true, false, false, true, false, true, false]);
     }

@@ -1,11 +1,11 @@
-//! The NATS subjects on which servers of a cluster ask each other. Owns their names; never what is answered.
+//! The NATS subjects on which servers of a cluster ask each other.
 
 use liftbridge_types::BrokerId;
 
-/// The subjects of the cluster of one namespace.
+/// The subjects for the cluster with one namespace.
 #[derive(Clone, Debug)]
 pub(crate) struct Questions {
-    /// What all of them begin with.
+    /// The prefix of all subjects.
     prefix: String,
 }
 
@@ -14,24 +14,25 @@ impl Questions {
         Self { prefix: format!("{namespace}.nats.") }
     }
 
-    /// Where is a member of the cluster? The answer is the address at which other servers reach it.
+    /// Asks for the address of a member of the cluster. The answer is the address at which other servers reach that
+    /// member.
     pub(crate) fn members(&self) -> String {
         format!("{}members", self.prefix)
     }
 
-    /// Does `server` get what is published on NATS for the partitions of a stream that it leads? The payload is the stream's name. The
-    /// answer is empty and means yes.
+    /// Asks `server` whether NATS messages reach the partitions that it leads of a stream. The payload is the
+    /// stream's name. The answer is empty and means yes.
     pub(crate) fn reached(&self, server: &BrokerId) -> String {
         format!("{}reached.{server}", self.prefix)
     }
 
-    /// Does the cluster's endpoint to which the asking server is attached know a stream? Payload and answer are those of
-    /// [`Questions::reached`].
+    /// Asks the endpoint that the asking server is attached to whether it knows a stream. Payload and answer are
+    /// the same as for [`Questions::reached`].
     pub(crate) fn known(&self) -> String {
         format!("{}known", self.prefix)
     }
 
-    /// Which question comes on `subject`, without what all of them begin with.
+    /// The part of `subject` after the prefix; `None` = the subject is not for a question.
     pub(crate) fn asked_on<'a>(&self, subject: &'a str) -> Option<&'a str> {
         subject.strip_prefix(&self.prefix)
     }

@@ -1,5 +1,5 @@
-//! The way of NATS clients' messages into streams. Owns that each is read, may be stored and is answered; never which partitions
-//! there are.
+//! Stores the messages of NATS clients in streams: reads each message, checks the permission and has it
+//! acknowledged.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use crate::intake::{Forbidden, Intake, Published, Sender, Waiting};
 use crate::network::Network;
 use crate::own_messages;
 
-/// Stores what one connection publishes in every partition of the cluster on its subject, one of each load-balance group,
-/// whichever server leads it. Paused and read-only partitions are passed over.
+/// Stores the messages of one connection in each partition on their subject, whichever server leads it. Of a
+/// load-balance group one partition gets each message. Paused and read-only partitions get none.
 pub struct SubjectIntake {
     publisher: SubjectPublisher,
     acks: Acks,
@@ -25,14 +25,15 @@ pub struct SubjectIntake {
 }
 
 impl SubjectIntake {
-    /// The intake of one connection. Answers go out through `network`. `attached_servers` is the same for all connections.
+    /// The intake of one connection. Acknowledgements go out through `network`. `attached_servers` is the same for
+    /// all connections.
     pub fn new(
         broker: Broker,
         network: Arc<dyn Network>,
         authorizer: Authorizer,
         attached_servers: Arc<AttachedServers>,
     ) -> Self {
-        let (publisher, acks) = (SubjectPublisher::new(broker), Acks::for_everybody(network));
+        let (publisher, acks) = (SubjectPublisher::new(broker), Acks::for_any_leader(network));
         Self { publisher, acks, authorizer, attached_servers }
     }
 }

@@ -1,4 +1,4 @@
-//! What tests stand on: a network that remembers what was published, and a broker in memory. Owns nothing else.
+//! Helpers for tests: a network that remembers what was published, and a broker in memory.
 
 use std::sync::Arc;
 
@@ -11,12 +11,12 @@ use parking_lot::Mutex;
 
 use crate::network::Network;
 
-/// What was published, by subject, in its order.
+/// Published messages with their subjects, in their order.
 #[derive(Debug, Default)]
 pub(crate) struct Sent(Mutex<Vec<(String, Bytes)>>);
 
 impl Sent {
-    /// Takes everything that was published since the last time.
+    /// Takes everything that was published since the last call.
     pub(crate) fn take(&self) -> Vec<(String, Bytes)> {
         std::mem::take(&mut self.0.lock())
     }
@@ -32,7 +32,8 @@ impl Network for Sent {
     }
 }
 
-/// A broker with a stream `orders` on `orders.*`, in which messages of so many bytes may wait to be stored.
+/// A broker with a stream `orders` on `orders.*`. At most `admission_bytes_max` bytes of messages may wait to be
+/// stored.
 pub(crate) async fn broker_with_orders(admission_bytes_max: usize) -> Broker {
     let config = BrokerConfig::new(Arc::new(MemoryVolume::new()), BrokerId::new("a").unwrap());
     let config = BrokerConfig { admission_bytes_max, ..config };

@@ -1,10 +1,12 @@
-//! Connections to NATS servers that attached servers of the cluster make for the others.
+//! Connections to NATS servers that attached servers of the cluster make for the other ones.
 //!
-//! A partition gets what is published at outside NATS servers through a subscription of its leader. A leader that is not attached to them
-//! makes it over a tunnel: an attached server connects for it and passes the bytes on. So there is one rule for every leader, and a message
-//! comes to each partition once, whichever servers are attached.
+//! A partition gets messages from outside NATS servers through a subscription of its leader. A leader that is not
+//! attached to these NATS servers subscribes through a tunnel: an attached server opens a connection for it and
+//! passes the bytes on. So the same rule holds for every leader, and each partition gets a message once, whichever
+//! servers are attached.
 //!
-//! Owns who offers connections and which are open; never what goes over them.
+//! This module knows which servers offer connections, and which tunnels are open. It passes the bytes on without
+//! parsing them.
 
 mod frame;
 mod inbound;
@@ -27,38 +29,40 @@ use frame::Step;
 use inbound::Inbound;
 pub(crate) use tunnel_end::TunnelEnd;
 
-/// Connections that other servers may have through this one.
+/// The most connections that other servers may have through this one.
 const CONNECTIONS_MAX: usize = 1024;
 
-/// A connection, by the server at its other end and the number that the asking server gave it.
+/// A tunnel: the server at its other end, and the number that the asking server gave to the connection.
 type TunnelId = (BrokerId, u64);
 
 /// Publishes a payload on a subject at the NATS servers. Never waits.
 type Publish = Box<dyn Fn(&str, Bytes) + Send + Sync>;
 
-/// The tunnels of one server, to be made before its broker starts: links to other servers come up from then on.
+/// The tunnels of one server. Create them before its broker starts, because links to other servers come up from
+/// then on.
 pub struct Tunnels {
     frames: Arc<dyn PeerFrames>,
-    /// Where frames go that are not about tunnels.
+    /// Receives the frames that are not about tunnels.
     endpoint: OnceLock<Arc<dyn FrameInbox>>,
-    /// The servers that are linked, and whether each knows of an offer of this one.
+    /// The linked servers, and whether each of them knows that this server offers connections.
     linked: Mutex<BTreeMap<BrokerId, bool>>,
     link_came: Notify,
-    /// Servers that make connections for others.
+    /// Servers that offer connections.
     offering: watch::Sender<BTreeSet<BrokerId>>,
     open: Mutex<HashMap<TunnelId, Inbound>>,
-    /// The number of the latest connection that this server has asked for. It begins anywhere: an attached server may still be making a
-    /// connection that was asked for before this one restarted, and closes it by its number.
+    /// The number of the latest connection that this server has asked for. It begins at a random number, so that a
+    /// restart does not repeat numbers. An attached server may still be making a connection that was asked for before
+    /// the restart. When it closes that one, the number must not be that of a new connection.
     latest: AtomicU64,
     requests: mpsc::Sender<TunnelEnd>,
-    /// Taken by the attachment that makes the connections.
+    /// Taken by the attachment, which makes the connections.
     requested: Mutex<Option<mpsc::Receiver<TunnelEnd>>>,
-    /// How that attachment publishes for other servers.
+    /// Publishes messages of other servers at the NATS servers. Set by the attachment.
     publish_outside: OnceLock<Publish>,
 }
 
 impl Tunnels {
-    /// Those over links to other servers.
+    /// Tunnels over the links to other servers.
     pub fn over(frames: Arc<dyn PeerFrames>) -> Arc<Self> {
         let (requests, requested) = mpsc::channel(CONNECTIONS_MAX);
         let tunnels = Arc::new(Self {
@@ -77,7 +81,8 @@ impl Tunnels {
         tunnels
     }
 
-    /// The connections that other servers ask this one for; `None` the second time. What they publish goes to `publish`.
+    /// The connections that other servers ask this one for; `None` when called a second time. `publish` publishes
+    /// the messages of those servers.
     pub(crate) fn requests(
         &self,
         publish: impl Fn(&str, Bytes) + Send + Sync + 'static,
@@ -87,7 +92,8 @@ impl Tunnels {
         Some(requested)
     }
 
-    /// Tells the linked servers whether this one makes connections for them; `false` when some have to be told again.
+    /// Tells the linked servers whether this one offers connections. Returns `false` if some of them have to be
+    /// told again.
     pub(crate) fn offer(&self, is_offered: bool) -> bool {
         let mut linked = self.linked.lock();
         for (server, knows) in linked.iter_mut().filter(|(_, knows)| **knows != is_offered) {
@@ -98,19 +104,20 @@ impl Tunnels {
         linked.values().all(|knows| *knows == is_offered)
     }
 
-    /// Waits until another server was linked.
+    /// Waits until another server is linked.
     pub(crate) async fn linked(&self) {
         self.link_came.notified().await;
     }
 
-    /// Waits for a server that makes connections: the first behind `former` in the order of their ids.
+    /// Waits for a server that offers connections. Servers are taken in turn by their ids, beginning after
+    /// `former`.
     pub(crate) async fn offered(&self, former: Option<&BrokerId>) -> BrokerId {
         let mut changes = self.offering.subscribe();
         loop {
             if let Some(next) = next_behind(former, &changes.borrow_and_update()) {
                 return next;
             }
-            // It fails only when these tunnels are gone, which are borrowed here.
+            // This cannot fail: the tunnels are borrowed, so they are not dropped meanwhile.
             let _ = changes.changed().await;
         }
     }
@@ -123,7 +130,7 @@ impl Tunnels {
         end
     }
 
-    /// Has a server that is attached publish something; whether it was asked to.
+    /// Asks an attached server to publish a message. Returns whether the request is on its way.
     pub(crate) fn publish(&self, subject: &str, payload: Bytes) -> bool {
         let Some(attached) = self.offering.borrow().first().cloned() else { return false };
         let step = Step::Publish { subject: subject.to_owned(), payload };
@@ -146,7 +153,7 @@ impl Tunnels {
                 });
             }
             Step::Open if self.open.lock().len() >= CONNECTIONS_MAX => self.refuse(&id),
-            // Dropped where it cannot be taken in, which closes it.
+            // If the queue is full, the tunnel's end is dropped, which closes the tunnel.
             Step::Open => drop(self.requests.try_send(self.begin(id))),
             Step::Data(data) => self.on_data(&id, data),
             Step::Close => drop(self.open.lock().remove(&id)),
@@ -162,7 +169,7 @@ impl Tunnels {
         match is_taken {
             Some(true) => return,
             Some(false) => {
-                // Bytes are missing from here on.
+                // These bytes are lost, so the connection is of no more use.
                 self.open.lock().remove(id);
                 let (server, bytes_max) = (&id.0, inbound::BYTES_MAX);
                 tracing::warn!(%server, bytes_max, "a NATS connection through another server is closed: too many bytes of it wait here");
@@ -172,9 +179,9 @@ impl Tunnels {
         self.refuse(id);
     }
 
-    /// Tells the other end that a connection is over.
+    /// Tells the other end that a connection has ended.
     fn refuse(&self, (server, connection): &TunnelId) {
-        // An end that does not hear it finds out when it says something.
+        // If this frame is lost, the other end gets the same answer when it sends more data.
         let _ = self.frames.send(server, frame::write(*connection, Step::Close));
     }
 
@@ -189,13 +196,13 @@ impl Tunnels {
     }
 }
 
-/// The first behind `former`, or the first of all.
+/// The first server after `former` in the order of their ids, or else the first of all.
 fn next_behind(former: Option<&BrokerId>, servers: &BTreeSet<BrokerId>) -> Option<BrokerId> {
     let next = servers.iter().find(|server| former.is_none_or(|former| *server > former));
     next.or(servers.first()).cloned()
 }
 
-/// For the endpoint, whose frames go over the same links.
+/// The endpoint sends its frames over the same links.
 impl PeerFrames for Tunnels {
     fn open(&self, inbox: Arc<dyn FrameInbox>) {
         self.endpoint.get_or_init(|| inbox);
@@ -206,7 +213,7 @@ impl PeerFrames for Tunnels {
     }
 }
 
-/// Where the frames of other servers go.
+/// Receives the frames of other servers.
 struct Inbox(Arc<Tunnels>);
 
 impl FrameInbox for Inbox {

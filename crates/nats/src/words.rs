@@ -1,11 +1,12 @@
-//! Lines of the NATS protocol, whoever says them. Owns what a word and a number are; never what a line means.
+//! Splits lines of the NATS protocol into words and numbers. Clients and servers write them in the same way.
 
-/// What ends a line and a payload.
+/// The end of a line and of a payload.
 pub(crate) const CRLF: &[u8] = b"\r\n";
-/// The longest line of a client that a NATS server takes, as long as nobody has told it otherwise; a longer one ends the connection.
+/// The longest line of a client that a NATS server accepts with its default settings. A longer one ends the
+/// connection.
 pub(crate) const LINE_BYTES_MAX: usize = 4096;
 
-/// The words of a line that has at most `N` of them.
+/// The words of a line, at most `N`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Words<'a, const N: usize> {
     words: [&'a str; N],
@@ -13,7 +14,7 @@ pub(crate) struct Words<'a, const N: usize> {
 }
 
 impl<'a, const N: usize> Words<'a, N> {
-    /// The words of this text; `None` when there are more.
+    /// Splits this text into words; `None` = there are more than `N`.
     pub(crate) fn of(text: &'a str) -> Option<Self> {
         let mut found = Self { words: [""; N], count: 0 };
         let mut begin = None;
@@ -31,18 +32,19 @@ impl<'a, const N: usize> Words<'a, N> {
         Some(found)
     }
 
-    /// All of them.
+    /// All words.
     pub(crate) fn as_slice(&self) -> &[&'a str] {
         &self.words[..self.count]
     }
 }
 
-/// Whether a byte stands between words.
+/// Whether a byte separates words.
 pub(crate) fn is_blank(byte: u8) -> bool {
     byte == b' ' || byte == b'\t'
 }
 
-/// Digits and nothing else; what is larger than any number there is, is larger than any bound.
+/// Parses a word that has only digits. A number that is too large for `u64` becomes `u64::MAX`, which exceeds every
+/// limit.
 pub(crate) fn number(word: &str) -> Option<u64> {
     let is_number = !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then(|| word.parse().unwrap_or(u64::MAX))

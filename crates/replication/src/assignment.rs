@@ -1,61 +1,62 @@
-//! What the cluster has agreed on about a partition. Owns what follows from it for one broker; never how it was
-//! agreed.
+//! What the cluster has agreed on about a partition, and what each broker has to do because of it. The controller
+//! decides on the agreement.
 
 use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch, minimum_in_sync};
 
-/// One life of a broker: of its process, not of its data.
+/// One incarnation of a broker. It begins when the broker's process starts, whether or not the data was kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerLife {
     /// The broker.
     pub id: BrokerId,
-    /// Which of its lives.
+    /// The incarnation.
     pub incarnation: BrokerIncarnation,
 }
 
-/// What the cluster has agreed on about a partition.
+/// The agreed state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {
-    /// Who leads; `None` while nobody can.
+    /// The leader. `None` while no replica can lead.
     pub leader: Option<BrokerId>,
-    /// Which leadership this is. Index of the decision in the metadata log.
+    /// The epoch of this leadership: the index of the decision in the metadata log.
     pub leader_epoch: LeaderEpoch,
-    /// Which version of all this it is. Grows with every change, whoever leads.
+    /// The version of this state. It grows with every change, even if the leader stays the same.
     pub epoch: PartitionEpoch,
-    /// The brokers that keep the partition, in the lives they are known to be in. The first is preferred as leader.
+    /// The brokers that keep the partition, in their known incarnations. The first one is the preferred leader.
     pub replicas: Vec<BrokerLife>,
-    /// Those of them whose durable ends decide what is committed.
+    /// The replicas whose durable ends decide what is committed.
     pub in_sync: Vec<BrokerId>,
-    /// The others that have everything committed: they were in sync when it became certain that no more would be committed
-    /// without them (eligible leader replicas, Kafka KIP-966). They may lead, and nobody waits for them.
+    /// Other replicas that have every committed record. They were in sync when it became certain that nothing more
+    /// would be committed without them (eligible leader replicas, Kafka KIP-966). They may lead, and no commit waits
+    /// for them.
     pub eligible: Vec<BrokerId>,
-    /// Replicas that came later than the partition was made, in the lives that began then. What they said in earlier ones was about files
-    /// that are gone, or about to be.
+    /// Replicas that were added after the partition was created, in the incarnations in which they were added. Their
+    /// messages from earlier incarnations described files that are deleted, or soon will be.
     pub joined: Vec<BrokerLife>,
-    /// How many replicas a majority is taken of: neither those that go once the others are in sync, nor those that came and never had
-    /// everything yet.
+    /// The number of replicas of which a majority is needed. It counts neither replicas that leave once the others
+    /// are in sync, nor added replicas that have never had every record yet.
     pub majority_of: usize,
-    /// Fewest in-sync replicas that may commit; `None` = a majority of so many.
+    /// The minimum of in-sync replicas for a commit. `None` means a majority of `majority_of`.
     pub in_sync_min: Option<u32>,
-    /// Everything before this was removed because somebody wanted it. It was committed.
+    /// The start of the log after records were removed at a user's request. The removed records were committed.
     pub trimmed_to: Offset,
 }
 
-/// What a broker has to do about a partition.
+/// What a broker has to do for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Take publishes, and bring the others up to date.
+    /// Accept publishes and bring the other replicas up to date.
     Leader,
-    /// Do as the leader says.
+    /// Follow the leader.
     Follower {
-        /// Who that is.
+        /// The leader.
         leader: BrokerId,
     },
-    /// Keep what there is, and wait until somebody leads.
+    /// Keep the log and wait until another replica leads.
     Waiting,
 }
 
 impl Assignment {
-    /// A partition that only `replica` keeps.
+    /// A partition with the single replica `replica`.
     pub fn sole(replica: BrokerId, leader_epoch: LeaderEpoch) -> Self {
         Self {
             leader: Some(replica.clone()),
@@ -71,16 +72,18 @@ impl Assignment {
         }
     }
 
-    /// What `me` has to do.
+    /// The role of the broker `me`.
     ///
-    /// A broker leads only in a leadership that was decided on in its present life; both numbers are indexes of the metadata
-    /// log. Worked example of why: A leads in epoch 7 and appends x at offset 3, not yet synced; B has it already. A's machine
-    /// loses its power and is back before anybody noticed. If A went on in epoch 7, it would put y at offset 3, and nobody
-    /// could tell B's x from A's y: same epoch, same offset. A waits; the cluster hears of its new life, and whoever leads next
-    /// has another epoch. A sole replica has nobody to differ from.
+    /// A broker leads only if its leadership was decided on in its current incarnation. Both numbers are indexes of
+    /// the metadata log, so they can be compared. An example shows why. A leads in epoch 7 and appends x at offset
+    /// 3. A has not synced x yet, but B already has it. A's machine loses power and returns before any other broker
+    /// notices. If A continued in epoch 7, it would store y at offset 3. Then B's x and A's y would have the same
+    /// epoch and the same offset, and no broker could tell them apart. So A waits. The cluster learns of A's new
+    /// incarnation, and the next leader gets another epoch. A sole replica has no other log to differ from, so it
+    /// need not wait.
     pub fn role_of(&self, me: &BrokerLife) -> Role {
         if !self.replicas.iter().any(|life| life.id == me.id) {
-            // Others keep it from now on.
+            // The partition has moved to other brokers.
             return Role::Waiting;
         }
         match &self.leader {
@@ -95,20 +98,20 @@ impl Assignment {
         self.in_sync.contains(id)
     }
 
-    /// Whether `id` has everything committed, as far as is agreed on.
+    /// Whether `id` has every committed record, according to the agreed state.
     pub fn has_all(&self, id: &BrokerId) -> bool {
         self.in_sync.contains(id) || self.eligible.contains(id)
     }
 
-    /// Fewest in-sync replicas under which a publisher may be promised `ALL`.
+    /// The minimum of in-sync replicas for the ack policy `ALL`.
     pub fn minimum_for_all(&self) -> usize {
         minimum_in_sync(self.majority_of, self.in_sync_min)
     }
 
-    /// Fewest in-sync replicas under which the high watermark moves.
+    /// The minimum of in-sync replicas for the high watermark to advance.
     ///
-    /// A sole replica commits alone, whatever the minimum says: there is nobody to wait for, and subscribers of such a
-    /// partition would never see a record (behaviour spec, section 2.8, single-replica path).
+    /// A sole replica commits alone, whatever the configured minimum is. It has no other replica to wait for, and
+    /// without commits the subscribers of such a partition would never see a record.
     pub fn minimum_to_commit(&self) -> usize {
         if self.replicas.len() == 1 { 1 } else { self.minimum_for_all() }
     }
@@ -155,15 +158,15 @@ mod tests {
         check(3, Some(0), 1, 1);
         check(1, Some(2), 2, 1);
         let growing = Assignment { majority_of: 1, ..of(3, None) };
-        assert_eq!(growing.minimum_for_all(), 1, "those that come do not make it harder to commit");
+        assert_eq!(growing.minimum_for_all(), 1, "new replicas do not make it harder to commit");
     }
 
     #[test]
-    fn nobody_leads_in_a_leadership_of_an_earlier_life() {
+    fn a_broker_does_not_lead_in_a_leadership_of_its_earlier_life() {
         assert_eq!(of(3, None).role_of(&life("0", 4)), Role::Leader);
         assert_eq!(of(3, None).role_of(&life("0", 5)), Role::Waiting);
         assert_eq!(of(3, None).role_of(&life("0", 6)), Role::Waiting);
-        assert_eq!(of(1, None).role_of(&life("0", 6)), Role::Leader, "a sole replica has nobody to differ from");
+        assert_eq!(of(1, None).role_of(&life("0", 6)), Role::Leader, "a sole replica has no other to differ from");
         assert_eq!(of(3, None).role_of(&life("1", 9)), Role::Follower { leader: BrokerId::new("0").unwrap() });
         assert_eq!(of(3, None).role_of(&life("3", 4)), Role::Waiting, "it does not keep the partition");
         assert_eq!(Assignment { leader: None, ..of(3, None) }.role_of(&life("1", 9)), Role::Waiting);

@@ -1,16 +1,19 @@
-//! Where two logs part. Owns the comparison of their epochs; never a log.
+//! Finds the offset at which two logs diverge, by comparing their leader epochs.
 //!
-//! What makes it work: in one leader epoch one broker appends, at growing offsets, and never twice at the same one. So two
-//! logs that have a record of the same epoch at the same offset are the same up to there (Raft's log matching), and the end
-//! of a log is told by two numbers, its last epoch and its end: a [`LogTail`].
+//! In one leader epoch, one broker appends records, at growing offsets and never twice at the same offset. So if two
+//! logs have a record of the same epoch at the same offset, they are equal up to that record (Raft's log matching).
+//! Two numbers therefore describe the end of a log: its last epoch and its end offset. Together they are a
+//! [`LogTail`].
 //!
-//! A follower says how its log ends. If that lies inside the leader's log, the follower continues there. Else the leader
-//! names the largest of its epochs that is not above the follower's last one, and where it ends (KIP-101). The follower cuts
-//! to where both may agree: the smaller of the two ends of that epoch, or, if it does not have that epoch, the end of
-//! its largest one below (KIP-279). Then it asks again. Each round ends at an earlier epoch or in agreement.
+//! A follower reports the tail of its log. If that tail lies inside the leader's log, the follower continues there.
+//! Otherwise the leader names its largest epoch that is not above the follower's last epoch, and the offset where
+//! that epoch ends (KIP-101). The follower then cuts its log to the point up to which both logs may agree. If it has
+//! the named epoch, that is the smaller of the two ends of the epoch. If not, it is the end of its own largest epoch
+//! below (KIP-279). Then the follower reports its tail again. Each round ends at an earlier epoch or with logs that
+//! agree.
 //!
-//! Worked example, one letter per record, epochs above. A led in epoch 1, B in epoch 2, C in epoch 3, each cut off from the
-//! others before it could replicate its last records:
+//! In this example, each number is the epoch of one record. A led in epoch 1, B in epoch 2 and C in epoch 3. Each of
+//! them lost its connections before it could replicate its last records:
 //!
 //! ```text
 //!  C, leader in epoch 4   1 1 1 3 3          (epoch, start): (1, 0) (3, 3)
@@ -22,37 +25,38 @@
 
 use liftbridge_types::{LeaderEpoch, Offset};
 
-/// How a log, or a part of one, ends.
+/// The last epoch and the end of a log, or of a part of one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LogTail {
-    /// The epoch of its last record; `None` where it has none.
+    /// The epoch of the last record. `None` if there is no record.
     pub epoch: Option<LeaderEpoch>,
-    /// The offset after its last record.
+    /// The offset after the last record.
     pub end: Offset,
 }
 
-/// Which leadership wrote which part of a log.
+/// The leader epochs of a log, and where the log starts and ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History {
-    /// Every epoch with records in the log and the offset of its first one; both strictly ascending.
+    /// Every epoch with records in the log, and the offset of its first record. Both are strictly ascending.
     epochs: Vec<(LeaderEpoch, Offset)>,
     start: Offset,
     end: Offset,
 }
 
-/// What a leader makes of the end of a follower's log.
+/// A leader's finding about the end of a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// The follower's log is the beginning of the leader's.
+    /// The follower's log is the beginning of the leader's log.
     Inside,
-    /// It is not, as far as can be said. This may be the end of what both have.
+    /// The logs diverge, as far as the leader knows. They may agree up to this tail.
     Parted(LogTail),
-    /// What would tell is gone: the follower must begin where the leader's log starts.
+    /// The leader no longer has the records needed to compare. The follower must begin again at the start of the
+    /// leader's log.
     Gone,
 }
 
 impl History {
-    /// The history of a log that reaches from `start` to `end`, with the epochs that have records in it.
+    /// The history of a log from `start` to `end`. `epochs` names the epochs that have records in it.
     pub fn new(epochs: Vec<(LeaderEpoch, Offset)>, start: Offset, end: Offset) -> Self {
         let mut history = Self { epochs: Vec::new(), start, end: start };
         for (epoch, begins) in epochs {
@@ -63,7 +67,7 @@ impl History {
         history
     }
 
-    /// How the log ends.
+    /// The last epoch and the end of the log.
     pub fn tail(&self) -> LogTail {
         LogTail { epoch: self.epochs.last().map(|(epoch, _)| *epoch), end: self.end }
     }
@@ -78,33 +82,34 @@ impl History {
         self.end
     }
 
-    /// Records of `epoch` from `start` on come in; [`History::extend`] says how far they reach.
+    /// Records of `epoch` are appended from `start` on. [`History::extend`] then sets the end of the log.
     pub(crate) fn append(&mut self, epoch: LeaderEpoch, start: Offset) {
         if self.epochs.last().is_none_or(|(newest, _)| epoch > *newest) {
-            // What began here before has lost all its records to retention.
+            // Retention has removed every record of an epoch that began here before.
             self.epochs.pop_if(|(_, begins)| *begins >= start);
             self.epochs.push((epoch, start));
         }
     }
 
-    /// The log reaches to `end` now.
+    /// The log now reaches to `end`.
     pub(crate) fn extend(&mut self, end: Offset) {
         self.end = self.end.max(end);
     }
 
-    /// Everything at or after `end` goes.
+    /// Removes everything at or after `end`.
     pub(crate) fn truncate(&mut self, end: Offset) {
         self.epochs.retain(|(_, begins)| *begins < end);
         self.end = self.end.min(end);
         self.start = self.start.min(end);
     }
 
-    /// Which leaderships wrote the log is known better now.
+    /// Replaces the epochs of the log with more exact ones.
     pub(crate) fn learn(&mut self, epochs: &[(LeaderEpoch, Offset)]) {
         *self = Self::new(epochs.to_vec(), self.start, self.end);
     }
 
-    /// A log that is the beginning of this one ends with `tail`: rot may have hidden here that its epoch begins that early.
+    /// Learns from another log that ends with `tail` and is the beginning of this one. Damage in this log may have
+    /// hidden that the epoch of `tail` begins that early.
     pub(crate) fn learn_from(&mut self, tail: LogTail) {
         let Some(last) = tail.end.previous().filter(|last| *last >= self.start) else { return };
         let index = self.epochs.partition_point(|(known, _)| Some(*known) < tail.epoch);
@@ -116,12 +121,12 @@ impl History {
         }
     }
 
-    /// Everything goes, and the log begins again at `start`.
+    /// Removes everything. The log begins again at `start`.
     pub(crate) fn reset(&mut self, start: Offset) {
         *self = Self { epochs: Vec::new(), start, end: start };
     }
 
-    /// Everything before `start` goes.
+    /// Removes everything before `start`.
     pub(crate) fn trim(&mut self, start: Offset) {
         let gone = self.epochs.partition_point(|(_, begins)| *begins <= start).saturating_sub(1);
         self.epochs.drain(..gone);
@@ -131,13 +136,15 @@ impl History {
         self.start = self.start.max(start);
     }
 
-    /// The epoch of the record before `offset`; `None` where there is none, or none any more.
+    /// The epoch of the record before `offset`. `None` if there never was such a record, or if it is no longer in
+    /// the log.
     pub(crate) fn epoch_before(&self, offset: Offset) -> Option<LeaderEpoch> {
         let index = self.epochs.partition_point(|(_, begins)| *begins < offset);
         index.checked_sub(1).and_then(|index| self.epochs.get(index)).map(|(epoch, _)| *epoch)
     }
 
-    /// The largest epoch that is not above `epoch`, and where its records end; the start of the log where there is none.
+    /// The largest epoch that is not above `epoch`, and the offset where its records end. Without such an epoch, the
+    /// start of the log.
     pub(crate) fn end_of(&self, epoch: Option<LeaderEpoch>) -> LogTail {
         let count = self.epochs.partition_point(|(known, _)| Some(*known) <= epoch);
         let Some(found) = count.checked_sub(1).and_then(|index| self.epochs.get(index)) else {
@@ -147,29 +154,30 @@ impl History {
         LogTail { epoch: Some(found.0), end }
     }
 
-    /// What the leader of this log makes of a follower whose log ends with `tail`.
+    /// The finding of the leader with this log about a follower whose log ends with `tail`.
     pub(crate) fn judge(&self, tail: LogTail) -> Verdict {
         if tail.end < self.start {
             return Verdict::Gone;
         }
         let Some(epoch) = tail.epoch else {
-            // An empty log has nothing that could differ.
+            // An empty log has no records that could differ.
             return if tail.end <= self.end { Verdict::Inside } else { Verdict::Parted(self.tail()) };
         };
         if tail.end == self.start && self.start > Offset::ZERO {
-            // The record before is gone, and with it the means to compare.
+            // The record before the follower's end is gone, so the logs cannot be compared.
             return Verdict::Gone;
         }
         let known = self.end_of(Some(epoch));
-        // Where the epoch begins does not matter: both have a record of it, at the follower's end or behind, so they are the same
-        // up to there. A log whose first records of an epoch are rotten does not know where it begins.
+        // It does not matter where the epoch begins. Both logs have a record of this epoch, at the follower's last
+        // offset or later, so they are equal up to the follower's end. If the first records of an epoch are damaged,
+        // a log does not know where the epoch begins.
         if known.epoch == Some(epoch) && tail.end <= known.end {
             return Verdict::Inside;
         }
         if known.epoch.is_none() && self.start > Offset::ZERO { Verdict::Gone } else { Verdict::Parted(known) }
     }
 
-    /// Where a follower with this log cuts it when its leader answers with `answer`.
+    /// The offset at which a follower with this log cuts it after the leader's answer `answer`.
     pub(crate) fn cut(&self, answer: LogTail) -> Offset {
         let own = self.end_of(answer.epoch);
         if own.epoch == answer.epoch { own.end.min(answer.end) } else { own.end }
@@ -229,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_leader_does_not_have_any_more_cannot_be_compared() {
+    fn records_that_the_leader_does_not_have_any_more_cannot_be_compared() {
         let leader = history(&[(3, 5)], 5, 9);
         check(&leader, tail(Some(1), 4), Verdict::Gone);
         check(&leader, tail(Some(1), 5), Verdict::Gone);
@@ -273,7 +281,8 @@ mod tests {
         check(&log, tail(Some(3), 10), Verdict::Gone);
     }
 
-    /// One log of an epoch history: in each of some epochs somebody appended to some earlier log, cut anywhere.
+    /// Logs with a common epoch history: in some epochs, a leader appended to an earlier log that was cut at any
+    /// offset.
     fn random_logs(random: &mut impl FnMut(usize) -> usize) -> Vec<Vec<u64>> {
         let mut logs: Vec<Vec<u64>> = vec![Vec::new(); 3];
         for epoch in 1..7 {
@@ -283,7 +292,7 @@ mod tests {
             }
             let follower = random(3);
             if follower != leader {
-                // It agrees with the leader, then copies some.
+                // The follower cuts its log to where it agrees with the leader's, then copies some records.
                 let common = logs[leader].iter().zip(&logs[follower]).take_while(|(a, b)| a == b).count();
                 let copied = common + random(1 + logs[leader].len() - common);
                 logs[follower] = logs[leader][..copied].to_vec();

@@ -1,4 +1,4 @@
-//! What a leader decides. The driver carries effects out in the order they were given.
+//! The decisions of a leader. The driver carries them out in the order in which they were given.
 
 use liftbridge_types::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
 
@@ -9,103 +9,110 @@ use crate::message::Message;
 /// One decision of a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The proposal's messages go into the batch being built, after those let in before them.
+    /// Add the proposal's messages to the batch being built, after those of earlier proposals.
     AddToBatch {
-        /// Which proposal.
+        /// The proposal.
         id: ProposalId,
     },
-    /// What its policy asked for has happened to all messages of the proposal: tell its publisher, and forget the id.
+    /// The proposal's messages have reached what its ack policy asks for. Tell the publisher and release the
+    /// id.
     Acknowledge {
-        /// Whom to tell.
+        /// The proposal.
         id: ProposalId,
-        /// The offset the first message got; each other one has the next.
+        /// The offset of the first message. Each further message has the next offset.
         offset: Offset,
-        /// The time the first one is stored under; each other one has a nanosecond more.
+        /// The stored time of the first message. Each further message is one nanosecond later.
         received_at: Timestamp,
         /// The time of this acknowledgement.
         acknowledged_at: Timestamp,
     },
-    /// The proposal was not stored, or nobody can say whether it will stay: tell its publisher, and forget the id.
+    /// The proposal was not stored, or it is unknown whether its messages will stay in the log. Tell the
+    /// publisher and release the id.
     Refuse {
-        /// Whom to tell.
+        /// The proposal.
         id: ProposalId,
-        /// Why.
+        /// The reason.
         refusal: Refusal,
     },
-    /// Everything before `end` is committed: subscribers may see it.
+    /// Every record before `end` is committed, and subscribers may read it.
     AdvanceHighWatermark {
-        /// The new high watermark, larger than the one before.
+        /// The new high watermark, higher than the last one.
         end: Offset,
     },
-    /// Send this. It may be lost.
+    /// Send this message. It may get lost.
     Send {
-        /// To which broker.
+        /// The receiver.
         to: BrokerId,
-        /// What.
+        /// The message.
         message: Box<Message>,
     },
-    /// Read batches from the log and send them as [`Leader::append_message`](crate::Leader::append_message) says, then report
-    /// [`Event::Pushed`](crate::Event::Pushed).
+    /// Read batches from the log, send them in an [`append_message`](crate::Leader::append_message), and then
+    /// report [`Event::Pushed`](crate::Event::Pushed).
     Push {
-        /// To which follower.
+        /// The follower that needs them.
         to: BrokerId,
-        /// The first offset it needs.
+        /// The first offset that it needs.
         start: Offset,
-        /// About how much at most, but at least one batch.
+        /// About how many bytes to send at most. At least one batch is sent.
         bytes_max: usize,
     },
-    /// Read the batches with these offsets, or the first of them, and send them as [`Body::Repair`](crate::Body::Repair).
+    /// Read the batches with these offsets, or the first of them, and send them as
+    /// [`Body::Repair`](crate::Body::Repair).
     Repair {
-        /// To which follower.
+        /// The follower that needs them.
         to: BrokerId,
-        /// What it found damaged.
+        /// The offsets that the follower reported as damaged.
         offsets: std::ops::Range<Offset>,
     },
-    /// Ask the controller for other in-sync replicas. It may be lost; [`Event::InSyncRefused`](crate::Event::InSyncRefused) is
-    /// reported only if it is certain that it was not agreed on and never will be.
+    /// Ask the controller to change the in-sync replicas. The request may get lost. The driver reports
+    /// [`Event::InSyncRefused`](crate::Event::InSyncRefused) only if it is certain that the controller did not
+    /// agree and never will.
     ProposeInSync(Box<InSyncChange>),
-    /// Ask the controller to have another replica lead, which has more than this one, and to take this one out of the in-sync
-    /// replicas. It may be lost.
+    /// Ask the controller to elect another replica, which has more records than this one, and to take this one
+    /// out of the in-sync replicas. The request may get lost.
     GiveWay {
-        /// Who has more, in the life it was heard in.
+        /// The replica with more records, in the incarnation in which the leader heard from it.
         to: BrokerLife,
     },
 }
 
-/// Other in-sync replicas, to be compared with what is agreed on and then set.
+/// A change of the in-sync replicas. The controller makes it only if the partition still has the expected
+/// version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InSyncChange {
-    /// Which leadership wants it.
+    /// The leadership that asks for the change.
     pub leader_epoch: LeaderEpoch,
-    /// Which version of the agreed partition it follows. Any other there is by then refuses it.
+    /// The version of the partition that the change is based on. The controller refuses it if the partition has
+    /// another version by then.
     pub epoch: PartitionEpoch,
-    /// The in-sync replicas from then on, in those of their lives that were seen to have everything.
+    /// The new in-sync replicas, each in the incarnation in which the leader saw that it has every record.
     pub in_sync: Vec<BrokerLife>,
-    /// Replicas that said they cannot read all they had: none of them may lead.
+    /// The replicas with damaged records. None of them may lead.
     pub damaged: Vec<BrokerId>,
 }
 
-/// Why a message was refused.
+/// Why the leader refused a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The partition takes no publishes.
+    /// The partition accepts no publishes.
     Readonly,
-    /// The message would not get the offset its publisher expects.
+    /// The message would not get the offset that its publisher expects.
     IncorrectOffset {
-        /// The offset it would have got.
+        /// The offset it would get.
         next: Offset,
     },
-    /// `ALL` cannot be promised with this few in-sync replicas.
+    /// There are too few in-sync replicas for the ack policy `ALL`.
     TooFewInSync {
-        /// How many there are.
+        /// The number of in-sync replicas.
         in_sync_count: usize,
-        /// How many it takes.
+        /// The minimum.
         minimum: usize,
     },
-    /// The leader cannot be sure that it leads, or that it should: another may, and cut away what is stored here.
+    /// The leader cannot be sure that it still leads, or that it should. Another leader might cut away what
+    /// this one stores.
     Lapsed,
-    /// Its batch could not be written.
+    /// The driver could not write the batch.
     NotAppended,
-    /// The leadership ended before the message was committed: whether it stays is unknown.
+    /// The leadership ended before the message was committed. Whether the message stays in the log is unknown.
     Resigned,
 }

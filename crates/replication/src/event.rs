@@ -1,4 +1,4 @@
-//! What can happen to a leader. A closed list: a new cause is a new variant.
+//! The events that a leader handles.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -8,12 +8,12 @@ use liftbridge_types::{AckPolicy, BrokerId, Damage, Offset, PartitionEpoch, Time
 use crate::assignment::Assignment;
 use crate::message::Message;
 
-/// The driver's name for a proposal that is owed an answer. Means nothing to the leader.
+/// The driver's name for a proposal that still needs an answer. It has no meaning to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProposalId(usize);
 
 impl ProposalId {
-    /// The id with this number. It may be used again once its proposal was answered.
+    /// The id with this number. The driver may use it again once the proposal was answered.
     pub const fn new(number: usize) -> Self {
         Self(number)
     }
@@ -24,88 +24,93 @@ impl ProposalId {
     }
 }
 
-/// Messages in a row that want to be stored, all of them or none.
+/// Consecutive messages that a publisher wants stored, either all or none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Proposal {
-    /// What its answer will be addressed to.
+    /// The id that the leader's answer will carry.
     pub id: ProposalId,
-    /// How many messages it has, at least one.
+    /// The number of messages, at least one.
     pub message_count: u32,
-    /// When it may be acknowledged. [`AckPolicy::None`] is answered like [`AckPolicy::Leader`], so that the driver can let go
-    /// of what it holds for it.
+    /// When to acknowledge the messages. The leader answers [`AckPolicy::None`] like [`AckPolicy::Leader`], so
+    /// that the driver can release what it holds for the proposal.
     pub ack_policy: AckPolicy,
-    /// The offset its first message must get; `None` = any.
+    /// The offset that the first message must get. `None` if any offset will do.
     pub expected_offset: Option<Offset>,
 }
 
-/// What can happen to a leader.
+/// Something that happened, which the driver reports to a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A publisher wants something stored.
+    /// A publisher wants messages stored.
     Proposed(Proposal),
-    /// The batch of everything let in since the last one was written, not necessarily durably.
+    /// The driver wrote a batch: every proposal that the leader has accepted since the last batch. It may not
+    /// be on stable storage yet.
     Appended {
-        /// The offsets it got: from the leader's log end, one for each message let in.
+        /// The offsets of the batch. They start at the leader's log end, with one offset for each accepted
+        /// message.
         offsets: Range<Offset>,
-        /// The time of its first record; record `n` has `n` nanoseconds more.
+        /// The time of the first record. The time of record `n` is `n` nanoseconds later.
         time: Timestamp,
     },
-    /// That batch could not be written; nothing of it is in the log.
+    /// The driver could not write the batch. None of it is in the log.
     AppendFailed,
-    /// This replica has everything before `end` on stable storage.
+    /// This replica has every record before `end` on stable storage.
     DurableEnd {
-        /// The end of what it has.
+        /// The end of the records on stable storage.
         end: Offset,
     },
-    /// Publishes are refused from now on, or taken again.
+    /// The partition refuses publishes from now on (`true`), or accepts them again (`false`).
     SetReadonly(bool),
-    /// Just this cannot be read here.
+    /// The complete set of records that this replica cannot read.
     Damaged(Damage),
-    /// Everything before this was removed from the log.
+    /// The driver removed every record before `start`.
     Trimmed {
-        /// Where the log starts now.
+        /// The new start of the log.
         start: Offset,
     },
-    /// So much time has passed on the driver's monotonic clock. Reported before anything else that happens at another time, and
-    /// when [`Leader::next_tick`](crate::Leader::next_tick) has come. A sole replica can do without.
+    /// The current time of the driver's monotonic clock. The driver reports it before any event that happens at
+    /// another time, and when [`Leader::next_tick`](crate::Leader::next_tick) has come. A sole replica does not
+    /// need it.
     Tick {
-        /// Time since the clock began.
+        /// The time since the clock began.
         elapsed: Duration,
     },
-    /// Another broker said something.
+    /// A message from another broker arrived.
     Received {
-        /// Which one.
+        /// The sender.
         from: BrokerId,
-        /// What.
+        /// The message.
         message: Message,
     },
-    /// The way to another broker opened, or closed.
+    /// The connection to another broker opened or closed.
     Link {
-        /// Which one.
+        /// The other broker.
         to: BrokerId,
-        /// Whether messages get through from now on.
+        /// Whether the connection is open now.
         up: bool,
     },
-    /// What [`Effect::Push`](crate::Effect::Push) asked for was read and sent.
+    /// The driver read and sent what [`Effect::Push`](crate::Effect::Push) asked for.
     Pushed {
-        /// To which follower.
+        /// The follower that it was sent to.
         to: BrokerId,
         /// The offset after the last record sent.
         end: Offset,
-        /// How much it was; 0 = nothing could be read.
+        /// The number of bytes sent. Zero if the driver could not read any record.
         bytes: usize,
     },
-    /// The controller's word on this partition, in this same leadership.
+    /// The controller agreed on a new version of this partition, within the same leadership.
     Assigned(Box<Assignment>),
-    /// What [`Effect::ProposeInSync`](crate::Effect::ProposeInSync) asked for was not agreed on, and never will be.
+    /// The controller did not agree to what [`Effect::ProposeInSync`](crate::Effect::ProposeInSync) asked for,
+    /// and never will.
     InSyncRefused {
-        /// Which version of the agreed partition it was meant to follow.
+        /// The version of the partition that the refused change was based on.
         epoch: PartitionEpoch,
     },
-    /// The controller has not been heard of for so long that it may have given the lead to another broker.
+    /// The controller has been silent for so long that it may have elected another leader.
     Lapsed,
-    /// The controller was heard of: until now nobody else led.
+    /// The controller has answered again: no other broker has led the partition until now.
     Renewed,
-    /// This leadership is over: fenced, moved away, closed. Final.
+    /// This leadership is over for good: another leader was elected, the replica was moved away, or the
+    /// partition was closed.
     Resigned,
 }

@@ -1,5 +1,5 @@
-//! The follower's part. Owns what of a leader's words is believed, where the log is cut, and how far it counts as committed here;
-//! never the log itself.
+//! The follower of a partition. It decides which of the leader's messages to accept, where to cut the log, and which
+//! records count as committed here. The driver writes the log.
 
 #[cfg(test)]
 mod tests;
@@ -12,109 +12,113 @@ use crate::follower_progress::DAMAGED_RANGES_MAX;
 use crate::leader::LogState;
 use crate::message::{Body, Message};
 
-/// What can happen to a follower. A closed list.
+/// The events that a follower handles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FollowerEvent<'a> {
-    /// The way to the leader opened.
+    /// The connection to the leader opened.
     Linked,
-    /// Another broker said something. What of it has to be done to the log comes as effects, to be carried out before the next
-    /// event.
+    /// A message from another broker arrived. The resulting effects say what to do to the log. The driver must carry
+    /// them out before it reports the next event.
     Received {
-        /// Which one.
+        /// The sender.
         from: &'a BrokerId,
-        /// What. The driver keeps it until it has carried out the effects: batches are in it.
+        /// The message. The driver keeps it until it has carried out the effects, because the batches are in it.
         message: &'a Message,
     },
-    /// What [`FollowerEffect::Append`] asked for was written, not necessarily durably.
+    /// The driver wrote what [`FollowerEffect::Append`] asked for. It may not be on stable storage yet.
     Appended {
-        /// The epoch and first offset of each batch.
+        /// The epoch and the first offset of each batch.
         batches: &'a [(LeaderEpoch, Offset)],
         /// The end of the log.
         end: Offset,
     },
-    /// Everything before `end` is on stable storage.
+    /// Every record before `end` is on stable storage.
     DurableEnd {
-        /// The end of it.
+        /// The end of the records on stable storage.
         end: Offset,
     },
-    /// Everything before this was removed from the log.
+    /// The driver removed every record before `start`.
     Trimmed {
-        /// Where the log starts now.
+        /// The new start of the log.
         start: Offset,
     },
-    /// Records that had been on stable storage cannot be read any more. Reported again from time to time until they can.
+    /// Records that were on stable storage can no longer be read. The driver reports this from time to time until
+    /// they are readable again.
     Damaged {
-        /// All of them; none, where this follower cannot do its part at all.
+        /// All such offsets. Empty if this follower cannot work at all.
         damaged: &'a Damage,
     },
-    /// Nothing is damaged any more.
+    /// Every record can be read again.
     Repaired {
-        /// Every epoch with records in the log and the offset of its first one: what was damaged may have hidden some.
+        /// Every epoch with records in the log, and the offset of its first record. The damage may have hidden some
+        /// epochs.
         epochs: &'a [(LeaderEpoch, Offset)],
     },
-    /// There was no room for what [`FollowerEffect::Append`] asked for, or for a part of it.
+    /// There was not enough room for all the batches that [`FollowerEffect::Append`] asked for. A part of them may
+    /// have been written.
     Full,
-    /// There is room again.
+    /// There is room for records again.
     Room,
 }
 
-/// One decision of a follower. The driver carries effects out in the order they were given.
+/// One decision of a follower. The driver carries the effects out in the order in which they were given.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FollowerEffect {
-    /// Append the batches of the message at hand, all or none, after verifying them, and report [`FollowerEvent::Appended`].
+    /// Verify the batches of the current message, append either all or none, and report [`FollowerEvent::Appended`].
     Append,
-    /// Remove everything at or after `end`, durably.
+    /// Remove everything at or after `end`, and sync.
     Truncate {
         /// The new end of the log.
         end: Offset,
     },
-    /// Remove everything, durably, and go on at `start`.
+    /// Remove everything, sync, and continue at `start`.
     Reset {
-        /// Where the log starts and ends then.
+        /// The new start and end of the log.
         start: Offset,
     },
-    /// Remove everything before `start`, and report [`FollowerEvent::Trimmed`] and what is left of the damage.
+    /// Remove everything before `start`. Then report [`FollowerEvent::Trimmed`] and the remaining damage.
     Trim {
-        /// Where the log starts then.
+        /// The new start of the log.
         start: Offset,
     },
-    /// Put the batches of the message at hand in the place of what is damaged, and report what is left of it.
+    /// Replace damaged records with the batches of the current message, and report the remaining damage.
     Repair,
-    /// Everything before `end` is committed: readers may see it.
+    /// Every record before `end` is committed, and readers may see it.
     AdvanceHighWatermark {
-        /// The new high watermark, larger than the one before.
+        /// The new high watermark, higher than the last one.
         end: Offset,
     },
-    /// Send this. It may be lost.
+    /// Send this message. It may get lost.
     Send {
-        /// To which broker.
+        /// The receiver.
         to: BrokerId,
-        /// What.
+        /// The message.
         message: Message,
     },
-    /// The leader's log lacks what is committed here, so one of the two is wrong. Stop, and say so loudly: cutting would destroy
-    /// what may be the last copy.
+    /// The leader's log lacks records that are committed here, so one of the two logs is wrong. Stop this replica
+    /// and log an error. Cutting the log could destroy the last copy of the records.
     Fail(FollowerFault),
 }
 
-/// What a follower cannot go on with.
+/// Why a follower had to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFault {
-    /// Where the leader would have the log end.
+    /// The offset to which the leader's answer would cut the log.
     pub cut: Offset,
-    /// The end of what is committed here.
+    /// The end of the records that are committed here.
     pub high_watermark: Offset,
-    /// The leadership in question.
+    /// The epoch of that leadership.
     pub leader_epoch: LeaderEpoch,
 }
 
 /// A follower of one partition, in one leadership.
 ///
 /// Invariants:
-/// - Nothing is appended but right behind a record of the epoch that stands there in the leader's log. So the log is always the
-///   beginning of that of some leader, and once something was appended, of this one.
-/// - Nothing below the high watermark is cut.
-/// - The high watermark never goes back, and passes neither the durable end here nor what the leader said.
+/// - The follower appends a record only after a record with the same epoch as in the leader's log. So its log is
+///   always the beginning of some leader's log, and after the first append, of this leader's log.
+/// - It never cuts the log below the high watermark.
+/// - The high watermark never goes back. It passes neither the durable end of this log nor the high watermark of the
+///   leader.
 #[derive(Debug)]
 pub struct Follower {
     me: BrokerLife,
@@ -123,22 +127,23 @@ pub struct Follower {
     history: History,
     durable_end: Offset,
     high_watermark: Offset,
-    /// What the leader said is committed.
+    /// The high watermark that the leader sent.
     leader_high_watermark: Offset,
-    /// Whether the log is known to be the beginning of the leader's.
+    /// Whether the log is known to be the beginning of the leader's log.
     agreed: bool,
-    /// Where the log ended when the leader was last told so; the answer is awaited.
+    /// The tail in the last report to the leader, which has not answered it yet.
     told: Option<LogTail>,
-    /// What was reported and not repaired.
+    /// The records that were reported as damaged and are not repaired yet.
     damaged: Damage,
-    /// Whether there is no room for more.
+    /// Whether there is no room for more records.
     full: bool,
-    /// Whether it has met what it cannot go on with.
+    /// Whether this follower has stopped because of a [`FollowerFault`].
     failed: bool,
 }
 
 impl Follower {
-    /// Begins to follow `leader`, and says so to it, and whether its log is `full`.
+    /// Begins to follow `leader`. The first effect reports to the leader where the log ends and whether the disk is
+    /// `full`.
     pub fn new(
         me: BrokerLife,
         leader: BrokerId,
@@ -166,27 +171,27 @@ impl Follower {
         follower
     }
 
-    /// The broker that is followed.
+    /// The leader.
     pub fn leader(&self) -> &BrokerId {
         &self.leader
     }
 
-    /// In which leadership.
+    /// The epoch of its leadership.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
 
-    /// The end of what is committed, as far as is known and stored here.
+    /// The end of the records that are stored here and known to be committed.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// The end of what is written.
+    /// The end of the written log.
     pub fn log_end(&self) -> Offset {
         self.history.end()
     }
 
-    /// Takes in one event and pushes what follows from it, in the order it is to be carried out.
+    /// Handles one event and appends the resulting effects, in the order in which the driver has to carry them out.
     pub fn step(&mut self, event: FollowerEvent<'_>, effects: &mut Vec<FollowerEffect>) {
         if self.failed {
             return;
@@ -230,7 +235,8 @@ impl Follower {
         if let Some(answer) = message.answer_if_stale(self.leader_epoch) {
             return effects.push(FollowerEffect::Send { to: from.clone(), message: answer });
         }
-        // Of a later leadership the metadata here has not heard yet; when it has, this follower is another one.
+        // The message is from a later leadership, which this broker's metadata does not show yet. When it does, a
+        // new `Follower` replaces this one.
         if message.leader_epoch != self.leader_epoch || *from != self.leader {
             return;
         }
@@ -247,21 +253,21 @@ impl Follower {
                     effects.push(FollowerEffect::Repair);
                 }
             }
-            // A follower's words, or what only another epoch can mean.
+            // Messages that only a follower sends, or that only count if they carry another epoch.
             Body::Position { .. } | Body::Progress { .. } | Body::Damaged { .. } | Body::Fenced => {}
         }
     }
 
-    /// Cuts the log to where both may agree, and asks again.
+    /// Cuts the log to the offset up to which it may agree with the leader's, and then reports its new end.
     fn on_epoch_end(&mut self, asked: LogTail, answer: LogTail, effects: &mut Vec<FollowerEffect>) {
         if asked != self.history.tail() {
-            // Late: what it is about is not so any more.
+            // A late answer: the log has changed since the follower asked.
             return;
         }
         let cut = self.history.cut(answer);
         if cut < self.high_watermark && !self.damaged.is_empty() {
-            // Whole epochs may be hidden in what is damaged, so that the logs seem to part where they do not. It is asked again
-            // when they are known.
+            // The damage may hide whole epochs, so that the logs seem to diverge where they do not. The follower
+            // asks again when the epochs are known.
             return;
         }
         if cut < self.high_watermark || cut >= self.log_end() {
@@ -275,12 +281,12 @@ impl Follower {
         self.tell_position(effects);
     }
 
-    /// Goes on where the leader's log starts.
+    /// Empties the log and continues at the start of the leader's log.
     fn on_reset(&mut self, asked: LogTail, start: Offset, effects: &mut Vec<FollowerEffect>) {
         if asked != self.history.tail() {
             return;
         }
-        // What the leader has removed by its retention was committed, so nothing is lost with it here.
+        // The leader's retention removes only committed records, so it is safe to drop them here too.
         if start < self.high_watermark && start < self.log_end() {
             return self.fail(start, effects);
         }
@@ -293,8 +299,8 @@ impl Follower {
         self.tell_position(effects);
     }
 
-    /// What the leader has let go of was committed and had its time. Where some of it is damaged here, nobody is going to send that, so it
-    /// goes here, too; not more than that, since the rest can be read.
+    /// The leader's retention has removed records. If some of these are damaged here, no replica will repair them,
+    /// so they are removed here too. Readable records after the damage stay.
     fn on_trimmed(&self, leader_start: Offset, effects: &mut Vec<FollowerEffect>) {
         let damaged = self.damaged.ranges().iter().rfind(|damaged| damaged.start < leader_start);
         if let Some(damaged) = damaged.filter(|damaged| damaged.start < self.high_watermark) {
@@ -311,7 +317,7 @@ impl Follower {
         effects: &mut Vec<FollowerEffect>,
     ) {
         let tail = self.history.tail();
-        // An empty log has no record before; there is nothing that could differ.
+        // An empty log has no last record whose epoch could differ.
         let continues = previous.end == tail.end && (tail.epoch.is_none() || previous.epoch == tail.epoch);
         if !continues {
             return self.on_append_elsewhere(previous, high_watermark, effects);
@@ -326,25 +332,25 @@ impl Follower {
         if !is_bare {
             effects.push(FollowerEffect::Append);
         } else if self.durable_end == tail.end {
-            // The leader knows then that it was heard. What is not durable yet is confirmed when it is.
+            // This tells the leader that its message arrived. A second report follows once more records are durable.
             self.tell_progress(effects);
         }
         self.advance(self.leader_high_watermark.min(self.durable_end), effects);
     }
 
-    /// An append that does not fit here came twice, or one before it is lost.
+    /// An append does not continue this log. Either it is a duplicate, or an earlier append was lost.
     fn on_append_elsewhere(&mut self, previous: LogTail, high_watermark: Offset, effects: &mut Vec<FollowerEffect>) {
         if self.agreed && previous.end < self.log_end() {
             self.tell_progress(effects);
-            // The batches are known; the watermark may be news.
+            // The log already has these batches, but the high watermark may be new.
             self.leader_high_watermark = self.leader_high_watermark.max(high_watermark);
             return self.advance(self.leader_high_watermark.min(self.durable_end), effects);
         }
         self.maybe_tell_position(effects);
     }
 
-    /// Said once, not to every one of the appends that follow the one that is lost or had no room; if that is lost too, the
-    /// leader asks.
+    /// Reports the end of the log once, and not again for each append that follows a lost one or one that had no
+    /// room. If this report is lost, the leader asks.
     fn maybe_tell_position(&mut self, effects: &mut Vec<FollowerEffect>) {
         if self.told != Some(self.history.tail()) {
             self.tell_position(effects);

@@ -1,71 +1,78 @@
-//! How far one follower is, as its leader knows. Owns the window of what is on its way to it, and when it was last abreast;
-//! never what the leader concludes for the partition.
+//! What a leader knows about one follower: how far its log reaches, which appends are unconfirmed, and when the
+//! follower last had everything. The modules of [`crate::leader`] decide what follows from that for the
+//! partition.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use liftbridge_types::{BrokerId, BrokerIncarnation, Damage, Offset};
 
-/// Most ranges of damaged records that a follower tells its leader of. It says that what is between further ones is damaged as well.
+/// A follower reports at most this many damaged ranges. It merges any further ranges into the last one,
+/// together with the readable records between them.
 pub(crate) const DAMAGED_RANGES_MAX: usize = 1024;
-/// How long a leader waits for the first answer of a follower before it speaks again; doubled each time.
+/// How long a leader waits for a follower's first answer before it asks again. The wait doubles with each
+/// question.
 pub(crate) const RETRY_FIRST: Duration = Duration::from_millis(200);
-/// The longest it waits in between.
+/// The longest wait between two such questions.
 pub(crate) const RETRY_MAX: Duration = Duration::from_secs(5);
-/// Sent and not confirmed for so long, something is taken for lost, and the follower asked anew where it is.
+/// If a follower confirms nothing for this long, the leader takes what it sent for lost and asks the follower
+/// again where its log ends.
 pub(crate) const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a new high watermark waits for an append to travel with, before it is sent alone.
+/// How long a new high watermark waits for an append that can carry it. After that the leader sends it alone.
 pub(crate) const NOTICE_DELAY: Duration = Duration::from_millis(5);
-/// Most appends to one follower that are not confirmed.
+/// The most unconfirmed appends to one follower.
 const PUSHES_MAX: usize = 256;
 
-/// What a leader knows of the end of a follower's log.
+/// Whether the leader knows where the follower's log fits into its own.
 #[derive(Debug)]
 enum Agreement {
-    /// Nothing, in this leadership; it is asked again at `retry_at`, and then after `wait`.
+    /// Not known yet in this leadership. The leader asks again at `retry_at`, and then waits for `wait`.
     Sought { retry_at: Duration, wait: Duration },
-    /// It lies inside the leader's log; the follower gets what comes from `next` on.
+    /// The follower's log is the beginning of the leader's log. The leader sends the records from `next` on.
     Inside { next: Offset },
 }
 
-/// One follower.
+/// One follower, as its leader knows it.
 #[derive(Debug)]
 pub(crate) struct FollowerProgress {
     pub(crate) id: BrokerId,
-    /// The life that began when it came to keep the partition, if it came later: what it says of an earlier one counts for nothing.
+    /// The incarnation in which the broker became a replica, if it was added after the partition was created.
+    /// The leader ignores messages from earlier incarnations.
     pub(crate) joined: Option<BrokerIncarnation>,
     linked: bool,
     incarnation: Option<BrokerIncarnation>,
     agreement: Agreement,
     durable_end: Option<Offset>,
-    /// When it last said something that counts.
+    /// When the leader last accepted a message from the follower.
     heard_at: Option<Duration>,
-    /// The ends and sizes of appends that are not confirmed, ascending.
+    /// The end offset and the size of each unconfirmed append, in ascending order.
     in_flight: VecDeque<(Offset, usize)>,
     in_flight_bytes: usize,
-    /// Whether the driver is reading what goes next.
+    /// Whether the driver is reading the next records for this follower.
     reading: bool,
-    /// When something was last confirmed, or sent with nothing else on its way.
+    /// When the follower last confirmed an append, or when the leader sent one while no other was unconfirmed.
     confirmed_at: Duration,
-    /// The high watermark it was told since its log was agreed on.
+    /// The high watermark the leader last sent since the two logs were found to agree.
     told: Option<Offset>,
     notice_at: Option<Duration>,
-    /// When it was last known to have everything the leader had.
+    /// When the follower was last known to have every record of the leader.
     abreast_at: Duration,
-    /// Where the leader's log ended at one moment; who has that much was abreast then.
+    /// A moment and the end of the leader's log at that moment. A follower that reaches this end had every
+    /// record at that moment.
     mark: (Duration, Offset),
-    /// What it said cannot be read there.
+    /// The offsets that the follower reported as unreadable.
     damaged: Damage,
-    /// What of that the leader can read.
+    /// The part of `damaged` that the leader can read.
     lacks: Damage,
-    /// When it last said that it lacks something, or was asked whether it still does; `None` where it has got that back.
+    /// When the follower last reported damage, or when the leader last asked whether the damage is still there.
+    /// `None` if nothing is missing.
     damaged_at: Option<Duration>,
-    /// Whether it said that it has no room for more.
+    /// Whether the follower reported that its disk is full.
     full: bool,
 }
 
 impl FollowerProgress {
-    /// One that has not been heard of.
+    /// A follower that has not sent a message yet.
     pub(crate) fn new(id: BrokerId, joined: Option<BrokerIncarnation>, linked: bool, elapsed: Duration) -> Self {
         Self {
             id,
@@ -90,44 +97,47 @@ impl FollowerProgress {
         }
     }
 
-    /// The end of what it has on stable storage, inside the leader's log; `None` when that is not known.
+    /// The end of the follower's records on stable storage, limited to the leader's log. `None` while it is
+    /// unknown.
     pub(crate) fn durable_end(&self) -> Option<Offset> {
         self.durable_end
     }
 
-    /// The life it was heard in.
+    /// The follower's incarnation, as its last accepted message gave it.
     pub(crate) fn incarnation(&self) -> Option<BrokerIncarnation> {
         self.incarnation
     }
 
-    /// When it last said something that counts; `None` = not in this leadership.
+    /// When the leader last accepted a message from the follower. `None` if it has accepted none in this
+    /// leadership.
     pub(crate) fn heard_at(&self) -> Option<Duration> {
         self.heard_at
     }
 
-    /// Whether there is a link to it.
+    /// Whether there is a connection to the follower.
     pub(crate) fn is_linked(&self) -> bool {
         self.linked
     }
 
-    /// Whether it said that what it had is damaged, and has not got it back. What the leader cannot read either does not count: it has as
-    /// much as there is.
+    /// Whether the follower has damaged records that the leader can still read and that are not repaired yet.
+    /// Records that the leader cannot read either do not count, because the leader cannot repair them.
     pub(crate) fn is_damaged(&self) -> bool {
         !self.lacks.is_empty()
     }
 
-    /// What it said cannot be read there, though the leader can.
+    /// The offsets that the follower cannot read and the leader can.
     pub(crate) fn lacks(&self) -> &Damage {
         &self.lacks
     }
 
-    /// What of this it can read, or may come to have.
+    /// The part of `offsets` that the follower can read, or may still receive.
     pub(crate) fn can_read(&self, offsets: &Damage) -> Damage {
         offsets.without(&self.damaged)
     }
 
-    /// Whether it has none of these for certain: it said just that they are damaged, or ends before them. Who cannot do its part at all,
-    /// or names damage in as many places as it may, can still have some of what it seems to lack.
+    /// Whether the follower certainly has none of the records at `offsets`: it reported them as damaged, or its
+    /// log ends before them. The answer is `false` if the report may cover readable records too. That is so if
+    /// the follower reported the most ranges allowed, or that it cannot work at all.
     pub(crate) fn has_lost(&self, offsets: &Damage) -> bool {
         let ranges = self.damaged.ranges();
         let is_exact = ranges.len() < DAMAGED_RANGES_MAX && ranges.last().is_none_or(|range| range.end < Offset::MAX);
@@ -138,27 +148,29 @@ impl FollowerProgress {
         })
     }
 
-    /// Whether it said that it has no room for more.
+    /// Whether the follower reported that its disk is full.
     pub(crate) fn is_full(&self) -> bool {
         self.full
     }
 
-    /// Whether it could lead, as far as is known: it can be reached, read and written.
+    /// Whether the follower could lead, as far as the leader knows: it is connected, its log is readable, and
+    /// it has room for more records.
     pub(crate) fn is_able(&self) -> bool {
         self.linked && self.is_inside() && !self.is_damaged() && !self.full
     }
 
-    /// Since when it has not been abreast of the leader; `None` while it is.
+    /// Since when the follower has not had every record of the leader. `None` if it has them all.
     pub(crate) fn behind_since(&self, log_end: Offset) -> Option<Duration> {
         (!self.is_abreast(log_end)).then_some(self.abreast_at)
     }
 
-    /// Whether its log is known to be the beginning of the leader's.
+    /// Whether the follower's log is known to be the beginning of the leader's log.
     pub(crate) fn is_inside(&self) -> bool {
         matches!(self.agreement, Agreement::Inside { .. })
     }
 
-    /// What it gets next; `None` while its log is not known to lie inside the leader's.
+    /// The offset from which the leader sends records next. `None` while the follower's log is not known to be
+    /// the beginning of the leader's.
     pub(crate) fn next(&self) -> Option<Offset> {
         match self.agreement {
             Agreement::Inside { next } => Some(next),
@@ -166,18 +178,19 @@ impl FollowerProgress {
         }
     }
 
-    /// Whether it may become an in-sync replica, which takes that it has everything before `needed`.
+    /// Whether the follower may join the in-sync replicas. For that it must have every record before `needed`.
     pub(crate) fn is_eligible(&self, needed: Offset) -> bool {
         self.is_able() && self.durable_end.is_some_and(|end| end >= needed)
     }
 
-    /// Whether it has not been abreast of the leader for longer than `lag_max`, or cannot be an in-sync replica at all.
+    /// Whether the follower has to leave the in-sync replicas: it has lacked records for longer than `lag_max`,
+    /// or its log is damaged, or its disk is full.
     pub(crate) fn is_lagging(&self, log_end: Offset, now: Duration, lag_max: Duration) -> bool {
         let lags = !self.is_abreast(log_end) && now.saturating_sub(self.abreast_at) > lag_max;
         self.is_damaged() || self.full || lags
     }
 
-    /// When it will be lagging, if nothing happens; `None` while it is abreast.
+    /// When the follower will count as lagging if it makes no progress. `None` while it has every record.
     pub(crate) fn lagging_at(&self, log_end: Offset, lag_max: Duration) -> Option<Duration> {
         let behind = !self.is_abreast(log_end);
         behind.then(|| self.abreast_at.saturating_add(lag_max).saturating_add(Duration::from_nanos(1)))
@@ -187,7 +200,8 @@ impl FollowerProgress {
         self.linked && self.durable_end.is_some_and(|end| end >= log_end)
     }
 
-    /// The link to it opened or closed. What was on its way when it closed may be lost.
+    /// The connection to the follower opened or closed. Appends that were unconfirmed when it closed may be
+    /// lost.
     pub(crate) fn on_link(&mut self, up: bool, log_end: Offset, now: Duration) {
         if self.is_abreast(log_end) {
             self.abreast_at = now;
@@ -196,7 +210,7 @@ impl FollowerProgress {
         self.seek(now);
     }
 
-    /// Its log has to be agreed on anew.
+    /// Starts over: the leader has to ask the follower where its log ends.
     pub(crate) fn seek(&mut self, now: Duration) {
         self.agreement = Agreement::Sought { retry_at: now, wait: RETRY_FIRST };
         self.forget_in_flight();
@@ -204,7 +218,7 @@ impl FollowerProgress {
         self.notice_at = None;
     }
 
-    /// Whether it is to be asked where it is, at `now`. Counts as asked then.
+    /// Whether the leader has to ask the follower now where its log ends. If so, the question counts as asked.
     pub(crate) fn is_to_be_asked(&mut self, now: Duration) -> bool {
         if !self.linked {
             return false;
@@ -212,7 +226,7 @@ impl FollowerProgress {
         if self.is_inside() && !self.in_flight.is_empty() && now >= self.confirmed_at.saturating_add(CONFIRM_TIMEOUT) {
             self.seek(now);
         }
-        // That it has everything again may have got lost.
+        // The follower's report that its damage is repaired may have been lost.
         if self.is_inside() && self.ask_after_damage_at().is_some_and(|at| now >= at) {
             self.damaged_at = Some(now);
             return true;
@@ -227,7 +241,7 @@ impl FollowerProgress {
         }
     }
 
-    /// When something has to be said to it though nothing happens; `None` = never.
+    /// When the leader has to send this follower a message even if no event happens. `None` if it never has to.
     pub(crate) fn speak_at(&self) -> Option<Duration> {
         if !self.linked {
             return None;
@@ -246,7 +260,8 @@ impl FollowerProgress {
         self.damaged_at.map(|at| at.saturating_add(RETRY_MAX))
     }
 
-    /// Whether a message of this life of it counts; a later one than known makes everything known before void.
+    /// Whether a message from this incarnation of the follower counts. A newer incarnation than the known one
+    /// voids everything known about the follower.
     pub(crate) fn admit(&mut self, incarnation: BrokerIncarnation, now: Duration) -> bool {
         if self.joined.is_some_and(|joined| incarnation < joined) {
             return false;
@@ -266,7 +281,8 @@ impl FollowerProgress {
         true
     }
 
-    /// Its log ends at `end`, inside the leader's: it gets what comes after.
+    /// The follower's log ends at `end` and is the beginning of the leader's log. The follower gets the records
+    /// after `end`.
     pub(crate) fn agree(&mut self, end: Offset, now: Duration) {
         self.agreement = Agreement::Inside { next: end };
         self.forget_in_flight();
@@ -277,7 +293,7 @@ impl FollowerProgress {
         self.notice_at = None;
     }
 
-    /// It has everything before `end`, where the leader's log ends at `log_end`.
+    /// The follower has every record before `end` on stable storage. The leader's log ends at `log_end`.
     pub(crate) fn confirm(&mut self, end: Offset, log_end: Offset, now: Duration) {
         let end = self.durable_end.map_or(end, |before| before.max(end)).min(log_end);
         self.durable_end = Some(end);
@@ -295,34 +311,38 @@ impl FollowerProgress {
         }
     }
 
-    /// The leader's log grows from `log_end` on.
+    /// The leader's log, which ended at `log_end`, has grown.
     pub(crate) fn on_appended(&mut self, log_end: Offset, now: Duration) {
         if self.is_abreast(log_end) {
             self.abreast_at = now;
         }
     }
 
-    /// It has no room for more, and gets nothing until it says that it has. In case that gets lost it is asked, seldom.
+    /// The follower's disk is full. It gets no records until it reports that there is room. That report may be
+    /// lost, so the leader asks from time to time.
     pub(crate) fn set_full(&mut self, now: Duration) {
         self.seek(now);
         self.agreement = Agreement::Sought { retry_at: now.saturating_add(RETRY_MAX), wait: RETRY_MAX };
         self.full = true;
     }
 
-    /// It said that just this cannot be read there, while the leader cannot read `unreadable`.
+    /// Replaces the set of offsets that the follower cannot read. `unreadable` is what the leader itself cannot
+    /// read.
     pub(crate) fn set_damaged(&mut self, damaged: Damage, unreadable: &Damage, now: Duration) {
         self.damaged = damaged;
         self.damaged_at = None;
         self.compare_damage(unreadable, now);
     }
 
-    /// The leader cannot read `unreadable`, which nobody can get from it.
+    /// Recomputes what the follower lacks. The leader cannot read `unreadable` either, so no follower can get
+    /// those records from it.
     pub(crate) fn compare_damage(&mut self, unreadable: &Damage, now: Duration) {
         self.lacks = self.damaged.without(unreadable);
         self.damaged_at = self.damaged_at.or(Some(now)).filter(|_| !self.lacks.is_empty());
     }
 
-    /// From where and how much is to be read for it now; `None` = nothing. Counts as being read then.
+    /// The start and the number of bytes to read for this follower now. `None` if there is nothing to send. The
+    /// read counts as started.
     pub(crate) fn start_push(&mut self, log_end: Offset, window_bytes: usize) -> Option<(Offset, usize)> {
         let next = self.next()?;
         let room = window_bytes.saturating_sub(self.in_flight_bytes);
@@ -333,14 +353,14 @@ impl FollowerProgress {
         Some((next, room))
     }
 
-    /// What was to be read was sent, together with this high watermark.
+    /// The driver has read the records up to `end` and sent them together with this high watermark.
     pub(crate) fn on_pushed(&mut self, end: Offset, bytes: usize, high_watermark: Offset, now: Duration) {
         if !std::mem::take(&mut self.reading) {
             return;
         }
         let Agreement::Inside { next } = &mut self.agreement else { return };
         if bytes == 0 || end <= *next {
-            // The leader cannot read it: nothing is gained by trying again at once.
+            // The leader cannot read these records, so trying again at once would not help.
             self.agreement = Agreement::Sought { retry_at: now.saturating_add(RETRY_MAX), wait: RETRY_MAX };
             return;
         }
@@ -353,13 +373,14 @@ impl FollowerProgress {
         self.on_told(high_watermark);
     }
 
-    /// It was told this high watermark, together with what was appended.
+    /// The follower was sent this high watermark.
     fn on_told(&mut self, high_watermark: Offset) {
         self.told = Some(high_watermark);
         self.notice_at = None;
     }
 
-    /// It was told this high watermark alone, and confirms that like an append without bytes.
+    /// The leader has sent this high watermark without records. The follower confirms it like an append of zero
+    /// bytes.
     pub(crate) fn on_noticed(&mut self, high_watermark: Offset, now: Duration) {
         self.on_told(high_watermark);
         let Some(next) = self.next() else { return };
@@ -369,19 +390,21 @@ impl FollowerProgress {
         self.in_flight.push_back((next, 0));
     }
 
-    /// Whether it does not know yet that its log is agreed on, and no append is going to tell it.
+    /// Whether the follower still has to learn that its log agrees with the leader's, and no append is about to
+    /// tell it.
     pub(crate) fn is_to_be_greeted(&self, log_end: Offset) -> bool {
         self.linked && self.told.is_none() && self.next().is_some_and(|next| next >= log_end)
     }
 
-    /// There is a high watermark it may not know: it is told at the latest in a moment.
+    /// The follower may not know this high watermark. Plans to send it alone, [`NOTICE_DELAY`] from now, unless
+    /// an append carries it before.
     pub(crate) fn plan_notice(&mut self, high_watermark: Offset, now: Duration) {
         if self.is_inside() && self.told < Some(high_watermark) && self.notice_at.is_none() {
             self.notice_at = Some(now.saturating_add(NOTICE_DELAY));
         }
     }
 
-    /// Whether it is to be told the high watermark now, alone.
+    /// Whether the leader has to send the high watermark alone now.
     pub(crate) fn is_notice_due(&self, now: Duration) -> bool {
         self.linked && self.is_inside() && self.notice_at.is_some_and(|at| now >= at)
     }
@@ -391,7 +414,7 @@ impl FollowerProgress {
         self.in_flight_bytes = 0;
     }
 
-    /// Gives memory back that a burst left behind.
+    /// Releases memory that a burst of appends has left allocated.
     pub(crate) fn shrink(&mut self) {
         self.in_flight.shrink_to_fit();
     }

@@ -1,17 +1,20 @@
-//! What is committed. Owns the arithmetic over durable ends and that the result never goes back; never who reported them.
+//! Computes which records are committed from the durable ends of the replicas, and makes sure that the high
+//! watermark never goes back.
 
 use liftbridge_types::{BrokerId, Offset};
 
-/// How far each replica has the log on stable storage.
+/// The durable end of each replica's log.
 pub(crate) trait DurableEnds {
-    /// The end of what `replica` has; `None` when it has not said so in this leadership.
+    /// The end of the records that `replica` has on stable storage. `None` if it has not reported one in this
+    /// leadership.
     fn durable_end(&self, replica: &BrokerId) -> Option<Offset>;
 }
 
-/// The end of what is committed: the smallest durable end over the agreed in-sync replicas, and over the proposed ones too
-/// while a change is in flight, because either set may elect the next leader.
+/// The end of the committed records: the smallest durable end of the agreed in-sync replicas. While a change of them
+/// is proposed, the proposed replicas count too, because either set may elect the next leader.
 ///
-/// `None` while one of them has not reported, or fewer are agreed than `minimum`: then nothing new is committed.
+/// `None` if one of these replicas has not reported, or if fewer than `minimum` are agreed. Then no new record is
+/// committed.
 ///
 /// | agreed | proposed | ends          | minimum | committed |
 /// |--------|----------|---------------|---------|-----------|
@@ -31,24 +34,24 @@ pub(crate) fn committed_end(
     agreed.iter().chain(proposed).map(|replica| ends.durable_end(replica)).min().flatten()
 }
 
-/// The end of what is committed, as far as this leader has said so.
+/// The end of the committed records, as far as this leader has announced it.
 ///
-/// Invariant: it never goes back, whatever is reported.
+/// Invariant: it never goes back, whatever the replicas report.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HighWatermark(Offset);
 
 impl HighWatermark {
-    /// Begins at what is known to be committed.
+    /// Starts at the end of the records that are known to be committed.
     pub(crate) fn new(end: Offset) -> Self {
         Self(end)
     }
 
-    /// Where it is.
+    /// The high watermark.
     pub(crate) fn end(self) -> Offset {
         self.0
     }
 
-    /// Moves it to `committed`; says whether that was forward.
+    /// Moves the high watermark to `committed`. Returns whether it advanced.
     pub(crate) fn advance(&mut self, committed: Offset) -> bool {
         let forward = committed > self.0;
         self.0 = self.0.max(committed);

@@ -1,5 +1,5 @@
-//! Which replicas decide and how far each is. Owns the agreed set, the sets that are proposed and the followers' progress;
-//! never what follows from them.
+//! The replicas of a partition as its leader sees them: the agreed in-sync set, the proposed sets, and the
+//! progress of each follower.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,21 +10,22 @@ use crate::assignment::{Assignment, BrokerLife};
 use crate::follower_progress::FollowerProgress;
 use crate::high_watermark::{DurableEnds, committed_end};
 
-/// Sets the controller was asked for and that may yet be agreed on: all follow the same version of the partition, so at most one
-/// of them ever is.
+/// In-sync sets that the leader proposed and the controller may still agree to. All of them follow the same
+/// version of the partition, so the controller agrees to one of them at most.
 #[derive(Debug)]
 pub(crate) struct Proposed {
-    /// Everybody in any of them.
+    /// Every replica that is in any of the proposed sets.
     union: Vec<BrokerId>,
-    /// How many were asked for and not refused.
+    /// The number of proposals that the controller has not refused.
     unanswered: u32,
-    /// When to ask again.
+    /// When to ask the controller again.
     pub(crate) retry_at: Duration,
 }
 
 /// The replicas of a partition as its leader sees them.
 ///
-/// Invariant: a replica's durable end never goes back within one leadership and one life of it; a late report changes nothing.
+/// Invariant: within one leadership and one incarnation of a replica, its durable end never goes back. Reports
+/// that arrive late change nothing.
 #[derive(Debug)]
 pub(crate) struct InSyncReplicas {
     me: BrokerLife,
@@ -32,12 +33,12 @@ pub(crate) struct InSyncReplicas {
     assignment: Assignment,
     proposed: Option<Proposed>,
     followers: Vec<FollowerProgress>,
-    /// Who can be reached. Whoever is to follow later may be reachable before.
+    /// The brokers that can be reached. The driver may report a connection before the broker becomes a replica.
     linked: BTreeSet<BrokerId>,
 }
 
 impl InSyncReplicas {
-    /// The assigned replicas, of which only `me` has reported.
+    /// The assigned replicas. Only the durable end of `me` is known yet.
     pub(crate) fn new(me: BrokerLife, assignment: Assignment, durable_end: Offset, elapsed: Duration) -> Self {
         let mut replicas =
             Self { me, durable_end, assignment, proposed: None, followers: Vec::new(), linked: BTreeSet::new() };
@@ -45,7 +46,7 @@ impl InSyncReplicas {
         replicas
     }
 
-    /// What was agreed.
+    /// The agreed state of the partition.
     pub(crate) fn assignment(&self) -> &Assignment {
         &self.assignment
     }
@@ -65,17 +66,17 @@ impl InSyncReplicas {
         &mut self.followers
     }
 
-    /// The follower with this id. A broker that does not keep the partition is none.
+    /// The follower with this id. `None` if the broker does not keep the partition.
     pub(crate) fn follower_mut(&mut self, id: &BrokerId) -> Option<&mut FollowerProgress> {
         self.followers.iter_mut().find(|follower| follower.id == *id)
     }
 
-    /// The end of what this replica itself has on stable storage.
+    /// The end of this replica's own records on stable storage.
     pub(crate) fn own_durable_end(&self) -> Offset {
         self.durable_end
     }
 
-    /// The link to a broker opened or closed, whether or not it keeps the partition.
+    /// The connection to a broker opened or closed. The broker need not be a replica of the partition.
     pub(crate) fn set_link(&mut self, to: &BrokerId, up: bool, log_end: Offset, elapsed: Duration) {
         if up {
             self.linked.insert(to.clone());
@@ -87,13 +88,13 @@ impl InSyncReplicas {
         }
     }
 
-    /// How far this replica itself is.
+    /// This replica has every record before `end` on its own stable storage.
     pub(crate) fn report_own(&mut self, end: Offset) {
         self.durable_end = self.durable_end.max(end);
     }
 
-    /// Another version of the partition is agreed on, under the same leader; says whether it is news. What was proposed against
-    /// the version before can never be agreed on any more.
+    /// The controller agreed on a version of the partition within the same leadership. Returns whether the
+    /// leader accepted it. A newer version makes every proposal against the earlier one invalid.
     pub(crate) fn agree(&mut self, assignment: Assignment, elapsed: Duration) -> bool {
         if assignment.epoch < self.assignment.epoch || assignment.leader_epoch != self.assignment.leader_epoch {
             return false;
@@ -106,12 +107,12 @@ impl InSyncReplicas {
         true
     }
 
-    /// Sets that may yet be agreed on.
+    /// The proposed sets that the controller may still agree to.
     pub(crate) fn proposed(&self) -> Option<&Proposed> {
         self.proposed.as_ref()
     }
 
-    /// A set is asked for.
+    /// The leader asks the controller for this set.
     pub(crate) fn propose(&mut self, in_sync: &[BrokerLife], retry_at: Duration) {
         let proposed = self.proposed.get_or_insert(Proposed { union: Vec::new(), unanswered: 0, retry_at });
         proposed.unanswered = proposed.unanswered.saturating_add(1);
@@ -123,8 +124,8 @@ impl InSyncReplicas {
         }
     }
 
-    /// A set that was asked for is certain not to come. Others, unanswered, may. Asking again waits all the same: what refused it
-    /// may last.
+    /// The controller has refused one of the proposed sets for good. It may still agree to others that it has
+    /// not answered. The leader waits before it asks again, because the reason for the refusal may persist.
     pub(crate) fn refuse(&mut self, epoch: PartitionEpoch) {
         if epoch == self.assignment.epoch
             && let Some(proposed) = &mut self.proposed
@@ -136,22 +137,24 @@ impl InSyncReplicas {
         }
     }
 
-    /// Everybody in a change that is asked for and not answered.
+    /// Every replica in a proposed set that the controller has not answered.
     pub(crate) fn proposed_ids(&self) -> &[BrokerId] {
         self.proposed.as_ref().map_or(&[][..], |proposed| &proposed.union)
     }
 
-    /// Whether a change that is asked for, and not answered, has `id` in it.
+    /// Whether `id` is in a proposed set that the controller has not answered.
     pub(crate) fn is_proposed(&self, id: &BrokerId) -> bool {
         self.proposed_ids().contains(id)
     }
 
-    /// The end of what all who decide have; `None` while that is not known or they are too few.
+    /// The end of the records that every deciding replica has. `None` while one of them has not reported, or
+    /// while they are too few.
     pub(crate) fn committed_end(&self) -> Option<Offset> {
         committed_end(&self.assignment.in_sync, self.proposed_ids(), self.assignment.minimum_to_commit(), self)
     }
 
-    /// The life in which `id` would be an in-sync replica: the one its progress is known of, or the one that is agreed on.
+    /// The incarnation in which `id` would become an in-sync replica: the one that its progress was reported
+    /// in, or else the agreed one.
     pub(crate) fn life_of(&self, id: &BrokerId) -> BrokerLife {
         let registered = self.assignment.replicas.iter().find(|life| life.id == *id);
         let agreed = registered.map_or(BrokerIncarnation::default(), |life| life.incarnation);

@@ -1,4 +1,5 @@
-//! The leader's part. Owns what is let into the log, what counts as committed and who is told when; never the log itself.
+//! The leader of a partition. It decides which messages go into the log, which records are committed, and when
+//! to tell publishers and followers. The driver writes the log.
 
 mod comparing;
 mod explain;
@@ -21,16 +22,16 @@ use crate::high_watermark::HighWatermark;
 use crate::in_sync_replicas::InSyncReplicas;
 use crate::pending_acks::{PendingAck, PendingAcks};
 
-/// Where a log stands when its leader or follower begins.
+/// The state of a log when its leader or follower begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogState {
-    /// The end of what is known to be committed.
+    /// The end of the records that are known to be committed.
     pub high_watermark: Offset,
-    /// The end of what is on this replica's stable storage.
+    /// The end of the records on this replica's stable storage.
     pub durable_end: Offset,
-    /// Which leaderships wrote it, and where it starts and ends.
+    /// The leader epochs in the log, and where the log starts and ends.
     pub history: History,
-    /// What of it cannot be read.
+    /// The offsets that cannot be read.
     pub damaged: Damage,
 }
 
@@ -42,16 +43,17 @@ impl LogState {
     }
 }
 
-/// How a leader behaves.
+/// The settings of a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderOptions {
-    /// Whether publishes are refused.
+    /// Whether the partition refuses publishes.
     pub readonly: bool,
-    /// How long an in-sync replica may go without being abreast of the leader (`replica.max.lag.time`).
+    /// How long an in-sync replica may lack some of the leader's records (`replica.max.lag.time`).
     pub lag_max: Duration,
-    /// Most bytes that are on their way to one follower and not confirmed, give or take one batch.
+    /// The most unconfirmed bytes on their way to one follower. One batch may exceed the limit.
     pub window_bytes: usize,
-    /// Whether the partition is older than this life of the broker, so that somebody may have put older files in place before.
+    /// Whether the partition existed before this broker process started. If so, an operator may have replaced
+    /// its files with older ones in between.
     pub may_be_set_back: bool,
 }
 
@@ -65,29 +67,31 @@ impl Default for LeaderOptions {
 /// The leader of one partition.
 ///
 /// Invariants:
-/// - The high watermark never goes back, and never passes a durable end of an in-sync replica, agreed or proposed.
-/// - Every proposal is answered exactly once, unless the leader is dropped before.
-/// - No publisher under `ALL` is acknowledged before the high watermark has passed its record.
-/// - Of a follower only that counts as durable which its leader has compared with its own log in this leadership.
+/// - The high watermark never goes back. It never passes the durable end of an in-sync replica, agreed or
+///   proposed.
+/// - The leader answers every proposal exactly once, unless it is dropped before.
+/// - It acknowledges a proposal under `ALL` only after the high watermark has passed its records.
+/// - A follower's records count as durable only after the leader has compared the follower's log with its own
+///   in this leadership.
 #[derive(Debug)]
 pub struct Leader {
     leading: bool,
-    /// Whether the controller may have given the lead to another broker.
+    /// Whether the controller may have elected another leader.
     lapsed: bool,
-    /// Whether somebody said that there is a later leadership.
+    /// Whether another broker reported a later leadership.
     superseded: bool,
-    /// Set until it is known that no other replica has more.
+    /// Set until the leader knows that no other replica has more records.
     comparing: Option<Comparing>,
     options: LeaderOptions,
     /// The driver's time.
     elapsed: Duration,
-    /// What is written; the batch being built begins at its end.
+    /// The epochs and the end of the written log. The batch being built begins at that end.
     history: History,
-    /// What of it cannot be read here.
+    /// The records that cannot be read here.
     damaged: Damage,
-    /// Where the log ended when this leadership began: everything committed before lies below.
+    /// The end of the log when this leadership began. Everything committed earlier lies before it.
     began_at: Offset,
-    /// Who is in the batch being built, in offset order.
+    /// The proposals in the batch being built, in offset order.
     batch: Vec<LetIn>,
     replicas: InSyncReplicas,
     high_watermark: HighWatermark,
@@ -99,13 +103,13 @@ pub struct Leader {
 struct LetIn {
     id: ProposalId,
     ack_policy: AckPolicy,
-    /// Messages in the batch up to its last.
+    /// The number of messages in the batch up to the last message of this proposal.
     messages_end: u64,
 }
 
 impl Leader {
-    /// Takes the lead of a log. Links to followers are down until the driver says otherwise; `elapsed` is what it would say in
-    /// an [`Event::Tick`].
+    /// Takes the lead of a log. All connections to followers count as closed until the driver reports them
+    /// open. `elapsed` is the driver's time, as in [`Event::Tick`].
     pub fn new(
         me: BrokerLife,
         assignment: Assignment,
@@ -138,53 +142,68 @@ impl Leader {
         leader
     }
 
-    /// Which leadership this is; every batch carries it.
+    /// The epoch of this leadership. Every batch carries it.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.replicas.assignment().leader_epoch
     }
 
-    /// The broker that leads.
+    /// The id of this broker, which leads.
     pub fn id(&self) -> &BrokerId {
         &self.replicas.me().id
     }
 
-    /// What is agreed about the partition.
+    /// The agreed state of the partition.
     pub fn assignment(&self) -> &Assignment {
         self.replicas.assignment()
     }
 
-    /// Whether there are followers. Without, nothing depends on the time.
+    /// Whether there are followers. Without followers, the leader does not need the time.
     pub fn is_replicated(&self) -> bool {
         !self.replicas.followers().is_empty()
     }
 
-    /// The end of what is committed.
+    /// The end of the committed records.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark.end()
     }
 
-    /// The end of what is written.
+    /// The end of the written log.
     pub fn log_end(&self) -> Offset {
         self.history.end()
     }
 
-    /// What the leader was told that cannot be read here.
+    /// How many followers have confirmed the record at `offset`.
+    pub fn followers_with(&self, offset: Offset) -> usize {
+        let has_it = |follower: &&FollowerProgress| follower.durable_end().is_some_and(|end| end > offset);
+        self.replicas.followers().iter().filter(has_it).count()
+    }
+
+    /// Whether the driver has reported the record at `offset` as durable here.
+    pub fn is_durable_here(&self, offset: Offset) -> bool {
+        self.replicas.own_durable_end() > offset
+    }
+
+    /// The records that cannot be read here, as the driver reported them.
     pub fn unreadable(&self) -> &Damage {
         &self.damaged
     }
 
-    /// Who might lead instead, as far as is known here: the in-sync follower that has most of those that can be reached, read
-    /// and written; the earlier replica where that is equal. Where none is, an eligible one.
+    /// The replica that could best take over the lead, as far as this leader knows. Candidates are connected,
+    /// undamaged and have room on their disks. The in-sync replica with the most records comes first; of
+    /// equals, the one that is earlier in the assignment. Without an in-sync candidate, it is an eligible
+    /// replica.
     pub fn successor(&self) -> Option<&BrokerId> {
         self.ablest(|_| true)
     }
 
-    /// The same among those that can read something of what is `damaged` here, and everything that is not.
+    /// Like [`Self::successor`], but only among replicas that can read some of the records that are `damaged`
+    /// here.
     pub fn healthier(&self, damaged: &Damage) -> Option<&BrokerId> {
         self.ablest(|follower| !follower.can_read(damaged).is_empty())
     }
 
-    /// Whether no other replica can read any of these offsets, or will: each has said so, or ends before them.
+    /// Whether no other replica can read any of these offsets, now or later: each has reported them as damaged,
+    /// or its log ends before them.
     pub fn is_lost(&self, offsets: &Damage) -> bool {
         self.replicas.followers().iter().all(|follower| follower.has_lost(offsets))
     }
@@ -197,11 +216,12 @@ impl Leader {
     fn ablest_of(&self, some: &[BrokerId], is_it: impl Fn(&FollowerProgress) -> bool) -> Option<&BrokerId> {
         let followers = self.replicas.followers().iter();
         let able = followers.filter(|follower| some.contains(&follower.id) && follower.is_able() && is_it(follower));
-        // Of equals `max_by_key` takes the last.
+        // Of equal followers `max_by_key` takes the last, so the reversed order yields the earliest.
         able.rev().max_by_key(|follower| follower.durable_end()).map(|follower| &follower.id)
     }
 
-    /// Takes in one event at time `now` and pushes what follows from it, in the order it is to be carried out.
+    /// Handles one event at time `now` and appends the resulting effects, in the order in which the driver has
+    /// to carry them out.
     pub fn step(&mut self, now: Timestamp, event: Event, effects: &mut Vec<Effect>) {
         match event {
             Event::Proposed(proposal) => self.on_proposed(proposal, effects),
@@ -237,14 +257,15 @@ impl Leader {
         }
     }
 
-    /// Gives memory back that a burst left behind.
+    /// Releases memory that a burst has left allocated.
     pub fn shrink(&mut self) {
         self.batch.shrink_to_fit();
         self.pending.shrink();
         self.replicas.followers_mut().iter_mut().for_each(FollowerProgress::shrink);
     }
 
-    /// Whether it can be sure that nobody else leads, or should.
+    /// Whether this broker can be sure that it is the only leader, and that no other replica should lead
+    /// instead.
     fn is_sure(&self) -> bool {
         !self.lapsed && !self.superseded && !self.is_comparing()
     }
@@ -261,12 +282,12 @@ impl Leader {
         }
     }
 
-    /// How many messages the batch being built has.
+    /// The number of messages in the batch being built.
     fn batch_messages(&self) -> u64 {
         self.batch.last().map_or(0, |last| last.messages_end)
     }
 
-    /// Why the proposal cannot be let in; `None` when it can.
+    /// Why the leader refuses the proposal. `None` if it accepts it.
     fn refusal(&self, proposal: &Proposal) -> Option<Refusal> {
         if !self.leading {
             return Some(Refusal::Resigned);
@@ -283,7 +304,8 @@ impl Leader {
         }
         let assignment = self.replicas.assignment();
         let (in_sync_count, minimum) = (assignment.in_sync.len(), assignment.minimum_for_all());
-        // Waiting for a commit that cannot happen would only hold what the publisher was admitted with.
+        // These messages could not be committed now. Waiting for that would only hold back the resources the
+        // publisher was admitted with.
         (proposal.ack_policy == AckPolicy::All && in_sync_count < minimum)
             .then_some(Refusal::TooFewInSync { in_sync_count, minimum })
     }
@@ -322,7 +344,8 @@ impl Leader {
             return;
         }
         let Some(committed) = self.replicas.committed_end() else { return };
-        // A follower may know more than this leader only by a fault; what this log does not hold is not committed here.
+        // A follower can only be ahead of this leader because of a fault. Records that are not in this log are
+        // not committed here.
         if !self.high_watermark.advance(committed.min(self.log_end())) {
             return;
         }

@@ -1,16 +1,19 @@
-//! The partition protocol as a pure state machine: who may append, what is committed, who is told.
+//! The partition protocol as a pure state machine. It decides which broker may append, which records are committed,
+//! and which publishers, subscribers and replicas to tell.
 //!
-//! A [`Leader`] takes one [`Event`] at a time and pushes the [`Effect`]s that follow from it, in the order they are to be
-//! carried out. This crate owns those decisions. It never touches a file, a clock, a network or a thread, and it never sees a
-//! message: a publish is a [`Proposal`], known by an id that means something to the driver only.
+//! A [`Leader`] handles one [`Event`] at a time and returns the resulting [`Effect`]s in the order in which the
+//! driver has to carry them out. This crate never touches a file, a clock, a network or a thread. It never sees a
+//! message either: a publish is a [`Proposal`], with an id that has a meaning only to the driver.
 //!
-//! A [`Follower`] does as its leader says, as far as its log allows. What the two tell each other is a [`Message`]; which of
-//! both a broker is follows from the [`Assignment`]. The protocol, with the reason for each rule, is in `docs/replication.md`.
+//! A [`Follower`] does what its leader asks, as far as its log allows. They talk to each other in [`Message`]s. The
+//! [`Assignment`] says which broker leads and which ones follow. `docs/replication.md` describes the protocol with
+//! the reason for each rule.
 //!
 //! # One publish, one replica
 //!
 //! The driver (a broker's partition) owns the log. It tells the leader what was proposed, what was written and what is
-//! durable; the leader answers which messages belong in the batch, who is acknowledged, and what subscribers may see.
+//! durable. The leader answers which messages belong in the batch, which publishers to acknowledge, and which records
+//! subscribers may see.
 //!
 //! ```
 //! use std::time::Duration;
@@ -54,10 +57,10 @@
 //! # What the driver promises
 //!
 //! - It reports [`Event::Appended`] or [`Event::AppendFailed`] for every batch, before it proposes to the next one.
-//! - It reports a durable end only when everything before it survives what its sync policy promises to survive.
-//! - It carries effects out in order: persist before you promise.
-//! - Whatever it reports about a log at the beginning of a role is on stable storage by then.
-//! - Before a batch from a leader is written, its checksums and its place in the log are verified.
+//! - It reports a durable end only when every record before it survives the crashes that the sync policy covers.
+//! - It carries effects out in order, so that records are stored before they are acknowledged.
+//! - When a role begins, everything that the driver reports about the log is already on stable storage.
+//! - A follower's driver verifies the checksums of a batch and its place in the log before it writes the batch.
 
 mod assignment;
 mod divergence;

@@ -1,8 +1,9 @@
-//! What the leader and the followers of a partition tell each other. Owns the words; never how they travel, nor which
-//! partition they are about: that is on the envelope.
+//! The messages between the leader and the followers of a partition. The envelope around a message names the
+//! partition, and the driver carries it.
 //!
-//! Any of them may be lost, doubled, late or overtaken. Nothing here relies on order: a follower takes an append only where
-//! its log ends, and an answer about its log only while that is still the log it asked about.
+//! The network may lose, duplicate, delay or reorder any message, and the protocol does not rely on their
+//! order. A follower accepts an append only at the end of its log. It accepts an answer about its log only
+//! while the log still ends where it did when the follower asked.
 
 use bytes::Bytes;
 use liftbridge_types::{BrokerIncarnation, Damage, LeaderEpoch, Offset};
@@ -12,92 +13,101 @@ use crate::divergence::LogTail;
 /// One message about one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// The leadership it was said in.
+    /// The epoch of the leadership in which the message was sent.
     pub leader_epoch: LeaderEpoch,
-    /// What is said.
+    /// The content.
     pub body: Body,
 }
 
-/// What is said.
+/// The content of a [`Message`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// Leader: I lead; say where your log stands.
+    /// Leader to follower: asks where the follower's log ends.
     Begin,
-    /// Follower: this is where my log stands.
+    /// Follower to leader: where the follower's log ends.
     Position {
-        /// Which life of the follower says so.
+        /// The follower's incarnation.
         incarnation: BrokerIncarnation,
-        /// How its log ends.
+        /// The last epoch and the end of its log.
         tail: LogTail,
-        /// The end of what it has on stable storage.
+        /// The end of its records on stable storage.
         durable_end: Offset,
-        /// What of that cannot be read, and has not been repaired.
+        /// The offsets before that end which the follower cannot read and has not repaired.
         damaged: Damage,
-        /// Whether there is no room for more: take me out of the in-sync replicas, and send nothing until I say otherwise.
+        /// Whether its disk is full. The leader then takes it out of the in-sync replicas and sends no records
+        /// until the follower reports that there is room.
         full: bool,
     },
-    /// Leader: your log does not end inside mine. This is the largest epoch of mine that is not above your last one.
+    /// Leader to follower: the follower's log is not the beginning of the leader's. Names the leader's largest
+    /// epoch that is not above the follower's last one.
     EpochEnd {
-        /// The end of the log this answers; it means nothing to any other.
+        /// The end of the follower's log that this answers. The follower ignores the answer if its log ends
+        /// elsewhere by now.
         asked: LogTail,
-        /// That epoch, `None` where there is none, and where it ends in my log.
+        /// That epoch, or `None` if the leader has none, and the offset at which the epoch ends in the leader's
+        /// log.
         answer: LogTail,
     },
-    /// Leader: what comes after your log is gone here; empty yourself and go on at `start`.
+    /// Leader to follower: the leader no longer has the records after the follower's log. The follower empties
+    /// its log and continues at `start`.
     Reset {
-        /// The end of the log this answers; it means nothing to any other.
+        /// The end of the follower's log that this answers. The follower ignores the answer if its log ends
+        /// elsewhere by now.
         asked: LogTail,
-        /// Where my log starts.
+        /// The start of the leader's log.
         start: Offset,
     },
-    /// Leader: batches that continue your log, unchanged; none, to tell the high watermark only.
+    /// Leader to follower: the next batches, exactly as the leader stores them. Without batches, the message
+    /// only carries the high watermark.
     Append {
-        /// How the log ends that they continue: the epoch of the record before them (`None` = there is none, or nobody knows it
-        /// any more) and their first offset.
+        /// What the batches have to follow: the epoch of the record before them, and their first offset. The
+        /// epoch is `None` if there is no such record, or if the leader no longer knows its epoch.
         previous: LogTail,
-        /// The end of what is committed.
+        /// The end of the committed records.
         high_watermark: Offset,
-        /// One after the other, each as it stands in the log.
+        /// The batches in order, each as it is stored in the log.
         batches: Vec<Bytes>,
     },
-    /// Follower: this much of your log is on my stable storage.
+    /// Follower to leader: how much of the leader's log is on the follower's stable storage.
     Progress {
-        /// Which life of the follower says so.
+        /// The follower's incarnation.
         incarnation: BrokerIncarnation,
-        /// The end of it.
+        /// The end of the records on stable storage.
         durable_end: Offset,
     },
-    /// Either: there is a later leadership than the one you spoke in; this message carries it.
+    /// Leader or follower: the receiver's leadership is over. The message carries the newer epoch.
     Fenced,
-    /// Follower: what I had at these offsets is damaged. If you can read any of it, take me out of the in-sync replicas, then send it
-    /// again.
+    /// Follower to leader: records that were on its stable storage are damaged. If the leader can read any of
+    /// them, it takes the follower out of the in-sync replicas and then sends those records again.
     Damaged {
-        /// Which life of the follower says so.
+        /// The follower's incarnation.
         incarnation: BrokerIncarnation,
-        /// The offsets that cannot be read; none, where I cannot do my part at all, and need not be waited for.
+        /// The offsets that the follower cannot read. Empty if the follower cannot work at all; the leader then
+        /// does not wait for it.
         damaged: Damage,
     },
-    /// Leader: my log begins at `start`. What you found damaged before that need not be had.
+    /// Leader to follower: the leader's log begins at `start`. Damaged records before that need no repair.
     Trimmed {
-        /// Where it begins.
+        /// The start of the leader's log.
         start: Offset,
     },
-    /// Leader: these batches hold offsets from `start` on that you found damaged, unchanged.
+    /// Leader to follower: batches, exactly as the leader stores them, that replace damaged records from
+    /// `start` on.
     Repair {
-        /// The first offset that was asked for.
+        /// The first damaged offset that these batches repair.
         start: Offset,
-        /// One after the other, each as it stands in the log. The first may begin earlier.
+        /// The batches in order, each as it is stored in the log. The first one may begin before `start`.
         batches: Vec<Bytes>,
     },
 }
 
 impl Message {
-    /// A message said under `leader_epoch`.
+    /// A message sent in the leadership `leader_epoch`.
     pub fn new(leader_epoch: LeaderEpoch, body: Body) -> Self {
         Self { leader_epoch, body }
     }
-    /// What a broker that knows of `leader_epoch` answers if this was said in an earlier leadership; `None` if it was not, or
-    /// wants no answer.
+    /// The answer of a broker that knows `leader_epoch` to a message from an earlier leadership. `None` if the
+    /// message is not from an earlier leadership, or needs no answer.
     pub fn answer_if_stale(&self, leader_epoch: LeaderEpoch) -> Option<Self> {
         let is_stale = self.leader_epoch < leader_epoch && self.body != Body::Fenced;
         is_stale.then(|| Self::new(leader_epoch, Body::Fenced))

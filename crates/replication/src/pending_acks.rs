@@ -1,4 +1,4 @@
-//! Who waits for a commit. Owns their order; never what commits.
+//! The publishers that wait until their messages are committed, in the order of their offsets.
 
 use std::collections::VecDeque;
 
@@ -6,16 +6,16 @@ use liftbridge_types::{Offset, Timestamp};
 
 use crate::event::ProposalId;
 
-/// A stored proposal whose publisher waits for its commit.
+/// A stored proposal whose publisher waits until it is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PendingAck {
-    /// Whom to tell.
+    /// The proposal to acknowledge.
     pub(crate) id: ProposalId,
     /// The offset of its first message.
     pub(crate) offset: Offset,
-    /// The offset after its last one.
+    /// The offset after its last message.
     pub(crate) end: Offset,
-    /// The time its first message is stored under.
+    /// The stored time of its first message.
     pub(crate) received_at: Timestamp,
 }
 
@@ -24,23 +24,23 @@ pub(crate) struct PendingAck {
 pub(crate) struct PendingAcks(VecDeque<PendingAck>);
 
 impl PendingAcks {
-    /// Another one waits, for an offset above all others.
+    /// Adds a proposal. Its offsets lie above those of all others.
     pub(crate) fn push(&mut self, ack: PendingAck) {
         debug_assert!(self.0.back().is_none_or(|last| last.end <= ack.offset), "offsets are given in order");
         self.0.push_back(ack);
     }
 
-    /// Takes the next one whose messages all lie before `committed`.
+    /// Takes the first proposal, if all its messages lie before `committed`.
     pub(crate) fn pop_committed(&mut self, committed: Offset) -> Option<PendingAck> {
         self.0.pop_front_if(|ack| ack.end <= committed)
     }
 
-    /// Takes the next one, committed or not.
+    /// Takes the first proposal, whether it is committed or not.
     pub(crate) fn pop(&mut self) -> Option<PendingAck> {
         self.0.pop_front()
     }
 
-    /// Gives memory back that a burst left behind.
+    /// Releases memory that a burst of publishes has left allocated.
     pub(crate) fn shrink(&mut self) {
         self.0.shrink_to_fit();
     }

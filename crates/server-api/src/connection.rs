@@ -1,7 +1,8 @@
-//! One accepted connection, encrypted or not, as a stream of bytes that knows who is at the other end.
+//! One accepted connection, encrypted or not, as a stream of bytes that knows the identity of the client.
 //!
-//! Owns the deadline for a client's first bytes, which is over when the server stops, and that its last ones keep nothing from it
-//! that was said before the end. It never knows which protocol they belong to.
+//! A client must send its first bytes within a deadline. The wait also ends when the server stops. At the end of a
+//! connection, the server reads and discards what the client still sends. Otherwise the client could lose data that
+//! the server has sent before.
 
 use std::fmt;
 use std::future::Future;
@@ -19,11 +20,11 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::lifetime::FAREWELL_TIME_MAX;
 
-/// A client must have said this many bytes, the length of the HTTP/2 preface, before [`OPENING_TIME_MAX`].
+/// How many bytes a client must send within [`OPENING_TIME_MAX`]. This is the length of the HTTP/2 preface.
 const OPENING_BYTES: usize = 24;
-/// How long a connection may stay without having said anything meaningful.
+/// How long a connection may stay open before the client has sent [`OPENING_BYTES`].
 const OPENING_TIME_MAX: Duration = Duration::from_secs(10);
-/// How much is thrown away at once of what a client says after the end.
+/// How many bytes are discarded at once when a client sends data after the end.
 const FAREWELL_BYTES: usize = 4096;
 
 enum Transport {
@@ -34,9 +35,9 @@ enum Transport {
 /// One accepted connection.
 pub(crate) struct Connection {
     transport: Transport,
-    /// `None` once the client has said enough; from then on its protocol watches it.
+    /// `None` once the client has sent enough bytes. From then on its protocol supervises it.
     opening: Option<Opening>,
-    /// There once everything was said to the client, which then has so long to close its end.
+    /// The time that the client has to close its end. Set once the server has sent everything.
     farewell: Option<Pin<Box<Sleep>>>,
 }
 
@@ -47,7 +48,7 @@ struct Opening {
 }
 
 impl Opening {
-    /// Fails when the client has no more time.
+    /// Returns an error when the client has run out of time, or when the server stops.
     fn poll_patience(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
         if self.stopping.as_mut().poll(context).is_ready() {
             return Poll::Ready(io::Error::new(io::ErrorKind::ConnectionAborted, "the server is stopping"));
@@ -58,12 +59,12 @@ impl Opening {
 }
 
 impl Connection {
-    /// A connection without encryption, of a server that is `stopping` some day.
+    /// A connection without encryption. `stopping` is cancelled when the server stops.
     pub(crate) fn plain(stream: TcpStream, stopping: CancellationToken) -> Self {
         Self::new(Transport::Plain(stream), stopping)
     }
 
-    /// A connection whose handshake is done.
+    /// A connection after its TLS handshake. `stopping` is cancelled when the server stops.
     pub(crate) fn encrypted(stream: TlsStream<TcpStream>, stopping: CancellationToken) -> Self {
         Self::new(Transport::Encrypted(Box::new(stream)), stopping)
     }
@@ -75,7 +76,7 @@ impl Connection {
         Self { transport, opening, farewell: None }
     }
 
-    /// Says that nothing more comes.
+    /// Tells the client that the server sends nothing more.
     fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.transport {
             Transport::Plain(stream) => Pin::new(stream).poll_shutdown(context),
@@ -83,7 +84,7 @@ impl Connection {
         }
     }
 
-    /// Reads and forgets until the client has closed its end, or its time is over.
+    /// Reads and discards data until the client has closed its end or has run out of time.
     fn poll_last_words(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let time_is_over = self.farewell.as_mut().is_none_or(|farewell| farewell.as_mut().poll(context).is_ready());
         if time_is_over {
@@ -102,13 +103,13 @@ impl Connection {
         }
     }
 
-    /// Whether the client has shown a certificate, which the handshake has checked.
+    /// Whether the client has shown a certificate. The handshake has then verified it.
     pub(crate) fn has_certificate(&self) -> bool {
         let Transport::Encrypted(stream) = &self.transport else { return false };
         stream.get_ref().1.peer_certificates().is_some_and(|chain| !chain.is_empty())
     }
 
-    /// Who is at the other end, as far as the handshake has shown.
+    /// The identity of the client, as far as the handshake has established it.
     pub(crate) fn identity(&self) -> Identity {
         let Transport::Encrypted(stream) = &self.transport else { return Identity::Anonymous };
         let (_, session) = stream.get_ref();
@@ -172,12 +173,13 @@ impl AsyncWrite for Connection {
         }
     }
 
-    /// Closed with bytes unread, a connection is reset, and what the client has not read is lost: the end of a call, say, whose
-    /// messages still come. So the client closes first.
+    /// Closes the connection after the client has closed its end. If the server closed it with unread bytes, the
+    /// operating system would reset the connection. The client would then lose data that it has not read yet, for
+    /// example the end of a call.
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         if this.opening.is_some() {
-            // Nothing was said to it.
+            // The client has sent no request yet, so it expects no answer.
             return this.poll_end(context);
         }
         if this.farewell.is_none() {

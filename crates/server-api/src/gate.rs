@@ -1,30 +1,30 @@
-//! The one way in: who asks, whether they may, and how long it took.
+//! The access check for all requests, and the measurement of their duration.
 //!
-//! Owns which action and which resource each request stands for. Nothing happens to the server's state before the gate
-//! has said yes; it never carries a request out itself.
+//! This module defines the action and the resource of each request. A request reaches the broker only after the gate
+//! has admitted it.
 
 use std::future::Future;
 
 use liftbridge_auth::{Action, Authorized, Authorizer, Denied, Identity};
 use liftbridge_broker::{
-    AlterStream, ChangeKeys, CreateStream, DeleteStream, ElectLeader, FetchAssignments, FetchCursor, JoinGroup,
-    LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject, RemoveMember, ReportCoordinator,
-    SetCursor, SetStreamReadonly, Subscribe, TrimPartition,
+    AlterStream, AppendBatches, ChangeKeys, CreateStream, DeleteStream, ElectLeader, FetchAssignments, FetchCursor,
+    JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject, RemoveMember,
+    ReportCoordinator, SetCursor, SetStreamReadonly, Subscribe, TrimPartition,
 };
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use crate::metrics;
 
-/// The resource that stands for the whole cluster in access policies.
+/// The resource that means the whole cluster in access policies.
 pub(crate) const EVERYTHING: &str = "*";
 
-/// A request that an access policy speaks about.
+/// A request that access policies cover.
 pub(crate) trait Governed {
-    /// What it does.
+    /// The action of the request.
     const ACTION: Action;
 
-    /// What it does it to.
+    /// The resource that the request acts on.
     fn resource(&self) -> &str;
 }
 
@@ -52,6 +52,7 @@ governed! {
     PauseStream: PauseStream on |request| &request.name;
     SetStreamReadonly: SetStreamReadonly on |request| &request.name;
     Publish: Publish on |request| &request.stream;
+    AppendBatches: Publish on |request| &request.stream;
     PublishToSubject: PublishToSubject on |request| &request.subject;
     Subscribe: Subscribe on |request| &request.stream;
     RemoveMember: RemoveMember on |_request| EVERYTHING;
@@ -64,24 +65,24 @@ governed! {
     ReportCoordinator: ReportConsumerGroupCoordinator on |request| request.group.as_str();
 }
 
-/// Lets requests in.
+/// Checks requests against the access policy.
 #[derive(Clone, Debug)]
 pub(crate) struct Gate {
     authorizer: Authorizer,
 }
 
 impl Gate {
-    /// A gate that asks this authorizer.
+    /// A gate that uses this authorizer.
     pub(crate) fn new(authorizer: Authorizer) -> Self {
         Self { authorizer }
     }
 
-    /// Lets a request in.
+    /// Admits a request, or refuses it.
     pub(crate) fn admit<T: Governed>(&self, identity: &Identity, request: T) -> Result<Authorized<T>, Denied> {
         self.authorizer.authorize(identity, T::ACTION, request, T::resource)
     }
 
-    /// Lets a question about `resource` in.
+    /// Admits a read of `resource`, or refuses it.
     pub(crate) fn admit_question(
         &self,
         identity: &Identity,
@@ -92,15 +93,16 @@ impl Gate {
     }
 }
 
-/// Who sent a request: what the connection it came on has established.
+/// The identity of the client that sent a request, as its connection has established it.
 pub(crate) fn identity_of<T>(request: &tonic::Request<T>) -> Identity {
     request.extensions().get::<Identity>().cloned().unwrap_or_default()
 }
 
-/// Carries a call out within its deadline and records how long it took and how it ended.
+/// Runs a call within its deadline, and records its duration and result.
 ///
-/// At the deadline the call is dropped where it waits. That is the same as a client that goes away, which every call has
-/// to bear: what was agreed on or stored by then stays so, only nobody is told.
+/// At the deadline the call's future is dropped. This is the same as a client that disconnects, and every call must
+/// handle it. Everything that was stored or committed to the metadata log by then stays so, but the client gets no
+/// answer.
 pub(crate) async fn timed<T>(
     rpc: &'static str,
     deadline: Option<Instant>,

@@ -1,12 +1,14 @@
-//! The Liftbridge API over gRPC, and beside it what people who run a cluster ask.
+//! The Liftbridge API over gRPC, and the service for administrators.
 //!
-//! Owns the calls of services `proto.API` and `liftbridge.v1.Admin`: what each reads from the wire, in which order it is checked, what it answers.
-//! It never knows how connections are made or what the broker does with a request.
+//! This module implements the calls of the services `proto.API`, `liftbridge.v1.Admin` and `liftbridge.v1.Batches`. It
+//! reads each request, checks it, passes it to the broker and writes the answer. Other modules make the connections.
 
 mod admin;
+mod append;
 mod arriving_body;
+mod batches;
 mod client_metadata;
-mod convert;
+pub(crate) mod convert;
 mod cursors;
 mod deadline;
 mod groups;
@@ -14,6 +16,8 @@ mod metadata;
 mod publish;
 mod publish_async;
 mod publish_to_subject;
+mod read;
+mod refuse;
 mod request_body;
 mod request_budget;
 mod serve;
@@ -22,8 +26,11 @@ mod status;
 mod streams;
 mod subscribe;
 mod watched_body;
+mod wire_fields;
 
 pub use convert::activity_event;
 pub(crate) use deadline::deadline;
-pub(crate) use serve::{GrpcServer, REFUSAL};
+#[cfg(test)]
+pub(crate) use refuse::REFUSED_TIME;
+pub(crate) use serve::GrpcServer;
 pub(crate) use service::ApiService;

@@ -1,13 +1,12 @@
-//! The HTTP listener: whether the process lives, whether it takes requests, what it counts.
+//! The HTTP listener, with the routes for health, readiness and metrics.
 //!
-//! Owns the routes and their bounds. It answers while the broker is still starting, so that a slow start can be told
-//! from a dead process.
+//! It answers while the broker is still starting. So a slow start can be distinguished from a dead process.
 
 mod health;
 mod metrics;
 mod under_way;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -21,7 +20,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use liftbridge_broker::Broker;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SetOnce};
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 use tracing::debug;
@@ -32,39 +31,39 @@ use crate::listener::Serve;
 use crate::metrics_page::MetricsPage;
 use under_way::UnderWay;
 
-/// What a client that is one too many is told.
+/// The answer to a client above the limit of connections.
 pub(crate) const REFUSAL: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 21\r\n\r\ntoo many connections\n";
-/// What a client is told that speaks plain HTTP where TLS is spoken.
+/// The answer to a client that uses plain HTTP where the server uses TLS.
 pub(crate) const TLS_WANTED: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-length: 38\r\n\r\nTLS is spoken here: ask with https://\n";
-/// How long a client may take to send the head of a request, and may stay connected between two.
+/// How long a client may take to send the head of a request, and how long it may stay connected between two requests.
 const HEAD_TIME_MAX: Duration = Duration::from_secs(30);
 /// How long an answer may take.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-/// Most bytes of a request's head.
+/// The largest head of a request, in bytes.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
-/// How the server's certificates are used on the HTTP listener.
+/// How the HTTP listener uses the server's certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HttpTls {
-    /// Not at all: plain HTTP.
+    /// It does not use them. Connections are plain HTTP.
     None,
-    /// Connections are encrypted, and no client needs a certificate.
+    /// Connections are encrypted. Clients need no certificate.
     Server,
-    /// Connections are encrypted, and clients without a certificate get only what tells whether the server is well. Those who ask for
-    /// that, such as Kubernetes, have no certificate to show.
+    /// Connections are encrypted. Clients without a certificate can only ask for health and readiness. The programs
+    /// that ask for that, such as Kubernetes, have no certificate to show.
     Mutual,
 }
 
-/// What the routes look at.
+/// The state that the routes use.
 #[derive(Clone, Debug)]
 pub(crate) struct HttpState {
     /// Empty while the broker is starting.
-    pub(crate) broker: Arc<OnceLock<Broker>>,
+    pub(crate) broker: Arc<SetOnce<Broker>>,
     pub(crate) lifetime: Lifetime,
     pub(crate) page: MetricsPage,
-    /// One page is made at a time.
+    /// Only one metrics page is rendered at a time.
     pub(crate) rendering: Arc<Semaphore>,
 }
 
@@ -72,12 +71,12 @@ pub(crate) struct HttpState {
 #[derive(Clone, Debug)]
 pub(crate) struct HttpServer {
     routes: Router,
-    /// What clients without a certificate get, where the others need one.
+    /// The routes for clients without a certificate, if other clients need one.
     routes_without_certificate: Option<Router>,
 }
 
 impl HttpServer {
-    /// Routes that look at `state`.
+    /// Routes that use `state`.
     pub(crate) fn new(state: HttpState, tls: HttpTls) -> Self {
         let routes = Router::new()
             .route("/health", get(health::health))
@@ -93,7 +92,7 @@ impl HttpServer {
         Self { routes: finished(routes), routes_without_certificate }
     }
 
-    /// What the client of this connection may ask for.
+    /// The routes that the client of this connection may use.
     fn routes_for(&self, connection: &Connection) -> &Router {
         let open = self.routes_without_certificate.as_ref().filter(|_| !connection.has_certificate());
         open.unwrap_or(&self.routes)

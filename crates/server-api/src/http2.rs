@@ -1,5 +1,5 @@
-//! HTTP/2 as this server speaks it, to clients and to other servers. Owns what is the same for both; never a bound, which
-//! each names where it knows why.
+//! The HTTP/2 settings of this server, for clients and other servers. The limits differ, so each user of this module
+//! defines its own.
 
 use std::future::Future;
 use std::time::Duration;
@@ -9,30 +9,31 @@ use hyper::server::conn::http2;
 use hyper_util::rt::TokioTimer;
 use tokio_util::task::TaskTracker;
 
-/// Frames larger than the protocol's 16 KiB save work on fast connections and are still small enough to be fair.
+/// The largest frame. It is larger than the protocol's default of 16 KiB, which saves work on fast connections, and
+/// still small enough to share a connection fairly.
 pub(crate) const FRAME_BYTES_MAX: u32 = 64 * 1024;
-/// The most that is taken as the head of a call.
+/// The largest header of a call.
 pub(crate) const HEADER_BYTES_MAX: u32 = 16 * 1024;
 
-/// How much one connection may hold, and how it is watched.
+/// How much memory one connection may use, and how often it is probed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Http2Bounds {
-    /// Most calls at once.
+    /// How many calls may run at the same time.
     pub(crate) streams_max: u32,
-    /// How much the other end may send on one call before it has been read here.
+    /// How much the other end may send on one call before this end has read it.
     pub(crate) stream_window_bytes: u32,
-    /// How much it may send on all calls together.
+    /// How much the other end may send on all calls together.
     pub(crate) connection_window_bytes: u32,
-    /// How much of one call waits in memory for the other end to take it.
+    /// How much data of one call may wait in memory until the other end reads it.
     pub(crate) send_buffer_bytes_max: usize,
-    /// How long a connection may be silent before it is asked whether it is there.
+    /// How long a connection may be silent before it is probed.
     pub(crate) keepalive_interval: Duration,
-    /// How long the answer may take before it is given up.
+    /// How long to wait for the answer to a probe before the connection is closed.
     pub(crate) keepalive_timeout: Duration,
 }
 
 impl Http2Bounds {
-    /// The server's end of a connection within these bounds, whose `calls` run among `tasks`.
+    /// The server's side of a connection with these limits. Its `calls` run among `tasks`.
     pub(crate) fn server(&self, tasks: &TaskTracker, calls: &TaskTracker) -> http2::Builder<CallExecutor> {
         let mut builder = http2::Builder::new(CallExecutor { tasks: tasks.clone(), calls: calls.clone() });
         builder
@@ -48,7 +49,7 @@ impl Http2Bounds {
         builder
     }
 
-    /// The client's end of connections within these bounds.
+    /// The client's side of a connection with these limits.
     pub(crate) fn client(&self, tasks: &TaskTracker) -> hyper::client::conn::http2::Builder<TrackedExecutor> {
         let mut builder = hyper::client::conn::http2::Builder::new(TrackedExecutor(tasks.clone()));
         builder
@@ -65,7 +66,7 @@ impl Http2Bounds {
     }
 }
 
-/// Runs the calls of one accepted connection where the server can wait for all, and the connection for its own.
+/// Runs the calls of one accepted connection. The server can wait for all calls, and the connection for its own.
 #[derive(Clone, Debug)]
 pub(crate) struct CallExecutor {
     tasks: TaskTracker,
@@ -81,7 +82,7 @@ where
     }
 }
 
-/// Runs what a connection made by this server needs where the server can wait for it.
+/// Runs the tasks of a connection that this server has made. The server can wait for them.
 #[derive(Clone, Debug)]
 pub(crate) struct TrackedExecutor(TaskTracker);
 

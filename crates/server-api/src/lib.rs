@@ -1,8 +1,9 @@
-//! The edges of the server: the Liftbridge API over gRPC, health and metrics over HTTP, and what servers say to each other.
+//! The network side of the server: the Liftbridge API over gRPC, health and metrics over HTTP, and the connections
+//! between servers.
 //!
-//! Owns listeners, connections, TLS, the conversion between wire and domain, and the gate every request passes. It never
-//! knows files, segments or how anything is stored or agreed on: it hands requests to the broker and answers with what
-//! the broker says.
+//! This crate has the listeners, connections, TLS, the conversion between wire and domain types, and the access check
+//! of every request. It passes requests to the broker and returns the broker's answers. The broker stores messages
+//! and commits metadata.
 
 mod connection;
 mod gate;

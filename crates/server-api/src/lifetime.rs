@@ -1,4 +1,4 @@
-//! The moments of a server's end, as what serves clients has to know them. Owns how they are told; never what is stopped.
+//! The steps in which a server stops, for the modules that serve clients.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -7,33 +7,35 @@ use hyper_util::server::graceful::GracefulConnection;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// How long the other end of a connection has for its goodbye once the server is stopping and no request is under way. One that
-/// is there needs one round trip, and learns which of its requests were never seen; one that is not says nothing.
+/// How long the server waits for the other end to close a connection, once the server is stopping and no request is
+/// running. A live client closes it within one round trip, and learns which of its requests the server has not seen.
+/// A dead client does not react.
 pub(crate) const FAREWELL_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// The life of everything that serves clients. Cheap to clone; every clone is the same life.
+/// The stop signals and the running tasks of the modules that serve clients. Cheap to clone; all clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lifetime {
-    /// Others take over from here: whoever looks for a server is to look elsewhere. Everything is still served.
+    /// The server will stop soon. Clients that look for a server should choose another one. This server still serves
+    /// everything.
     pub(crate) leaving: CancellationToken,
-    /// From now on take nothing new; finish what was begun.
+    /// Accept nothing new from now on, and finish what has started.
     pub(crate) stopping: CancellationToken,
-    /// From now on wait for nothing: publishers hear that their messages may have been stored.
+    /// Wait for nothing from now on. Publishers are told that their messages may have been stored.
     pub(crate) giving_up: CancellationToken,
-    /// From now on do nothing at all.
+    /// End everything at once.
     pub(crate) cut: CancellationToken,
-    /// Everything that runs.
+    /// All running tasks.
     pub(crate) tasks: TaskTracker,
-    /// Calls with messages whose publishers wait to hear what became of them.
+    /// Calls with publishers that wait for the outcome of their messages.
     pub(crate) publishes: TaskTracker,
 }
 
 impl Lifetime {
-    /// Serves a connection to its end: by itself; after what is under way of its `requests`, once the server is stopping; at
-    /// the cut.
+    /// Serves a connection until it ends on its own. Once the server is stopping, the connection ends after its
+    /// running `requests`. At the cut it ends at once.
     ///
     /// # Errors
-    /// What broke the connection. A cut is no error.
+    /// The error that broke the connection. A cut is not an error.
     pub(crate) async fn until_stopped<C: GracefulConnection>(
         &self,
         connection: C,
@@ -51,8 +53,9 @@ impl Lifetime {
         }
     }
 
-    /// Ends it: what has not finished by itself within `grace` is cut, after a moment for last answers. Clients publish again by themselves
-    /// when their connection breaks, and not when they hear that the message may have been stored.
+    /// Stops everything. What has not ended within `grace` is told to give up, and is cut after a short time for last
+    /// answers. This time matters: clients publish again on their own when their connection breaks, but not when they
+    /// are told that the message may have been stored.
     pub(crate) async fn end(&self, grace: Duration) {
         self.stopping.cancel();
         self.tasks.close();
@@ -65,7 +68,7 @@ impl Lifetime {
     }
 }
 
-/// Returns when no request has been under way for as long as a goodbye takes.
+/// Returns when no request has been running for [`FAREWELL_TIME_MAX`].
 async fn at_rest(requests: &TaskTracker) {
     requests.close();
     loop {
@@ -84,12 +87,12 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_still_waits_at_the_end_gets_an_answer_before_the_cut() {
+    async fn a_caller_that_still_waits_at_the_end_gets_an_answer_before_the_cut() {
         let lifetime = Lifetime::default();
         let (ending, cut) = (lifetime.giving_up.clone(), lifetime.cut.clone());
         let answered = lifetime.tasks.spawn(async move {
             ending.cancelled().await;
-            // The answer takes a moment.
+            // The answer takes a while.
             let _ = timeout(FAREWELL_TIME_MAX / 2, std::future::pending::<()>()).await;
             !cut.is_cancelled()
         });

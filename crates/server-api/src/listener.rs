@@ -1,6 +1,6 @@
-//! Accepting connections: how many, how they are encrypted, and what becomes of those that are too many.
+//! Accepts connections: it limits their number, encrypts them, and refuses those above the limit.
 //!
-//! Owns the accept loop, which never waits for a client. It never knows what is served on a connection.
+//! The accept loop never waits for a client.
 
 use std::future::Future;
 use std::io;
@@ -12,7 +12,7 @@ use metrics::counter;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::server::TlsStream;
 use tracing::{debug, warn};
 
@@ -24,62 +24,74 @@ use crate::tls::{Protocol, Tls};
 
 /// How long a TLS handshake may take.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
-/// How long accepting rests after the system could not hand out a connection, for example for want of descriptors.
+/// How long to pause after the system could not accept a connection, for example because there are no file
+/// descriptors left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
-/// How much is read of a request that came without TLS where it is wanted.
+/// How many bytes are read of a request that came without TLS where the server uses TLS.
 const PLAIN_REQUEST_BYTES: usize = 4096;
 
-/// An address that cannot be listened on.
+/// The server cannot listen on an address.
 #[derive(Debug, Error)]
 #[error("cannot listen on `{address}` for {purpose}: {error}")]
 pub struct BindError {
     /// The address.
     pub address: String,
-    /// What was to be served there.
+    /// What the server wanted to offer there.
     pub purpose: &'static str,
-    /// Why not.
+    /// The reason.
     #[source]
     pub error: io::Error,
 }
 
-/// What is served on a listener's connections.
+/// A server for the connections of a listener.
 pub(crate) trait Serve: Clone + Send + Sync + 'static {
-    /// Serves one connection to its end, or until `lifetime` says so.
+    /// Serves one connection until it ends or `lifetime` ends it.
     fn serve(&self, connection: Connection, lifetime: Lifetime) -> impl Future<Output = ()> + Send;
 
-    /// Hears that no connection with `peer` came about, because they did not agree on its encryption.
+    /// Tells the client of a connection that there are too many connections. Only for listeners with
+    /// [`ListenerConfig::refused_max`].
+    fn refuse(&self, _connection: Connection, _lifetime: Lifetime) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
+    /// Called when the TLS handshake with `peer` has failed.
     fn on_failed_handshake(&self, _peer: SocketAddr, _error: &io::Error) {}
 }
 
-/// What a listener is for and how many it lets in.
+/// The purpose of a listener and its limits.
 #[derive(Clone, Debug)]
 pub(crate) struct ListenerConfig {
     pub(crate) name: &'static str,
     pub(crate) protocol: Protocol,
     pub(crate) connections_max: usize,
-    /// What a client that is one too many is told before it is hung up on, where nothing is encrypted.
+    /// How many clients above `connections_max` may be connected at the same time while [`Serve::refuse`] tells them
+    /// that there are too many connections.
+    pub(crate) refused_max: usize,
+    /// The text for all further clients, before their connection is closed. Only for listeners without encryption.
     pub(crate) refusal: &'static [u8],
     pub(crate) tls: Option<Arc<Tls>>,
 }
 
-/// A bound address.
+/// A listener on a bound address.
 #[derive(Debug)]
 pub(crate) struct Listener {
     tcp: TcpListener,
     address: SocketAddr,
     config: ListenerConfig,
     free: Arc<Semaphore>,
+    free_to_refuse: Arc<Semaphore>,
 }
 
 impl Listener {
-    /// Binds `address`; from then on clients queue until [`Listener::run`] lets them in.
+    /// Binds `address`. From then on clients wait in the queue of the system until [`Listener::run`] accepts them.
     pub(crate) async fn bind(address: &str, config: ListenerConfig) -> Result<Self, BindError> {
         let failed = |error| BindError { address: address.to_owned(), purpose: config.name, error };
         let tcp = TcpListener::bind(address).await.map_err(failed)?;
         let address = tcp.local_addr().map_err(failed)?;
-        let free = Arc::new(Semaphore::new(config.connections_max.min(Semaphore::MAX_PERMITS)));
-        Ok(Self { tcp, address, config, free })
+        let places = |count: usize| Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS)));
+        let (free, free_to_refuse) = (places(config.connections_max), places(config.refused_max));
+        Ok(Self { tcp, address, config, free, free_to_refuse })
     }
 
     /// The address that was bound, with its real port.
@@ -87,7 +99,7 @@ impl Listener {
         self.address
     }
 
-    /// Lets connections in until the server stops.
+    /// Accepts connections until the server stops.
     pub(crate) async fn run(self, lifetime: Lifetime, server: impl Serve) {
         loop {
             let accepted = tokio::select! {
@@ -104,13 +116,23 @@ impl Listener {
         }
     }
 
+    /// Reserves a place for a connection. Returns `None` when there are too many connections, and also too many
+    /// clients that are being refused.
+    fn place(&self, peer: SocketAddr) -> Option<ConnectionSlot> {
+        if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
+            return Some(ConnectionSlot::Served(permit));
+        }
+        let name = self.config.name;
+        counter!(CONNECTIONS_REFUSED, "listener" => name, "reason" => "limit").increment(1);
+        debug!(listener = name, %peer, limit = self.config.connections_max, "too many connections");
+        Arc::clone(&self.free_to_refuse).try_acquire_owned().ok().map(ConnectionSlot::Refused)
+    }
+
     fn admit(&self, stream: TcpStream, peer: SocketAddr, lifetime: &Lifetime, server: &impl Serve) {
         let name = self.config.name;
-        let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() else {
-            counter!(CONNECTIONS_REFUSED, "listener" => name, "reason" => "limit").increment(1);
-            debug!(listener = name, %peer, limit = self.config.connections_max, "too many connections");
+        let Some(place) = self.place(peer) else {
             if self.config.tls.is_none() {
-                // Best effort: a client whose socket is full already does not get to know.
+                // Best effort: a client whose socket is full does not get this.
                 let _ = stream.try_write(self.config.refusal);
             }
             return;
@@ -121,7 +143,6 @@ impl Listener {
         let (server, tls, protocol) = (server.clone(), self.config.tls.clone(), self.config.protocol);
         let serving = lifetime.clone();
         lifetime.tasks.spawn(async move {
-            let _permit = permit;
             let stopping = serving.stopping.clone();
             let opened = match tls {
                 None => Some(Connection::plain(stream, stopping)),
@@ -135,17 +156,27 @@ impl Listener {
                     }
                 },
             };
-            if let Some(connection) = opened {
-                let _counted = Counted::connection(name);
-                server.serve(connection, serving).await;
+            let Some(connection) = opened else { return };
+            match place {
+                ConnectionSlot::Served(_permit) => {
+                    let _counted = Counted::connection(name);
+                    server.serve(connection, serving).await;
+                }
+                ConnectionSlot::Refused(_permit) => server.refuse(connection, serving).await,
             }
         });
     }
 }
 
+/// A connection's place within the limits of its listener. It is kept until the connection ends.
+enum ConnectionSlot {
+    Served(OwnedSemaphorePermit),
+    Refused(OwnedSemaphorePermit),
+}
+
 async fn handshake(stream: TcpStream, tls: &Tls, protocol: Protocol) -> io::Result<TlsStream<TcpStream>> {
     let accepting = async {
-        // The alert that TLS answers with makes no sense to a client that does not speak it.
+        // A client without TLS could not understand the TLS alert, so it gets an HTTP answer.
         if let Protocol::Http1 { .. } = protocol
             && is_plain(&stream).await?
         {
@@ -158,14 +189,15 @@ async fn handshake(stream: TcpStream, tls: &Tls, protocol: Protocol) -> io::Resu
     shaken.unwrap_or_else(|elapsed| Err(io::Error::new(io::ErrorKind::TimedOut, elapsed)))
 }
 
-/// Whether a client begins with a letter, as requests do, and not with a handshake.
+/// Whether the client's first byte is a letter, as in an HTTP request and unlike in a TLS handshake.
 async fn is_plain(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     Ok(stream.peek(&mut first).await? == 1 && first[0].is_ascii_alphabetic())
 }
 
 async fn answer_plain(mut stream: TcpStream) -> io::Result<()> {
-    // With its request unread the client would be reset, and not get the answer.
+    // Read the request first. Otherwise the system would reset the connection, and the client would not get the
+    // answer.
     let _ = stream.read(&mut [0; PLAIN_REQUEST_BYTES]).await?;
     stream.write_all(TLS_WANTED).await?;
     stream.shutdown().await

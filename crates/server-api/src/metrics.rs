@@ -1,13 +1,14 @@
-//! The metrics of the edges: their names, what they count and their labels. Nothing else names one.
+//! The names, meanings and labels of all metrics of this crate.
 
 use std::time::Duration;
 
 use metrics::{Histogram, Unit, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use tonic::Code;
 
-/// How long a request took until its answer; for a subscription until it began; for PublishAsync each message until what became
-/// of it was known. Labels: `rpc`, the name of the call; `code`, the name of the gRPC status code, for a message of PublishAsync
-/// the one Publish would have ended with.
+/// The time from a request to its answer. For a subscription, the time until it has started. For `PublishAsync`, the
+/// time from each message to its outcome; for `Append`, from each batch. Labels: `rpc` is the name of the call. `code`
+/// is the name of the gRPC status code; for a message of `PublishAsync` it is the code that `Publish` would have
+/// returned.
 pub(crate) const REQUEST_LATENCY_SECONDS: &str = "liftbridge_request_latency_seconds";
 /// The same in milliseconds.
 pub(crate) const REQUEST_LATENCY_MS: &str = "liftbridge_request_latency_ms";
@@ -15,64 +16,64 @@ pub(crate) const REQUEST_LATENCY_MS: &str = "liftbridge_request_latency_ms";
 pub(crate) const CONNECTIONS: &str = "liftbridge_connections";
 /// Connections that were turned away. Labels: `listener`; `reason`, `limit`, `handshake_failed` or `handshake_timeout`.
 pub(crate) const CONNECTIONS_REFUSED: &str = "liftbridge_connections_refused_total";
-/// PublishAsync streams that are open.
+/// Open `PublishAsync` and `Append` calls.
 pub(crate) const PUBLISH_STREAMS: &str = "liftbridge_publish_streams";
 
-/// Messages to other servers that were dropped. Label: `reason`, `down` when there is no connection, `full` when too much
-/// waits already.
+/// Messages to other servers that were dropped. Label: `reason`, which is `down` when there is no connection and
+/// `full` when too much is waiting already.
 pub(crate) const PEER_MESSAGES_DROPPED: &str = "liftbridge_peer_messages_dropped_total";
-/// Messages of other servers that make no sense to this one.
+/// Invalid messages from other servers.
 pub(crate) const PEER_MESSAGES_MALFORMED: &str = "liftbridge_peer_messages_malformed_total";
-/// Other servers that were not believed, at either end: a wrong secret, or a certificate that names another or that no authority of the
-/// cluster has signed.
+/// Failed authentications between servers, on either side. The other server had a wrong secret, a certificate for
+/// another name, or a certificate that no authority of the cluster has signed.
 pub(crate) const PEER_GREETINGS_REFUSED: &str = "liftbridge_peer_greetings_refused_total";
 
-/// What `rpc` says of the messages of PublishAsync.
+/// The label `rpc` for messages of `PublishAsync`.
 pub(crate) const PUBLISH_ASYNC: &str = "PublishAsync";
 
-/// Tells the recorder what each metric means.
+/// Registers a description of each metric.
 pub(crate) fn describe() {
     describe_histogram!(REQUEST_LATENCY_SECONDS, Unit::Seconds, "Time from a request to its answer.");
     describe_histogram!(REQUEST_LATENCY_MS, Unit::Milliseconds, "Time from a request to its answer, in milliseconds.");
     describe_gauge!(CONNECTIONS, "Open connections, by listener.");
     describe_counter!(CONNECTIONS_REFUSED, "Connections turned away, by listener and reason.");
-    describe_gauge!(PUBLISH_STREAMS, "Open PublishAsync streams.");
+    describe_gauge!(PUBLISH_STREAMS, "Open PublishAsync and Append calls.");
     describe_counter!(PEER_MESSAGES_DROPPED, "Messages to other servers that were dropped, by reason.");
     describe_counter!(PEER_MESSAGES_MALFORMED, "Messages of other servers that make no sense.");
     describe_counter!(PEER_GREETINGS_REFUSED, "Other servers that were not believed.");
 }
 
-/// Records how long a request took.
+/// Records the duration of a request.
 pub(crate) fn request_finished(rpc: &'static str, code: Code, took: Duration) {
     let code = code_name(code);
     histogram!(REQUEST_LATENCY_SECONDS, "rpc" => rpc, "code" => code).record(took.as_secs_f64());
     histogram!(REQUEST_LATENCY_MS, "rpc" => rpc, "code" => code).record(took.as_secs_f64() * 1000.0);
 }
 
-/// Records how long it took until messages of one PublishAsync call were stored. They are taken in and answered in bursts, so
-/// that many in a row took the same time: those are recorded at once.
+/// Records how long it took to store the messages, or batches, of one call. Messages arrive and are answered in
+/// bursts, so many messages in a row have the same duration. These are recorded together.
 #[derive(Debug)]
 pub(crate) struct StoredLatency {
     seconds: Histogram,
     milliseconds: Histogram,
-    /// What the last messages took, and how many of them are not recorded.
+    /// The duration of the last messages, and how many of them are not recorded yet.
     took: Duration,
     count: usize,
 }
 
 impl StoredLatency {
-    /// Nothing stored yet.
-    pub(crate) fn new() -> Self {
+    /// Starts without any message. `rpc` is the name of the call.
+    pub(crate) fn of(rpc: &'static str) -> Self {
         let code = code_name(Code::Ok);
         Self {
-            seconds: histogram!(REQUEST_LATENCY_SECONDS, "rpc" => PUBLISH_ASYNC, "code" => code),
-            milliseconds: histogram!(REQUEST_LATENCY_MS, "rpc" => PUBLISH_ASYNC, "code" => code),
+            seconds: histogram!(REQUEST_LATENCY_SECONDS, "rpc" => rpc, "code" => code),
+            milliseconds: histogram!(REQUEST_LATENCY_MS, "rpc" => rpc, "code" => code),
             took: Duration::ZERO,
             count: 0,
         }
     }
 
-    /// One more message was stored.
+    /// Adds a stored message.
     pub(crate) fn add(&mut self, took: Duration) {
         if took != self.took {
             self.record();
@@ -81,7 +82,7 @@ impl StoredLatency {
         self.count += 1;
     }
 
-    /// Records what was added.
+    /// Records the added messages.
     pub(crate) fn record(&mut self) {
         if self.count > 0 {
             self.seconds.record_many(self.took.as_secs_f64(), self.count);
@@ -97,17 +98,17 @@ impl Drop for StoredLatency {
     }
 }
 
-/// Adds one to a gauge for as long as it lives.
+/// Increases a gauge by one until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Counted(metrics::Gauge);
 
 impl Counted {
-    /// One more open connection of this listener.
+    /// Counts an open connection of this listener.
     pub(crate) fn connection(listener: &'static str) -> Self {
         Self::new(gauge!(CONNECTIONS, "listener" => listener))
     }
 
-    /// One more open PublishAsync stream.
+    /// Counts an open `PublishAsync` or `Append` call.
     pub(crate) fn publish_stream() -> Self {
         Self::new(gauge!(PUBLISH_STREAMS))
     }

@@ -1,5 +1,5 @@
-//! The process's metrics as a page of text. Owns the recorder, which keeps nothing but numbers: what is measured is sorted
-//! into buckets at once, so nothing piles up when nobody looks at the page. It never knows what is counted.
+//! The metrics of the process as a text page. The recorder keeps only numbers: it sorts each measured value into a
+//! bucket at once. So its memory does not grow when the page is never read.
 
 mod histograms;
 
@@ -12,12 +12,12 @@ use thiserror::Error;
 use crate::metrics::describe;
 use histograms::Histograms;
 
-/// Another recorder counts in this process already.
+/// This process already has another metrics recorder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("this process has another metrics recorder already")]
 pub struct RecorderInstalled;
 
-/// Everything the process counts, as Prometheus reads it. Cheap to clone.
+/// All metrics of the process in the Prometheus format. Cheap to clone.
 #[derive(Clone)]
 pub struct MetricsPage {
     handle: PrometheusHandle,
@@ -25,10 +25,10 @@ pub struct MetricsPage {
 }
 
 impl MetricsPage {
-    /// Makes this process count. Once per process, before anything is counted.
+    /// Installs the recorder of this process. Call this once, before the first metric is recorded.
     ///
     /// # Errors
-    /// When something else counts already.
+    /// When the process already has a recorder.
     pub fn install() -> Result<Self, RecorderInstalled> {
         let (recorder, page) = Self::with_recorder();
         metrics::set_global_recorder(recorder).map_err(|_| RecorderInstalled)?;
@@ -36,27 +36,27 @@ impl MetricsPage {
         Ok(page)
     }
 
-    /// A page nothing is counted on.
+    /// A page without a recorder.
     #[cfg(test)]
     pub(crate) fn detached() -> Self {
         Self::with_recorder().1
     }
 
-    /// A page, and what counts for it.
+    /// A page and its recorder.
     pub(crate) fn with_recorder() -> (PageRecorder, Self) {
         let rest = PrometheusBuilder::new().build_recorder();
         let page = Self { handle: rest.handle(), histograms: Arc::default() };
         (PageRecorder { rest, histograms: Arc::clone(&page.histograms) }, page)
     }
 
-    /// The page.
+    /// Renders the page.
     pub(crate) fn render(&self) -> String {
         let mut page = self.handle.render();
         self.histograms.render(&mut page);
         page
     }
 
-    /// The page, with what `show` shows at this moment and no page has to remember.
+    /// Renders the page. It includes the metrics that `show` records now. They are not kept.
     pub(crate) fn render_with(&self, show: impl FnOnce()) -> String {
         let (recorder, shown) = Self::with_recorder();
         metrics::with_local_recorder(&recorder, show);
@@ -66,7 +66,8 @@ impl MetricsPage {
     }
 }
 
-/// Counts what is on a page. Histograms are kept apart: those of the library keep every value until somebody looks.
+/// Records the metrics of a page. It has its own histograms, because those of the library keep every value until the
+/// page is read.
 pub(crate) struct PageRecorder {
     rest: PrometheusRecorder,
     histograms: Arc<Histograms>,
@@ -114,7 +115,7 @@ mod tests {
     use crate::metrics::request_finished;
 
     #[test]
-    fn what_is_shown_for_one_page_is_not_on_the_next() {
+    fn a_gauge_that_is_set_for_one_page_is_not_on_the_next() {
         let (recorder, page) = MetricsPage::with_recorder();
         metrics::with_local_recorder(&recorder, || metrics::counter!("kept").increment(1));
         let lines = |shown: &'static str| -> Vec<String> {

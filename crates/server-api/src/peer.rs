@@ -1,7 +1,7 @@
-//! The servers of a cluster among themselves.
+//! The connections between the servers of a cluster.
 //!
-//! Owns the listener other servers find this one at, the links to them, and how either end proves to be who it says. It never
-//! knows what a message is about: what comes in is handed to the broker, in the domain's words, by [`convert`].
+//! This module has the listener for other servers, the links to them, and the authentication of both ends.
+//! [`convert`] translates incoming messages, and the broker handles them.
 
 mod backoff;
 mod convert;
@@ -15,12 +15,12 @@ mod link;
 mod link_body;
 mod links;
 mod local;
+mod log_throttle;
 mod network;
 mod outbox;
 mod pairs;
 mod peers;
 mod secret;
-mod seldom;
 mod serve;
 mod service;
 mod session;
@@ -35,8 +35,9 @@ pub use network::{PeerConfig, PeerNetwork};
 pub use secret::{ClusterSecret, SECRET_BYTES_MIN, ShortSecret};
 pub use tls::{PeerTls, PeerTlsFiles};
 
-/// What a connection between two servers may hold. There are few of them and they carry everything, so windows are large;
-/// each is watched closely, because a peer that is gone without a word costs an election or the in-sync replicas.
+/// The limits of a connection between two servers. There are few such connections and they carry everything, so the
+/// windows are large. Each one is probed often: until a dead peer is noticed, an election or a change of the in-sync
+/// replicas has to wait.
 const BOUNDS: Http2Bounds = Http2Bounds {
     streams_max: 1024,
     stream_window_bytes: 8 * 1024 * 1024,
@@ -46,7 +47,7 @@ const BOUNDS: Http2Bounds = Http2Bounds {
     keepalive_timeout: Duration::from_secs(2),
 };
 
-/// The largest message: the largest batch a log takes, 128 MiB, and room for what stands around it.
+/// The largest message: the largest batch that a log accepts, 128 MiB, and room for its envelope.
 const MESSAGE_BYTES_MAX: usize = 129 * 1024 * 1024;
 
 #[cfg(test)]

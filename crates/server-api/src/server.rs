@@ -1,66 +1,71 @@
-//! The server as its composer sees it: bind, serve, stop. Owns the order of these; never what is served.
+//! The server of clients as the main program uses it: bind, serve, stop.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorizer;
 use liftbridge_broker::Broker;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SetOnce};
 
 use crate::gate::Gate;
-use crate::grpc::{self, ApiService, GrpcServer};
+use crate::grpc::{ApiService, GrpcServer};
 use crate::http::{self, HttpServer, HttpState, HttpTls};
 use crate::lifetime::Lifetime;
 use crate::listener::{BindError, Listener, ListenerConfig};
 use crate::metrics_page::MetricsPage;
 use crate::tls::{Protocol, Tls};
 
-/// Where and within which bounds clients are served.
+/// How many API clients may be connected at the same time while they are told that there are too many connections. If
+/// the limit of connections is low, this is lower too, because open files are probably scarce.
+const REFUSED_CONNECTIONS_MAX: usize = 32;
+
+/// The addresses at which clients are served, and the limits.
 #[derive(Clone, Debug)]
 pub struct ServerConfig {
-    /// Where the API is served, `host:port`; port 0 lets the system choose.
+    /// The address of the API, `host:port`. With port 0 the system chooses one.
     pub grpc_address: String,
-    /// Where health and metrics are served; `None` = nowhere.
+    /// The address for health and metrics; `None` = they are not served.
     pub http_address: Option<String>,
-    /// Most connections at once to where health and metrics are served.
+    /// How many connections to the address for health and metrics there may be at the same time.
     pub http_connections_max: usize,
-    /// Certificates of both listeners; `None` = nothing is encrypted.
+    /// The certificates of both listeners; `None` = no encryption.
     pub tls: Option<Arc<Tls>>,
-    /// What of them counts where health and metrics are served.
+    /// How the listener for health and metrics uses them.
     pub http_tls: HttpTls,
-    /// Most API connections at once.
+    /// How many API connections there may be at the same time.
     pub connections_max: usize,
-    /// Most bytes of key, value and headers in one message.
+    /// How many bytes the key, value and headers of one message may have together.
     pub message_bytes_max: usize,
-    /// What is counted.
+    /// The metrics of the process.
     pub metrics: MetricsPage,
 }
 
-/// The listeners and everything behind them.
+/// The listeners and their services.
 #[derive(Debug)]
 pub struct Server {
     config: ServerConfig,
-    /// Taken when serving begins.
+    /// `None` after serving has started.
     grpc_listener: Option<Listener>,
     grpc_address: SocketAddr,
     grpc: Option<GrpcServer>,
     http_address: Option<SocketAddr>,
-    broker: Arc<OnceLock<Broker>>,
+    broker: Arc<SetOnce<Broker>>,
     lifetime: Lifetime,
 }
 
 impl Server {
-    /// Binds the listeners. From here on health and metrics are answered; API clients queue until [`Server::serve`].
+    /// Binds the listeners. From now on health and metrics are answered. API clients wait until [`Server::serve`].
     ///
     /// # Errors
-    /// When an address cannot be listened on.
+    /// When the server cannot listen on an address.
     pub async fn bind(config: ServerConfig) -> Result<Self, BindError> {
         let grpc_config = ListenerConfig {
             name: "grpc",
             protocol: Protocol::Http2,
             connections_max: config.connections_max,
-            refusal: grpc::REFUSAL,
+            refused_max: (config.connections_max / 8).clamp(1, REFUSED_CONNECTIONS_MAX),
+            refusal: b"",
             tls: config.tls.clone(),
         };
         let grpc_listener = Listener::bind(&config.grpc_address, grpc_config).await?;
@@ -83,6 +88,7 @@ impl Server {
             name: "http",
             protocol: Protocol::Http1 { takes_certificates: self.config.http_tls == HttpTls::Mutual },
             connections_max: self.config.http_connections_max,
+            refused_max: 0,
             refusal: http::REFUSAL,
             tls: self.config.tls.clone().filter(|_| self.config.http_tls != HttpTls::None),
         };
@@ -99,18 +105,18 @@ impl Server {
         Ok(())
     }
 
-    /// Where the API is served.
+    /// The address of the API.
     pub fn grpc_address(&self) -> SocketAddr {
         self.grpc_address
     }
 
-    /// Where health and metrics are served.
+    /// The address for health and metrics.
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.http_address
     }
 
-    /// Begins to answer the API's calls for this broker. If it is not ready yet, health says so, and this is to be called again when
-    /// it is.
+    /// Starts to answer the API's calls for this broker. If the broker is not ready yet, the health service says so.
+    /// Call this again when the broker is ready.
     pub async fn serve(&mut self, broker: Broker, authorizer: Authorizer) {
         let grpc = match self.grpc.take() {
             Some(grpc) => grpc,
@@ -124,10 +130,11 @@ impl Server {
             self.lifetime.tasks.spawn(listener.run(self.lifetime.clone(), grpc.clone()));
         }
         self.grpc = Some(grpc);
-        self.broker.get_or_init(|| broker);
+        // A second call has the same broker, so ignore the error.
+        let _ = self.broker.set(broker);
     }
 
-    /// Has health say that others are to be asked from now on. Everything is still served.
+    /// Makes the health service report that clients should use other servers. Everything is still served.
     pub async fn begin_to_leave(&self) {
         if let Some(grpc) = &self.grpc {
             grpc.set_serving(false).await;
@@ -135,21 +142,21 @@ impl Server {
         self.lifetime.leaving.cancel();
     }
 
-    /// Begins to stop: no connection, no request and no message is taken any more, what was begun goes on. Subscriptions go on
-    /// until the broker ends them.
+    /// Starts to stop. The server accepts no more connections, requests or messages, and finishes what has started.
+    /// Subscriptions go on until the broker ends them.
     pub async fn begin_stop(&self) {
         self.begin_to_leave().await;
         self.lifetime.stopping.cancel();
     }
 
-    /// After [`Server::begin_stop`]: waits until every message that was taken in is answered. That takes as long as whoever
-    /// stores them, or does not read the answers.
+    /// Waits until every accepted message is answered. Call this after [`Server::begin_stop`]. It takes as long as
+    /// the messages need to be stored, and as the clients need to read the answers.
     pub async fn publishes_answered(&self) {
         self.lifetime.publishes.close();
         self.lifetime.publishes.wait().await;
     }
 
-    /// Ends it. Clients that still are connected after `grace` are cut off.
+    /// Stops the server. Cuts clients that are still connected after `grace`.
     pub async fn stop(&self, grace: Duration) {
         self.begin_stop().await;
         self.lifetime.end(grace).await;

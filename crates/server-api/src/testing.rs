@@ -1,4 +1,4 @@
-//! What the tests of several files need: certificates of their own and a client that trusts them.
+//! Helpers for the tests of several modules: certificates, and a client that trusts them.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::tls::{ClientAuthorities, TlsFiles};
 
-/// The name the server's certificates are for.
+/// The name in the server's certificates.
 pub(crate) const SERVER_NAME: &str = "localhost";
 
 /// A certificate with its key, PEM.
@@ -37,7 +37,7 @@ impl Authority {
         self.0.pem()
     }
 
-    /// A certificate for `common_name`, which is good for servers on this machine too.
+    /// A certificate for `common_name`. It is also valid for a server on this machine.
     pub(crate) fn certify(&self, common_name: &str) -> Certified {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec![SERVER_NAME.to_owned()]).unwrap();
@@ -46,7 +46,7 @@ impl Authority {
         Certified { certificate: certificate.pem(), key: key.serialize_pem() }
     }
 
-    /// Writes a server's files; clients must be certified by `clients`, if given.
+    /// Writes the files of a server. If `clients` is given, its clients need a certificate from that authority.
     pub(crate) fn write(&self, directory: &Path, server: &Certified, clients: Option<&Authority>) -> TlsFiles {
         let write = |name: &str, text: &str| {
             let path = directory.join(name);
@@ -61,7 +61,7 @@ impl Authority {
         }
     }
 
-    /// A client that trusts this authority and shows `identity`, over an open connection.
+    /// Makes a TLS connection over an open TCP connection. The client trusts this authority and shows `identity`.
     pub(crate) async fn connect(
         &self,
         stream: TcpStream,

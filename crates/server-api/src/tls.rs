@@ -1,7 +1,7 @@
-//! Certificates of the listeners and the authorities their clients are checked against.
+//! The certificates of the listeners, and the authorities that verify their clients.
 //!
-//! Owns how they are read and replaced while the server runs. It never keeps what it has not been able to use, and no
-//! key material ends in an error or a log line.
+//! They can be replaced while the server runs. Certificates that cannot be used never replace working ones. Errors
+//! and log lines never have key material.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,58 +14,58 @@ use rustls::ServerConfig;
 use thiserror::Error;
 use tokio_rustls::TlsAcceptor;
 
-/// Certificates and key that cannot be used.
+/// The certificates or the key cannot be used.
 #[derive(Debug, Error)]
 pub enum TlsError {
-    /// The server's own certificate or key.
+    /// The server's own certificate or key is invalid.
     #[error("failed to load TLS key pair from `{certificate}` and `{key}`: {reason}")]
     KeyPair {
         /// The certificate's file.
         certificate: PathBuf,
         /// The key's file.
         key: PathBuf,
-        /// What is wrong with one of them.
+        /// The reason.
         reason: String,
     },
-    /// The file with the authorities of clients cannot be read.
+    /// The file with the authorities for clients cannot be read.
     #[error("failed to load TLS client ca certificate: {reason}")]
     ClientAuthorities {
-        /// Which file or store, and why.
+        /// The file or store, and the reason.
         reason: String,
     },
-    /// There is no authority among what was read.
+    /// The file has no certificate of an authority.
     #[error("failed to append TLS client certificate: {reason}")]
     NoClientAuthority {
-        /// What was read instead.
+        /// What it has instead.
         reason: String,
     },
 }
 
-/// Who signs the certificates of clients.
+/// The authorities that sign the certificates of clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientAuthorities {
     /// The authorities in this PEM file.
     File(PathBuf),
-    /// Those the operating system trusts.
+    /// The authorities that the operating system trusts.
     System,
 }
 
-/// Where certificates and keys are.
+/// The files with the certificates and the key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
     /// The server's certificate chain, PEM.
     pub certificate: PathBuf,
     /// Its key, PEM.
     pub key: PathBuf,
-    /// Whose clients are let in; `None` = clients need no certificate.
+    /// Clients need a certificate from one of these authorities; `None` = clients need none.
     pub client_authorities: Option<ClientAuthorities>,
 }
 
-/// What is spoken on a listener, which TLS agrees on with the client.
+/// The protocol of a listener, which TLS negotiates with the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
     Http1 {
-        /// Whether a client may show a certificate. What it gets without one is for the routes to say.
+        /// Whether clients may show a certificate. The routes decide what clients without one can use.
         takes_certificates: bool,
     },
     Http2,
@@ -74,14 +74,14 @@ pub(crate) enum Protocol {
 #[derive(Debug)]
 struct Acceptors {
     http1: Arc<ServerConfig>,
-    /// The same, for clients that may show a certificate.
+    /// The same for clients that may show a certificate.
     http1_with_certificates: Arc<ServerConfig>,
     http2: Arc<ServerConfig>,
-    /// For protocols that TLS does not have to agree on.
+    /// For protocols without negotiation in TLS.
     other: Arc<ServerConfig>,
 }
 
-/// The certificates in use. Connections that are open keep those they began with.
+/// The certificates in use. Open connections keep the certificates with which they started.
 #[derive(Debug)]
 pub struct Tls {
     files: TlsFiles,
@@ -98,27 +98,27 @@ impl Tls {
         Self::new(files, &credentials)
     }
 
-    /// Uses what was read from the files.
+    /// Uses these credentials.
     pub(crate) fn new(files: TlsFiles, credentials: &Credentials) -> Result<Self, TlsError> {
         let current = ArcSwap::from_pointee(acceptors(&files, credentials)?);
         Ok(Self { files, current })
     }
 
-    /// Reads the files again, for connections to come.
+    /// Reads the files again for new connections.
     ///
     /// # Errors
-    /// When one of them cannot be read or used; what was in use before stays in use.
+    /// When one of them cannot be read or used. The certificates in use then stay in use.
     pub fn reload(&self) -> Result<(), TlsError> {
         self.replace(&Credentials::read(&self.files)?)
     }
 
-    /// Uses what was read from the files anew, for connections to come.
+    /// Uses these credentials for new connections.
     pub(crate) fn replace(&self, credentials: &Credentials) -> Result<(), TlsError> {
         self.current.store(Arc::new(acceptors(&self.files, credentials)?));
         Ok(())
     }
 
-    /// What is in use now, for whoever listens beside this crate.
+    /// The current settings, for listeners outside this crate.
     pub fn current(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current.load().other)
     }
@@ -128,7 +128,7 @@ impl Tls {
         self.files.client_authorities.is_some()
     }
 
-    /// Accepts connections with what is in use now.
+    /// An acceptor that uses the current certificates.
     pub(crate) fn acceptor(&self, protocol: Protocol) -> TlsAcceptor {
         let current = self.current.load();
         let config = match protocol {
@@ -140,10 +140,10 @@ impl Tls {
     }
 }
 
-/// What the files held when they were read.
+/// The content of the files.
 pub(crate) struct Credentials {
     pub(crate) pair: KeyPair,
-    /// Whose clients are let in; `None` = clients need no certificate.
+    /// Clients need a certificate from one of these authorities; `None` = clients need none.
     pub(crate) authorities: Option<TrustedCertificates>,
 }
 
@@ -178,12 +178,12 @@ fn acceptors(files: &TlsFiles, credentials: &Credentials) -> Result<Acceptors, T
     })
 }
 
-/// The refusal of the server's own certificate and key.
+/// The error for an invalid certificate or key of the server.
 pub(crate) fn key_pair_error(files: &TlsFiles, reason: &impl ToString) -> TlsError {
     TlsError::KeyPair { certificate: files.certificate.clone(), key: files.key.clone(), reason: reason.to_string() }
 }
 
-/// What a listener believes clients by that believes these authorities.
+/// The verifier for client certificates from these authorities.
 pub(crate) fn verifier(
     authorities: &TrustedCertificates,
     presence: ClientCertificates,

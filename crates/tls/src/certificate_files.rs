@@ -1,6 +1,7 @@
-//! Certificates and private keys out of files, in the forms that people have them in: PEM with other sections around it, or DER.
+//! Reads certificates and private keys from files, in the usual forms: PEM, which may have other sections around
+//! it, or DER.
 //!
-//! Owns what is accepted and which command mends the rest. No error has key material in it.
+//! If a file cannot be used, the error names the command that converts it. No error contains key material.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -10,58 +11,59 @@ use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use thiserror::Error;
 
-/// A bundle of all public authorities has a quarter of a megabyte.
+/// The most bytes of a file. A bundle of all public authorities has about 250 kB.
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
-/// What some editors on Windows put before a text.
+/// Some editors on Windows write this before a text.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-/// The marks of a private key with a passphrase: of PKCS#8, and of the older form that names its cipher in a header.
+/// The marks of a private key with a passphrase. The first is for PKCS#8, the second for the older form, which
+/// names its cipher in a header.
 const ENCRYPTED_MARKS: [&[u8]; 2] = [b"-----BEGIN ENCRYPTED PRIVATE KEY-----", b"Proc-Type: 4,ENCRYPTED"];
-/// How a PKCS#12 archive goes on after its outer length: the version 3, then a sequence.
+/// The bytes of a PKCS#12 archive after its outer length: version 3, then the start of a sequence.
 const PKCS12_START: &[u8] = &[0x02, 0x01, 0x03, 0x30];
 
-/// A file without a certificate or key that can be used. Each text says what to do.
+/// A file has no usable certificate or key. Each text says what to do.
 #[derive(Debug, Error)]
 pub enum CertificateFileError {
-    /// The operating system does not give it.
+    /// The file cannot be read.
     #[error("it cannot be read: {0}")]
     Io(#[from] io::Error),
-    /// It is far larger than any file with certificates.
+    /// The file is far larger than any file with certificates.
     #[error("it has more than {FILE_BYTES_MAX} bytes, which no file with certificates has")]
     TooLarge,
-    /// Something begins like PEM and is not.
+    /// A section begins like PEM but cannot be parsed.
     #[error("it is damaged: {0}")]
     Damaged(pem::Error),
-    /// There is no certificate in it.
+    /// The file has no certificate.
     #[error("it holds no certificate, neither as PEM (`-----BEGIN CERTIFICATE-----`) nor as DER")]
     NoCertificate,
-    /// There is a key in it instead of a certificate.
+    /// The file has a key and no certificate.
     #[error("it holds a private key and no certificate: perhaps the two files are exchanged")]
     KeyInstead,
-    /// There is no private key in it.
+    /// The file has no private key.
     #[error("it holds no private key, neither as PEM (`-----BEGIN PRIVATE KEY-----`) nor as DER")]
     NoKey,
-    /// There is a certificate in it instead of a key.
+    /// The file has a certificate and no key.
     #[error("it holds a certificate and no private key: perhaps the two files are exchanged")]
     CertificateInstead,
-    /// The key can be used only with a passphrase, and a server cannot ask for one.
+    /// The key has a passphrase. The server has no way to ask for it.
     #[error(
         "its private key has a passphrase: write the key without one, with `openssl pkey -in KEY.pem -out PLAIN-KEY.pem`, and let only \
          this program's user read that file"
     )]
     Passphrase,
-    /// An archive that Windows and Java write.
+    /// The file is a PKCS#12 archive, which Windows and Java write.
     #[error("it is a PKCS#12 archive: write it as PEM, with `openssl pkcs12 -in ARCHIVE -nodes -out CERT-AND-KEY.pem`")]
     Pkcs12,
 }
 
-/// Everything in a file.
+/// The contents of a file.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, CertificateFileError> {
     let mut bytes = Vec::new();
     File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > FILE_BYTES_MAX { Err(CertificateFileError::TooLarge) } else { Ok(bytes) }
 }
 
-/// The certificates in a file, at least one, in their order.
+/// The certificates in a file, in their order. There is at least one.
 pub(crate) fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertificateFileError> {
     let file = without_mark(file);
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(file).collect();
@@ -108,10 +110,10 @@ fn has_passphrase(file: &[u8]) -> bool {
     ENCRYPTED_MARKS.iter().any(|mark| file.windows(mark.len()).any(|window| window == *mark))
 }
 
-/// Whether this is DER of a sequence that begins like an archive.
+/// Whether the file is DER and begins like a PKCS#12 archive.
 fn is_pkcs12(file: &[u8]) -> bool {
     let [0x30, length, rest @ ..] = file else { return false };
-    // A length from 0x80 on says how many bytes it takes itself.
+    // If the length byte is larger than 0x80, the rest of it says how many more bytes the length has.
     let content = rest.get(usize::from(length.saturating_sub(0x80))..);
     content.is_some_and(|content| content.starts_with(PKCS12_START))
 }

@@ -1,4 +1,4 @@
-//! What all connections have in common. Owns the cryptography and the protocol versions.
+//! The cryptography and protocol versions of all TLS connections.
 
 use std::sync::{Arc, LazyLock};
 
@@ -14,7 +14,8 @@ pub fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::clone(&PROVIDER)
 }
 
-/// The client's end of connections to servers that `verifier` accepts. `identity` answers servers that ask for a certificate.
+/// The configuration for clients. `verifier` checks the server's certificate. `identity` supplies the client's
+/// certificate if the server asks for one.
 pub fn client_config(
     verifier: Arc<dyn ServerCertVerifier>,
     identity: Option<Arc<dyn ResolvesClientCert>>,

@@ -1,4 +1,4 @@
-//! What a TLS error means to the person who set the certificates up, and what mends it. Owns the words; never the decision.
+//! Explains a TLS error to the person who set up the certificates, and says how to fix it.
 
 use std::error::Error as StdError;
 use std::io;
@@ -9,7 +9,7 @@ use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerInco
 const GOOD_CERTIFICATE: &str = "`openssl req -x509` with `-addext subjectAltName=DNS:HOST` and `-addext basicConstraints=critical,CA:FALSE` \
      makes a good one, see `Certificates` in docs/configuration.md";
 
-/// Why a handshake failed, where `error` is what the attempt to connect returned.
+/// Explains why a handshake failed. `error` is the result of the attempt to connect.
 pub fn explain_handshake(error: &io::Error) -> String {
     if let Some(reason) = tls_error(error) {
         return explain(reason);
@@ -22,7 +22,8 @@ pub fn explain_handshake(error: &io::Error) -> String {
     }
 }
 
-/// Why a connection broke after its handshake: in TLS 1.3 a server judges its client's certificate only then.
+/// Explains why a connection broke after its handshake. This matters in TLS 1.3, where a server checks the client's
+/// certificate only then.
 pub fn explain_connection(error: &io::Error) -> String {
     tls_error(error).map_or_else(|| error.to_string(), explain)
 }
@@ -32,7 +33,7 @@ pub fn is_without_tls(error: &io::Error) -> bool {
     matches!(tls_error(error), Some(Error::InvalidMessage(InvalidMessage::InvalidContentType)))
 }
 
-/// The error of TLS inside an error of a connection.
+/// The TLS error inside an I/O error.
 fn tls_error(error: &io::Error) -> Option<&Error> {
     let mut inner: &(dyn StdError + 'static) = error.get_ref()?;
     loop {
@@ -46,7 +47,7 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
     }
 }
 
-/// The same for an error of TLS itself.
+/// Explains a TLS error.
 pub fn explain(error: &Error) -> String {
     match error {
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => "the other end does not speak TLS".to_owned(),
@@ -94,7 +95,7 @@ fn explain_certificate(reason: &CertificateError) -> String {
             ),
             _ => format!("the certificate is not valid: {reason}"),
         },
-        // The reason begins with "certificate".
+        // The text of `reason` begins with "certificate".
         CertificateError::NotValidForNameContext { .. }
         | CertificateError::ExpiredContext { .. }
         | CertificateError::NotValidYetContext { .. } => format!("the {reason}"),

@@ -1,4 +1,4 @@
-//! A certificate with its private key. Owns that the two belong together before anything is proven with them; never shows the key.
+//! A certificate with its private key. It is checked that they belong together. The key is never shown.
 
 use std::fmt;
 use std::path::Path;
@@ -13,42 +13,42 @@ use crate::certificate_files::{CertificateFileError, certificates, private_key, 
 use crate::config::crypto_provider;
 use crate::explain::explain;
 
-/// The identifier of the curve P-521 in DER, which stands in every key for it.
+/// The identifier of the curve P-521 in DER. Every key for this curve contains it.
 const P521: &[u8] = &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23];
 
-/// A certificate and key that cannot be used together. Each text says what to do.
+/// The certificate and the key cannot be used together. Each text says what to do.
 #[derive(Debug, Error)]
 pub enum KeyPairError {
-    /// The file with the certificate.
+    /// The certificate's file cannot be used.
     #[error("the certificate's file cannot be used: {0}")]
     Certificate(CertificateFileError),
-    /// The file with the key.
+    /// The key's file cannot be used.
     #[error("the key's file cannot be used: {0}")]
     Key(CertificateFileError),
-    /// A key for an unsupported curve.
+    /// The key is for an unsupported curve.
     #[error(
         "the key is for the curve P-521, which is not supported: make one for P-256, with `openssl ecparam -name prime256v1 -genkey \
          -noout -out KEY.pem`, and a certificate for it"
     )]
     Curve,
-    /// A key of another unsupported kind or size.
+    /// The key has another unsupported kind or size.
     #[error(
         "the key is of a kind that is not supported, which are RSA with 2048 to 4096 bits, the curves P-256 and P-384, and Ed25519: make \
          one with `openssl ecparam -name prime256v1 -genkey -noout -out KEY.pem`, and a certificate for it"
     )]
     KindOfKey,
-    /// The certificate is damaged, or of a form that no TLS client would accept.
+    /// The certificate is damaged, or has a form that TLS clients do not accept.
     #[error("{0}")]
     Unusable(String),
-    /// The key is that of a certificate further down.
+    /// The key belongs to a certificate further down in the file.
     #[error(
         "the key belongs to certificate {place} of the file: that one has to be the first, before those that signed it"
     )]
     Order {
-        /// Its place, counted from 1.
+        /// The number of that certificate, counted from 1.
         place: usize,
     },
-    /// The key is that of another certificate.
+    /// The key belongs to another certificate.
     #[error(
         "the key is not that of the certificate: `openssl x509 -in CERT.pem -noout -pubkey` and `openssl pkey -in KEY.pem -pubout` must \
          print the same"
@@ -61,7 +61,7 @@ pub enum KeyPairError {
 pub struct KeyPair(Arc<CertifiedKey>);
 
 impl KeyPair {
-    /// Reads both files, which may be one.
+    /// Reads both files. They may be the same file.
     ///
     /// # Errors
     /// See [`KeyPairError`].
@@ -70,7 +70,7 @@ impl KeyPair {
         Self::from_bytes(&certificate, &read(key).map_err(KeyPairError::Key)?)
     }
 
-    /// Takes both out of what such files contain.
+    /// Takes both from the contents of such files.
     ///
     /// # Errors
     /// See [`KeyPairError`].
@@ -92,7 +92,7 @@ impl KeyPair {
         Ok(Self(Arc::new(CertifiedKey::new(chain, key))))
     }
 
-    /// The certificate itself, then those of the authorities that signed it; never empty.
+    /// The certificate itself, followed by those of the authorities that signed it. Never empty.
     pub fn chain(&self) -> &[CertificateDer<'static>] {
         &self.0.cert
     }
@@ -102,7 +102,7 @@ impl KeyPair {
         Arc::clone(&self.0)
     }
 
-    /// Shows this pair on every connection.
+    /// Uses this pair for every connection.
     pub fn resolver(&self) -> Arc<SingleCertAndKey> {
         Arc::new(SingleCertAndKey::from(self.certified_key()))
     }
@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn a_key_of_an_unsupported_kind_says_which_ones_are_supported() {
         let own = self_signed(&["localhost"]);
-        // What `openssl ecparam -genkey -noout` writes: a version, the number and its curve.
+        // The form that `openssl ecparam -genkey -noout` writes: a version, the number and its curve.
         let key =
             |curve: &[u8]| [&[0x30, 0x50, 0x02, 0x01, 0x01, 0x04, 0x42], &[7; 66][..], &[0xa0, 0x07], curve].concat();
         let refused = |curve| KeyPair::from_bytes(own.pem.as_bytes(), &key(curve)).unwrap_err().to_string();

@@ -1,13 +1,15 @@
-//! TLS as every part of the project uses it: which certificates are read, which are trusted, and what people are told when
-//! either fails.
+//! TLS for all parts of the project: reads certificates, decides which ones are trusted, and explains errors to the
+//! people who run the server.
 //!
-//! Owns the one rule of trust for clients, servers and the servers of a cluster. It never opens a connection.
+//! The same rules hold for clients, for servers and for the connections within a cluster. This crate never opens a
+//! connection.
 
 mod certificate_files;
 mod config;
 mod explain;
 mod key_pair;
 mod server_names;
+mod signatures;
 mod trust;
 mod trusted_certificate;
 mod verify_client;

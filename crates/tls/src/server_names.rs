@@ -1,4 +1,4 @@
-//! Which names a server's certificate may have. Owns the two usual rules; never whether the certificate is trusted.
+//! The rules for the name in a server's certificate.
 
 use std::fmt::Debug;
 
@@ -7,16 +7,16 @@ use rustls::client::verify_server_name;
 use rustls::pki_types::ServerName;
 use rustls::server::ParsedCertificate;
 
-/// Decides whether a certificate is that of the server which was dialed.
+/// Decides whether a certificate belongs to the server that was dialed.
 pub trait ServerNameRule: Debug + Send + Sync {
-    /// Compares the certificate's names with the one that was dialed.
+    /// Compares the names in the certificate with the name that was dialed.
     ///
     /// # Errors
-    /// When the certificate is another server's.
+    /// When the certificate belongs to another server.
     fn check(&self, certificate: &ParsedCertificate<'_>, dialed: &ServerName<'_>) -> Result<(), Error>;
 }
 
-/// The certificate has the name or the address that was dialed.
+/// The certificate must have the name or address that was dialed.
 #[derive(Clone, Copy, Debug)]
 pub struct DialedName;
 
@@ -26,7 +26,7 @@ impl ServerNameRule for DialedName {
     }
 }
 
-/// The certificate may have any name, because something else tells who the server is.
+/// The certificate may have any name, because the server's identity is checked in another way.
 #[derive(Clone, Copy, Debug)]
 pub struct AnyName;
 

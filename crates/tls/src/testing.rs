@@ -1,4 +1,4 @@
-//! Certificates for the tests of several files, as the usual commands make them.
+//! Certificates for tests, like those that the usual commands make.
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use rustls::pki_types::CertificateDer;
@@ -12,12 +12,12 @@ pub(crate) struct Pair {
     pub(crate) key_der: Vec<u8>,
 }
 
-/// The certificate of one `openssl req -x509`: it signs itself and is marked as an authority's.
+/// A certificate like that of `openssl req -x509`: signed with its own key and marked as an authority's.
 pub(crate) fn self_signed(names: &[&str]) -> Pair {
     self_signed_with(names, |_| {})
 }
 
-/// The same with something changed before it is signed.
+/// The same, with a change that is made before signing.
 pub(crate) fn self_signed_with(names: &[&str], change: impl FnOnce(&mut CertificateParams)) -> Pair {
     let mut params = params(names);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -26,13 +26,14 @@ pub(crate) fn self_signed_with(names: &[&str], change: impl FnOnce(&mut Certific
     pair(&params.self_signed(&key).unwrap(), &key)
 }
 
-/// A certificate that an authority of its own has signed.
+/// A certificate that a separate authority has signed.
 pub(crate) fn signed_by_authority(names: &[&str]) -> Pair {
     let [_, signed] = signer_and_signed(IsCa::Ca(BasicConstraints::Unconstrained), names);
     signed
 }
 
-/// A certificate that signs itself, and another one that its key has signed. Both are for servers and clients.
+/// A certificate that is signed with its own key, and another one that it has signed. Both are valid for servers
+/// and clients.
 pub(crate) fn signer_and_signed(is_ca: IsCa, names: &[&str]) -> [Pair; 2] {
     let mut signer = params(names);
     signer.is_ca = is_ca;
@@ -46,8 +47,8 @@ pub(crate) fn signer_and_signed(is_ca: IsCa, names: &[&str]) -> [Pair; 2] {
     [own, pair(&signed, &other_key)]
 }
 
-/// The same certificate in X.509 version 1, which has no extensions. Its signature is not made again: that of a trusted certificate is not
-/// checked.
+/// The same certificate in X.509 version 1, which has no extensions. Its signature is no longer valid, but that of
+/// a trusted certificate is not checked.
 pub(crate) fn as_version_1(certificate: &CertificateDer<'_>) -> CertificateDer<'static> {
     const VERSION_3: &[u8] = &[0xa0, 3, 2, 1, 2];
     let end = |all: &[u8], part: &[u8]| all.windows(part.len()).position(|found| found == part).unwrap() + part.len();
@@ -58,7 +59,7 @@ pub(crate) fn as_version_1(certificate: &CertificateDer<'_>) -> CertificateDer<'
     sequence(&[&sequence(content), signature].concat()).into()
 }
 
-/// A sequence in DER.
+/// Encodes a DER sequence.
 fn sequence(content: &[u8]) -> Vec<u8> {
     let length = u16::try_from(content.len()).unwrap().to_be_bytes();
     let header = match length {

@@ -1,4 +1,4 @@
-//! Which certificates are trusted. Owns how they are read; never decides on a connection.
+//! Which certificates are trusted, and how they are read.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,40 +11,40 @@ use x509_parser::x509::X509Version;
 
 use crate::certificate_files::{CertificateFileError, certificates, read};
 
-/// Certificates that are trusted: those of authorities, and those of servers and clients themselves. Cheap to clone.
+/// Trusted certificates: those of authorities, and those of single servers and clients. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct TrustedCertificates {
-    /// The authorities among them. webpki accepts every certificate that one of these has signed, and checks neither whether it is marked
-    /// as an authority nor whether it has expired.
+    /// The authorities. webpki accepts every certificate that one of these has signed. It checks neither whether
+    /// the signing certificate is marked as an authority nor whether it has expired.
     roots: Arc<RootCertStore>,
-    /// All of them. A server or client that shows one of these needs no authority.
+    /// All trusted certificates. A server or client that shows one of these needs no authority.
     themselves: Arc<[CertificateDer<'static>]>,
 }
 
 impl TrustedCertificates {
-    /// Those in a file.
+    /// Reads trusted certificates from a file.
     ///
     /// # Errors
-    /// When it cannot be read or holds no certificate.
+    /// When the file cannot be read or has no certificate.
     pub fn read(path: &Path) -> Result<Self, CertificateFileError> {
         Self::from_bytes(&read(path)?)
     }
 
-    /// Those in what such a file contains.
+    /// Reads trusted certificates from the contents of a file.
     ///
     /// # Errors
-    /// When there is no certificate in it.
+    /// When the contents have no certificate.
     pub fn from_bytes(file: &[u8]) -> Result<Self, CertificateFileError> {
         let trusted = Self::new(certificates(file)?);
         if trusted.is_empty() { Err(CertificateFileError::NoCertificate) } else { Ok(trusted) }
     }
 
-    /// Those that the operating system trusts; none where it has none.
+    /// The certificates that the operating system trusts. Empty if the system has none.
     pub fn of_system() -> Self {
         Self::new(rustls_native_certs::load_native_certs().certs)
     }
 
-    /// None at all.
+    /// Trusts no certificate.
     pub fn none() -> Self {
         Self::new(Vec::new())
     }
@@ -52,7 +52,7 @@ impl TrustedCertificates {
     fn new(certificates: Vec<CertificateDer<'static>>) -> Self {
         let (mut roots, mut themselves) = (RootCertStore::empty(), Vec::new());
         for certificate in certificates {
-            // Bundles also hold certificates of forms that are not supported. The others are still of use.
+            // Bundles may contain certificates in unsupported forms. These are skipped, and the others are used.
             let Ok(anchor) = anchor_from_trusted_cert(&certificate) else { continue };
             if is_authority(&certificate) {
                 roots.roots.push(anchor.to_owned());
@@ -62,18 +62,18 @@ impl TrustedCertificates {
         Self { roots: Arc::new(roots), themselves: themselves.into() }
     }
 
-    /// Whether there is none.
+    /// Whether no certificate is trusted.
     pub fn is_empty(&self) -> bool {
         self.themselves.is_empty()
     }
 
-    /// The authorities. There may be none, although certificates are trusted.
+    /// The authorities. This can be empty although single certificates are trusted.
     pub(crate) fn roots(&self) -> &Arc<RootCertStore> {
         &self.roots
     }
 
-    /// The authorities that have signed acceptable certificates. Many clients show only a certificate that one of these has signed, so the
-    /// issuers of single certificates are among them.
+    /// The names of the authorities that have signed acceptable certificates. Many clients show a certificate only
+    /// if one of these has signed it, so the issuers of single certificates are included.
     pub(crate) fn issuers(&self) -> Vec<DistinguishedName> {
         let single = self.themselves.iter().filter(|certificate| !is_authority(certificate));
         let issuer = |certificate: &CertificateDer<'_>| {
@@ -83,32 +83,34 @@ impl TrustedCertificates {
         self.roots.subjects().into_iter().chain(single.filter_map(issuer)).collect()
     }
 
-    /// Whether this very certificate is among them, byte for byte.
+    /// Whether this certificate is trusted itself, byte for byte.
     pub(crate) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
         self.themselves.iter().any(|trusted| trusted == certificate)
     }
 }
 
-/// Whether a certificate may sign others. Version 1 has no field that says so, and some old authorities have this version.
+/// Whether a certificate may sign others. Version 1 has no field for this. All such certificates count as
+/// authorities, because some old authorities have them.
 fn is_authority(certificate: &CertificateDer<'_>) -> bool {
     let parsed = parse_x509_certificate(certificate);
     parsed.is_ok_and(|(_, certificate)| certificate.version() == X509Version::V1 || certificate.is_ca())
 }
 
-/// Where the trusted certificates of a verifier come from.
+/// The source of the trusted certificates of a verifier.
 #[derive(Clone, Debug)]
 pub enum Trust {
-    /// They were read before.
+    /// Certificates that were read before.
     Fixed(TrustedCertificates),
-    /// They are read for each connection, so that renewed ones count from the next one on: from this file, or from the operating system.
+    /// A file, or the operating system if there is no path. They are read again for each connection, so renewed
+    /// certificates count from the next connection on.
     OnDisk(Option<PathBuf>),
 }
 
 impl Trust {
-    /// Those of now.
+    /// The certificates that are trusted now.
     ///
     /// # Errors
-    /// When their file cannot be used any more.
+    /// When the file cannot be used any more.
     pub fn current(&self) -> Result<TrustedCertificates, Error> {
         match self {
             Self::Fixed(trusted) => Ok(trusted.clone()),

@@ -1,8 +1,9 @@
-//! A server or client that shows a certificate which is trusted itself, without an authority that signed it.
+//! Checks a certificate that is trusted itself, so that no authority has to sign it.
 //!
-//! That is the certificate of one `openssl req -x509`: it signs itself and is marked as an authority's. webpki takes no such
-//! certificate for a server's, while OpenSSL and Go do when that very certificate is trusted. The handshake proves that the other
-//! end has its key; what is left to check is here.
+//! `openssl req -x509` makes such certificates: they are signed with their own key and marked as an authority's.
+//! webpki never accepts a certificate like this for a server. OpenSSL and Go accept it if exactly this certificate
+//! is trusted, and so does this module. The handshake proves that the other end has the key. This module checks the
+//! rest.
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, Error, ExtendedKeyPurpose};
@@ -10,14 +11,15 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::parse_x509_certificate;
 use x509_parser::time::ASN1Time;
 
-/// Which end shows the certificate.
+/// The end of the connection that shows the certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Server,
     Client,
 }
 
-/// Checks everything but the name and the signature of a certificate that is trusted itself.
+/// Checks the period of validity and the purpose. The certificate must be trusted itself, so its signature does not
+/// matter. The name is checked elsewhere.
 pub(crate) fn check(certificate: &CertificateDer<'_>, purpose: Purpose, now: UnixTime) -> Result<(), Error> {
     let (_, certificate) = parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?;
     check_time(&certificate, now)?;
@@ -34,7 +36,7 @@ fn check_time(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Er
     if time > validity.not_after { Err(CertificateError::Expired.into()) } else { Ok(()) }
 }
 
-/// A certificate that names no purpose is for all of them.
+/// A certificate without a list of purposes is valid for all of them.
 fn check_purpose(certificate: &X509Certificate<'_>, purpose: Purpose) -> Result<(), Error> {
     let purposes = certificate.extended_key_usage().map_err(|_| CertificateError::BadEncoding)?;
     let Some(purposes) = purposes.map(|extension| extension.value) else { return Ok(()) };

@@ -1,24 +1,24 @@
-//! Checking a client's certificate, at the server's end of a connection.
+//! Checks a client's certificate, on the server's side of a connection.
 
 use std::sync::Arc;
 
-use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls::{CertificateError, DistinguishedName, Error};
 
 use crate::config::crypto_provider;
+use crate::signatures::verify_signatures;
 use crate::trust::TrustedCertificates;
 use crate::trusted_certificate::{self, Purpose};
 
 /// Whether a client has to show a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientCertificates {
-    /// No connection without one.
+    /// A client without a certificate is refused.
     Required,
-    /// A client may have none. One that it shows must be good.
+    /// A client may show no certificate. If it shows one, the certificate must be valid.
     Optional,
 }
 
@@ -37,7 +37,7 @@ impl ClientVerifier {
     /// Trusts these certificates.
     ///
     /// # Errors
-    /// When there is none.
+    /// When there are none.
     pub fn new(trusted: TrustedCertificates, presence: ClientCertificates) -> Result<Self, VerifierBuilderError> {
         if trusted.is_empty() {
             return Err(VerifierBuilderError::NoRootAnchors);
@@ -76,25 +76,5 @@ impl ClientCertVerifier for ClientVerifier {
         Ok(ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    verify_signatures!(algorithms);
 }

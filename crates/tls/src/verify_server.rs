@@ -1,18 +1,20 @@
-//! Checking a server's certificate, at the client's end of a connection.
+//! Checks a server's certificate, on the client's side of a connection.
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::Error;
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
 use crate::config::crypto_provider;
 use crate::server_names::ServerNameRule;
+use crate::signatures::verify_signatures;
 use crate::trust::Trust;
 use crate::trusted_certificate::{self, Purpose};
 
-/// Accepts servers whose certificate is trusted, or signed by a trusted authority, and has a name that the rule `N` accepts.
+/// Accepts a server if its certificate is trusted or signed by a trusted authority. The certificate must also have
+/// a name that the rule `N` accepts.
 #[derive(Debug)]
 pub struct ServerVerifier<N> {
     trust: Trust,
@@ -21,15 +23,15 @@ pub struct ServerVerifier<N> {
 }
 
 impl<N: ServerNameRule> ServerVerifier<N> {
-    /// Trusts these certificates, under names that the rule accepts.
+    /// Trusts these certificates, if the rule accepts their names.
     pub fn new(trust: Trust, names: N) -> Self {
         Self { trust, names, algorithms: crypto_provider().signature_verification_algorithms }
     }
 
-    /// Checks a certificate without a connection, and so without proof that the other end has its key.
+    /// Checks a certificate without a connection. This does not prove that the other end has the key.
     ///
     /// # Errors
-    /// When a server that shows it would be refused.
+    /// When a server that shows this certificate would be refused.
     pub fn check(
         &self,
         certificate: &CertificateDer<'_>,
@@ -62,27 +64,7 @@ impl<N: ServerNameRule> ServerCertVerifier for ServerVerifier<N> {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    verify_signatures!(algorithms);
 }
 
 #[cfg(test)]

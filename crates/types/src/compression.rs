@@ -1,4 +1,4 @@
-//! How messages are compressed. Owns the codecs' names, their levels and how both are written; never how a codec works.
+//! The compression codecs, their levels, and the text form of both in settings.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -6,26 +6,26 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-/// A way to make bytes smaller.
+/// A compression codec.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Codec {
-    /// None: bytes stay as they are.
+    /// No compression.
     #[default]
     None,
-    /// Gzip, for those who must.
+    /// Gzip, for compatibility. The other codecs are better.
     Gzip,
-    /// Snappy: fast, compresses little.
+    /// Snappy: fast, but compresses little.
     Snappy,
     /// LZ4: the fastest.
     Lz4,
-    /// Zstandard: compresses most for its time.
+    /// Zstandard: the best compression for its time.
     Zstd,
 }
 
 impl Codec {
     const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// What it is called in settings.
+    /// The codec's name in settings.
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -36,12 +36,12 @@ impl Codec {
         }
     }
 
-    /// The levels it has, and the one that is used when nobody says; `None` where there is nothing to choose.
+    /// The levels of the codec and its default level. `None` if it has no levels.
     fn levels(self) -> Option<(RangeInclusive<u8>, u8)> {
         match self {
             Self::None | Self::Snappy | Self::Lz4 => None,
             Self::Gzip => Some((1..=9, 6)),
-            // Higher ones take hundreds of megabytes for each thread that compresses.
+            // Higher levels need hundreds of megabytes in each thread that compresses.
             Self::Zstd => Some((1..=19, 3)),
         }
     }
@@ -53,19 +53,19 @@ impl fmt::Display for Codec {
     }
 }
 
-/// A codec with its level. Written `zstd:1`, or `zstd` for the codec's own level.
+/// A codec with its level. The text form is `zstd:1`, or `zstd` for the codec's default level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Compression {
     codec: Codec,
-    /// 0 where the codec has no levels.
+    /// 0 if the codec has no levels.
     level: u8,
 }
 
 impl Compression {
-    /// Nothing is compressed.
+    /// No compression.
     pub const NONE: Self = Self { codec: Codec::None, level: 0 };
 
-    /// A codec with the level it has when nobody says.
+    /// A codec with its default level.
     pub fn of(codec: Codec) -> Self {
         Self { codec, level: codec.levels().map_or(0, |(_, level)| level) }
     }
@@ -75,17 +75,17 @@ impl Compression {
         self.codec
     }
 
-    /// The level; 0 where the codec has none.
+    /// The level, or 0 if the codec has none.
     pub fn level(self) -> u8 {
         self.level
     }
 }
 
-/// A text that names no compression.
+/// The text names no compression.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("`{given}` is no compression: it is `none`, `snappy`, `lz4`, `gzip:1` to `gzip:9` or `zstd:1` to `zstd:19`")]
 pub struct InvalidCompression {
-    /// What was given.
+    /// The given text.
     pub given: String,
 }
 
@@ -106,7 +106,7 @@ impl FromStr for Compression {
     }
 }
 
-/// How much of a wrong text is repeated.
+/// The most characters of a wrong text that an error repeats.
 const GIVEN_CHARS_MAX: usize = 40;
 
 impl fmt::Display for Compression {
@@ -118,16 +118,16 @@ impl fmt::Display for Compression {
     }
 }
 
-/// How a stream's messages are compressed where they are stored. Written like a [`Compression`], or `producer`.
+/// How a stream stores its messages. The text form is that of a [`Compression`], or `producer`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StreamCompression {
-    /// All alike.
+    /// Every message with the same compression.
     Always(Compression),
-    /// Each as its publisher wants it, and not at all where that says nothing.
+    /// Each message as its publisher asked. Without a request of the publisher, it is not compressed.
     Producer,
 }
 
-/// How [`StreamCompression::Producer`] is written, as in Kafka.
+/// The text form of [`StreamCompression::Producer`], as in Kafka.
 const PRODUCER: &str = "producer";
 
 impl Default for StreamCompression {
@@ -142,7 +142,7 @@ impl From<Compression> for StreamCompression {
     }
 }
 
-/// A text that names no compression of a stream.
+/// The text names no compression of a stream.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{0}, or `producer`")]
 pub struct InvalidStreamCompression(InvalidCompression);

@@ -1,37 +1,37 @@
-//! Which offsets cannot be read. Owns that they are disjoint ranges, however often and from wherever each was found; never why.
+//! The offsets in a log that cannot be read, as disjoint ranges.
 
 use std::ops::Range;
 
 use crate::Offset;
 
-/// Offsets that cannot be read: what readers and openings found, less what was repaired since.
+/// Offsets that cannot be read. Readers, and the check when a log is opened, find them; a repair removes them.
 ///
-/// Invariant: ranges are not empty, ascending, and do not touch.
+/// Invariant: the ranges are ascending and not empty, and there is a gap between any two of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Damage(Vec<Range<Offset>>);
 
 impl Damage {
-    /// Whether everything can be read, as far as is known.
+    /// Whether there is no known damage.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// All of it, ascending.
+    /// The damaged ranges, in ascending order.
     pub fn ranges(&self) -> &[Range<Offset>] {
         &self.0
     }
 
-    /// The damage at the lowest offsets.
+    /// The range with the lowest offsets.
     pub fn first(&self) -> Option<&Range<Offset>> {
         self.0.first()
     }
 
-    /// The damage that `offset` is in.
+    /// The damaged range that contains `offset`.
     pub fn at(&self, offset: Offset) -> Option<&Range<Offset>> {
         self.0.iter().find(|range| range.contains(&offset))
     }
 
-    /// Notes damage; says whether any of it was not known.
+    /// Adds a damaged range. Returns whether any part of it is new.
     pub fn add(&mut self, found: Range<Offset>) -> bool {
         let is_known = |known: &Range<Offset>| known.start <= found.start && found.end <= known.end;
         if found.is_empty() || self.0.iter().any(is_known) {
@@ -50,7 +50,7 @@ impl Damage {
         true
     }
 
-    /// Forgets about offsets that can be read.
+    /// Removes offsets that can be read.
     pub fn remove(&mut self, whole: &Range<Offset>) {
         let left =
             |known: Range<Offset>| [known.start..known.end.min(whole.start), known.start.max(whole.end)..known.end];
@@ -58,7 +58,7 @@ impl Damage {
         self.0 = ranges.into_iter().flat_map(left).filter(|range| !range.is_empty()).collect();
     }
 
-    /// What of it another one does not have.
+    /// The damage here that is not also in `other`.
     #[must_use]
     pub fn without(&self, other: &Self) -> Self {
         let mut left = self.clone();
@@ -66,7 +66,8 @@ impl Damage {
         left
     }
 
-    /// The same in at most `ranges_max` ranges, at least one: the last one spans what would be too many, with what is whole in between.
+    /// The same damage in at most `ranges_max` ranges, but at least one. The last range spans all the surplus ones,
+    /// together with the readable offsets between them.
     #[must_use]
     pub fn summary(&self, ranges_max: usize) -> Self {
         let (first, rest) = self.0.split_at(self.0.len().min(ranges_max.max(1) - 1));
@@ -74,12 +75,12 @@ impl Damage {
         Self(first.iter().cloned().chain(spanned).collect())
     }
 
-    /// Forgets about everything before `start`, which is gone.
+    /// Removes every offset before `start`, because those records were deleted.
     pub fn trim(&mut self, start: Offset) {
         self.remove(&(Offset::ZERO..start));
     }
 
-    /// Forgets about everything from `end` on, which was cut.
+    /// Removes every offset from `end` on, because those records were cut off.
     pub fn truncate(&mut self, end: Offset) {
         self.remove(&(end..Offset::MAX));
     }
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_found_from_several_places_is_one_damage() {
+    fn overlapping_and_adjacent_ranges_are_one_damage() {
         let mut found: Damage = [range(10, 15), range(8, 15), range(30, 31)].into_iter().collect();
         assert_eq!(found, damage(&[(8, 15), (30, 31)]));
         assert!(!found.add(range(14, 15)), "it is known");
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_two_have_in_common_is_left_out() {
+    fn ranges_that_both_have_in_common_are_left_out() {
         let known = damage(&[(5, 15), (20, 25)]);
         assert_eq!(known.without(&damage(&[(0, 6), (8, 9), (14, 21)])), damage(&[(6, 8), (9, 14), (21, 25)]));
         assert!(known.without(&damage(&[(5, 30)])).is_empty());
@@ -137,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_be_read_is_no_damage_any_more() {
+    fn ranges_that_can_be_read_or_are_gone_are_no_damage_any_more() {
         let mut known = damage(&[(5, 15), (20, 25)]);
         known.remove(&range(3, 3));
         known.remove(&range(8, 10));

@@ -1,5 +1,5 @@
-//! Durations as people write them in flags and settings: `90s`, `1h30m`, `7d`, `2 weeks`. Owns the units; never what a duration is
-//! for. Headers and files that other programs write have Go's syntax only, see `go_duration`.
+//! Durations in flags and settings: `90s`, `1h30m`, `7d`, `2 weeks`. Headers, and files that other programs write,
+//! use only Go's syntax, see `go_duration`.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use crate::go_duration;
 
-/// A text that is no duration.
+/// The text is not a duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("a duration is a number with a unit (ms, s, m, h, d or w), such as 500ms, 1h30m or 7d")]
 pub struct InvalidDuration;
@@ -15,7 +15,7 @@ pub struct InvalidDuration;
 /// Reads a duration. Every number needs a unit, except for a single `0`.
 ///
 /// # Errors
-/// When the text is none, or is longer than 292 years.
+/// If the text is not a duration, or the duration is longer than 292 years.
 pub fn parse(text: &str) -> Result<Duration, InvalidDuration> {
     match text.trim() {
         "0" => Ok(Duration::ZERO),
@@ -23,14 +23,48 @@ pub fn parse(text: &str) -> Result<Duration, InvalidDuration> {
     }
 }
 
-/// The duration in the largest unit of which it is a whole number. Go can read it.
+/// The duration in the largest unit that gives a whole number. Go can read this form.
 pub fn write(duration: Duration) -> String {
     const UNITS: [(u128, &str); 5] =
         [(3_600_000_000_000, "h"), (60_000_000_000, "m"), (1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "us")];
     in_units(duration.as_nanos(), &UNITS, "ns")
 }
 
-/// The number in the first unit of which it is a whole number; a zero needs no unit.
+/// The duration, rounded for people to read: `30.4d`.
+pub fn readable(duration: Duration) -> String {
+    const DAYS: [(u128, &str); 6] = [
+        (24 * 3_600_000_000_000, "d"),
+        (3_600_000_000_000, "h"),
+        (60_000_000_000, "m"),
+        (1_000_000_000, "s"),
+        (1_000_000, "ms"),
+        (1_000, "us"),
+    ];
+    let nanos = duration.as_nanos();
+    short(in_units(nanos, &DAYS, "ns")).unwrap_or_else(|| with_one_decimal(nanos, &DAYS, "ns"))
+}
+
+/// Returns a number with a unit if the number has only a few digits.
+pub(crate) fn short(text: String) -> Option<String> {
+    const DIGITS_MAX: usize = 3;
+    let digit_count = text.bytes().filter(u8::is_ascii_digit).count();
+    (digit_count <= DIGITS_MAX).then_some(text)
+}
+
+/// The number in the largest unit that it reaches, rounded to one decimal.
+pub(crate) fn with_one_decimal(number: u128, units: &[(u128, &str)], smallest: &str) -> String {
+    let Some(reached) = units.iter().position(|(unit, _)| number >= *unit) else {
+        return format!("{number}{smallest}");
+    };
+    let tenths = |unit: u128| (number * 10 + unit / 2) / unit;
+    let (unit, name) = units[reached];
+    // 1023.99 KiB are shown as 1 MiB.
+    let next = reached.checked_sub(1).map(|next| units[next]).filter(|(next, _)| tenths(unit) * unit >= next * 10);
+    let (tenths, name) = next.map_or((tenths(unit), name), |(_, name)| (10, name));
+    format!("{}.{}{name}", tenths / 10, tenths % 10)
+}
+
+/// The number in the first unit that gives a whole number. A zero has no unit.
 pub(crate) fn in_units(number: u128, units: &[(u128, &str)], smallest: &str) -> String {
     if number == 0 {
         return "0".to_owned();
@@ -39,12 +73,12 @@ pub(crate) fn in_units(number: u128, units: &[(u128, &str)], smallest: &str) -> 
     found.map_or_else(|| format!("{number}{smallest}"), |(unit, name)| format!("{}{name}", number / unit))
 }
 
-/// Nanoseconds of a unit, which may have blanks around it.
+/// The nanoseconds of a unit. The text may have blanks around it.
 fn nanos_of(unit: &str) -> Option<u64> {
     const SECOND: u64 = 1_000_000_000;
     const DAY: u64 = 24 * 3600 * SECOND;
     let unit = unit.trim();
-    // The only unit whose case counts: `m` are minutes.
+    // Only for this unit does the case matter, because `m` stands for minutes.
     if unit == "M" {
         return Some(2_630_016 * SECOND);
     }
@@ -57,7 +91,7 @@ fn nanos_of(unit: &str) -> Option<u64> {
         "h" | "hr" | "hrs" | "hour" | "hours" => 3600 * SECOND,
         "d" | "day" | "days" => DAY,
         "w" | "wk" | "wks" | "week" | "weeks" => 7 * DAY,
-        // A twelfth of a year, and a year with its share of a leap day.
+        // A year includes its share of a leap day, and a month is a twelfth of a year.
         "month" | "months" => 2_630_016 * SECOND,
         "y" | "yr" | "yrs" | "year" | "years" => 31_557_600 * SECOND,
         _ => return None,
@@ -97,9 +131,25 @@ mod tests {
         }
     }
 
+    #[test]
+    fn people_read_few_digits() {
+        #[track_caller]
+        fn check(text: &str, expected: &str) {
+            assert_eq!(readable(parse(text).unwrap()), expected, "{text}");
+        }
+        for (text, expected) in [("1M", "30.4d"), ("168h", "7d"), ("24h", "1d"), ("25h", "25h"), ("90m", "90m")] {
+            check(text, expected);
+        }
+        for (text, expected) in [("0", "0"), ("100ms", "100ms"), ("1h1s", "1.0h"), ("86399999ms", "1.0d")] {
+            check(text, expected);
+        }
+        check("1234567ns", "1.2ms");
+        check("1y", "365.3d");
+    }
+
     proptest! {
         #[test]
-        fn what_is_written_is_read_by_this_and_by_go(nanos in 0_u64..=i64::MAX.unsigned_abs()) {
+        fn a_written_duration_is_read_by_this_parser_and_by_go(nanos in 0_u64..=i64::MAX.unsigned_abs()) {
             let duration = Duration::from_nanos(nanos);
             prop_assert_eq!(parse(&write(duration)), Ok(duration));
             prop_assert_eq!(go_duration::parse(&write(duration)), Some(duration));

@@ -1,9 +1,9 @@
-//! Durations as Go writes them. Owns the syntax; never what a duration is for.
+//! Reads durations in Go's syntax.
 
 use std::time::Duration;
 
-/// The duration a text means: `1h30m`, `1.5s`, `250ms`, `0`, or a bare number of nanoseconds. `None` for anything else,
-/// negative and overlong ones included.
+/// The duration in a text such as `1h30m`, `1.5s`, `250ms`, `0`, or a bare number of nanoseconds. `None` for
+/// anything else, also for negative durations and those that do not fit into Go's 64 bits.
 pub fn parse(text: &str) -> Option<Duration> {
     if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
         return text.parse().ok().map(Duration::from_nanos);
@@ -11,7 +11,7 @@ pub fn parse(text: &str) -> Option<Duration> {
     sum(text, nanos_of)
 }
 
-/// The sum of numbers with units, whose nanoseconds `nanos_of` knows.
+/// The sum of numbers with units. `nanos_of` returns the nanoseconds of a unit.
 pub(crate) fn sum(text: &str, nanos_of: fn(&str) -> Option<u64>) -> Option<Duration> {
     let mut rest = text.strip_prefix('+').unwrap_or(text);
     let mut total_nanos: u64 = 0;
@@ -23,11 +23,11 @@ pub(crate) fn sum(text: &str, nanos_of: fn(&str) -> Option<u64>) -> Option<Durat
         total_nanos = total_nanos.checked_add(nanos)?;
         rest = after;
     }
-    // Go keeps them signed; nothing here needs the 292 years beyond.
+    // Go stores a duration as signed nanoseconds, at most 292 years. No setting needs more.
     (total_nanos <= i64::MAX.unsigned_abs()).then(|| Duration::from_nanos(total_nanos))
 }
 
-/// One number with its unit, and what follows it.
+/// The first number with its unit, in nanoseconds, and the rest of the text.
 fn part(text: &str, nanos_of: fn(&str) -> Option<u64>) -> Option<(u64, &str)> {
     let (whole, rest) = digits(text);
     let (fraction, rest) = match rest.strip_prefix('.') {
@@ -50,7 +50,7 @@ fn digits(text: &str) -> (&str, &str) {
     text.split_at(end)
 }
 
-/// `0.<digits>` of a unit, digits beyond its precision cut off.
+/// `0.<digits>` of a unit, in nanoseconds. Digits beyond one nanosecond are cut off.
 pub(crate) fn fraction_of(digits: &str, unit_nanos: u64) -> u64 {
     let mut nanos = 0;
     let mut place = unit_nanos;
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn what_go_would_refuse_and_what_is_negative_is_refused() {
+    fn durations_that_go_would_refuse_and_negative_ones_are_refused() {
         for text in ["", "-1s", "-1", "1d", "1 s", "s", ".s", "1.h.", "1h30", "++1s", "9999999999h", "1e3s"] {
             check(text, None);
         }

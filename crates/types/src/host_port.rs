@@ -1,11 +1,11 @@
-//! Where a server listens or is reached. Owns how addresses are written and read; never resolves or opens one.
+//! Addresses of servers, as people write them. This module only parses and prints them; it does not resolve names.
 
 use core::net::{IpAddr, Ipv6Addr};
 use std::fmt;
 
 use thiserror::Error;
 
-/// A host and a port. It is written in the form in which it is read: `name:1`, `10.0.0.1:1`, `[::1]:1`.
+/// A host and a port. The text form is the same for reading and writing: `name:1`, `10.0.0.1:1`, `[::1]:1`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct HostPort {
     /// A name or an address. An IPv6 address has no brackets here, and may have a zone, as in `fe80::1%eth0`.
@@ -14,7 +14,7 @@ pub struct HostPort {
     pub port: u16,
 }
 
-/// An address as it was written. Each part may be missing.
+/// The parts of an address as the user wrote it. Each part may be missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WrittenAddress {
     /// The host without brackets; `Some("")` for `:port`, `None` for a port alone.
@@ -23,22 +23,22 @@ pub struct WrittenAddress {
     pub port: Option<u16>,
 }
 
-/// A text that is no address.
+/// The text is not an address.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InvalidAddress {
-    /// It has another form.
+    /// The text has none of the supported forms.
     #[error("write it as `host:port`, and an IPv6 address in brackets, as in `[::1]:9292`")]
     Form,
-    /// The port is none.
+    /// The port is not a valid number.
     #[error("`{text}` is no port, it must be a number from 0 to 65535")]
     Port {
-        /// What stands in its place.
+        /// The text in place of the port.
         text: String,
     },
 }
 
 impl HostPort {
-    /// An address of these parts. The host may have brackets.
+    /// An address with this host and port. The host may have brackets.
     pub fn new(host: &str, port: u16) -> Self {
         Self { host: unbracketed(host).to_owned(), port }
     }
@@ -51,10 +51,11 @@ impl fmt::Display for HostPort {
 }
 
 impl WrittenAddress {
-    /// Reads `host:port`, `host`, `:port` or `port`. An IPv6 address is in brackets, because its end could be a port.
+    /// Reads `host:port`, `host`, `:port` or `port`. An IPv6 address must be in brackets, because otherwise its end
+    /// could be read as a port.
     ///
     /// # Errors
-    /// When it is none of these.
+    /// If the text has none of these forms.
     pub fn parse(text: &str) -> Result<Self, InvalidAddress> {
         let text = text.trim();
         if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -78,7 +79,8 @@ impl WrittenAddress {
     }
 }
 
-/// Reads a host that stands alone: a name or an address, IPv6 with or without brackets. `None` when it is neither.
+/// Reads a host without a port: a name or an address. An IPv6 address may have brackets. `None` if the text is not a
+/// host.
 pub fn parse_host(text: &str) -> Option<&str> {
     let text = text.trim();
     let host = unbracketed(text);
@@ -86,19 +88,19 @@ pub fn parse_host(text: &str) -> Option<&str> {
     is_host.then_some(host)
 }
 
-/// The host as it stands before a port.
+/// The host as it is written before a port: an IPv6 address gets brackets.
 pub fn bracketed(host: &str) -> String {
     if host.contains(':') && !host.starts_with('[') { format!("[{host}]") } else { host.to_owned() }
 }
 
-/// Whether this host stands for every interface. A server can listen there, and no client can be sent there.
+/// Whether this host means every interface. A server can listen there, but a client cannot connect to it.
 pub fn is_wildcard(host: &str) -> bool {
     let address = unbracketed(host).parse::<IpAddr>();
-    // `*` is how people write it, and `0` how the operating system reads it.
+    // Some people write `*`. The operating system reads `0` as `0.0.0.0`.
     matches!(host, "" | "*" | "0") || address.is_ok_and(|address| address.to_canonical().is_unspecified())
 }
 
-/// Whether only this machine reaches this host.
+/// Whether this host can be reached only from this machine.
 pub fn is_loopback(host: &str) -> bool {
     let address = unbracketed(host).parse::<IpAddr>();
     host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.to_canonical().is_loopback())
@@ -146,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn text_that_is_no_address_is_refused() {
         for text in [
             "",
             " ",

@@ -1,7 +1,8 @@
-//! The words every other crate shares: offsets, epochs, names, subjects, messages, stream settings and time as a value.
+//! The types that every other crate shares: offsets, epochs, names, subjects, messages, stream settings and
+//! timestamps.
 //!
-//! This crate owns their meaning and their bounds. It never knows how any of them looks on disk or on the wire, and it
-//! has no clock, file, socket or runtime.
+//! The crate defines their meaning and their valid values. Other crates encode them for the disk and the network.
+//! This crate uses no clock, file, socket or async runtime.
 
 mod ack_policy;
 mod compression;
@@ -24,7 +25,9 @@ mod time_to_live;
 pub use ack_policy::AckPolicy;
 pub use compression::{Codec, Compression, InvalidCompression, InvalidStreamCompression, StreamCompression};
 pub use damage::Damage;
-pub use duration_text::{InvalidDuration, parse as parse_duration, write as duration_text};
+pub use duration_text::{
+    InvalidDuration, parse as parse_duration, readable as readable_duration, write as duration_text,
+};
 pub use go_duration::parse as parse_go_duration;
 pub use host_port::{HostPort, InvalidAddress, WrittenAddress, bracketed, is_loopback, is_wildcard, parse_host};
 pub use message::{Header, MESSAGE_BYTES_LIMIT, Message};

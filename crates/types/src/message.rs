@@ -1,32 +1,32 @@
-//! One message as publishers hand it in and subscribers get it. Owns its parts; never their encoding.
+//! A message as publishers send it and subscribers receive it.
 
 use bytes::Bytes;
 
-/// The most that a server can be configured to take as one message, in bytes of [`Message::payload_bytes`].
+/// The upper limit for the server's maximum message size, in bytes of [`Message::payload_bytes`].
 pub const MESSAGE_BYTES_LIMIT: usize = 64 * 1024 * 1024;
 
-/// One named value that travels with a message.
+/// A header: a name and a value that travel with a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// The header's name, UTF-8 by the API's contract.
+    /// The name. The API requires UTF-8.
     pub name: Bytes,
-    /// Its value, any bytes.
+    /// The value, which may be any bytes.
     pub value: Bytes,
 }
 
-/// What a publisher wants stored.
+/// A message to store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
-    /// What compaction and partitioners go by. A missing key is not an empty one.
+    /// The key, for compaction and partitioners. A message without a key differs from one with an empty key.
     pub key: Option<Bytes>,
     /// The payload.
     pub value: Bytes,
-    /// Headers in the order they are stored.
+    /// The headers, in the order in which they are stored.
     pub headers: Vec<Header>,
 }
 
 impl Message {
-    /// The bytes it brings along: key, value, header names and values. What size limits and admission count.
+    /// The size of the key, the value, and the header names and values. Size limits and admission count these bytes.
     pub fn payload_bytes(&self) -> usize {
         let headers: usize = self.headers.iter().map(|h| h.name.len() + h.value.len()).sum();
         self.key.as_ref().map_or(0, Bytes::len) + self.value.len() + headers

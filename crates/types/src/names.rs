@@ -1,50 +1,51 @@
-//! Names and numbers of things: brokers, streams, partitions, consumers. Owns what a legal name is; never what it stands for.
+//! The names and numbers of brokers, streams, partitions, groups and consumers, and which of them are valid.
 
 use std::fmt;
 use std::sync::Arc;
 
 use thiserror::Error;
 
-/// The longest name of a stream, broker, group or cursor, in bytes: it must fit one file name.
+/// The longest name of a stream, broker, group or cursor, in bytes. It has to fit into a file name.
 pub const NAME_BYTES_MAX: usize = 200;
 
-/// What the cursors begin with in which consumer groups keep their positions, the same for all clients (behaviour spec 3).
+/// The prefix of the cursors in which consumer groups store their positions. It is the same for all clients.
 const GROUP_CURSOR_PREFIX: &str = "__group:";
 
-/// The name of the cursors in which a consumer group keeps its positions.
+/// The name of the cursors in which a consumer group stores its positions.
 pub fn cursor_of_group(group: &str) -> String {
     format!("{GROUP_CURSOR_PREFIX}{group}")
 }
 
-/// The consumer group that keeps its positions in cursors of this name, if it is one's.
+/// The consumer group that stores its positions in cursors with this name. `None` if the cursor belongs to no group.
 pub fn group_of_cursor(cursor: &str) -> Option<&str> {
     cursor.strip_prefix(GROUP_CURSOR_PREFIX)
 }
 
-/// Why a text cannot be a name.
+/// The reason why a text is not a valid name.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InvalidName {
-    /// Nothing was given.
+    /// The name is empty.
     #[error("Name cannot be empty")]
     Empty,
-    /// Longer than [`NAME_BYTES_MAX`].
+    /// The name is longer than [`NAME_BYTES_MAX`].
     #[error("Name is {bytes} bytes long, the limit is {NAME_BYTES_MAX}")]
     TooLong {
         /// Its length.
         bytes: usize,
     },
-    /// A path separator, blank, wildcard or control character: the name is also part of paths and subjects.
+    /// The name contains a path separator, blank, wildcard or control character. It would not be safe in paths and
+    /// subjects.
     #[error("Name contains {character:?}, which is not allowed")]
     Character {
         /// The first such character.
         character: char,
     },
-    /// `.` and `..` name other things in a directory.
+    /// The name is `.` or `..`, which have a special meaning in paths.
     #[error("Name cannot be `.` or `..`")]
     Dots,
 }
 
-/// What clients call themselves is no part of a path or a subject: anything of a length that can be kept will do.
+/// The names that clients choose for themselves are not part of paths or subjects, so only their length is checked.
 fn check_length(text: &str) -> Result<(), InvalidName> {
     match text.len() {
         0 => Err(InvalidName::Empty),
@@ -72,10 +73,11 @@ macro_rules! name {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// The name, if `text` can be one.
+            /// The name, if `text` is valid.
             ///
             /// # Errors
-            /// When it is empty or too long, or is part of paths and subjects and holds a character that has a meaning there.
+            /// If the text is empty or too long. For names that are part of paths and subjects, also if it contains
+            /// a character that has a special meaning there.
             pub fn new(text: &str) -> Result<Self, InvalidName> {
                 $check(text)?;
                 Ok(Self(text.into()))
@@ -102,23 +104,24 @@ macro_rules! name {
 }
 
 name! {
-    /// A stream's name, unique in its cluster.
+    /// The name of a stream, unique in its cluster.
     StreamName, check_name
 }
 name! {
-    /// A server's id, unique in its cluster and kept for its life.
+    /// The id of a server, unique in its cluster. It never changes.
     BrokerId, check_name
 }
 name! {
-    /// A consumer group's id, unique in its cluster.
+    /// The id of a consumer group, unique in its cluster.
     GroupId, check_length
 }
 name! {
-    /// What a consumer calls itself, unique in its group.
+    /// The id that a consumer chose for itself, unique in its group.
     ConsumerId, check_length
 }
 
-/// Which life of a stream name is meant: a deleted and re-created stream has another id. The metadata index that made it.
+/// The id of a stream: the index in the metadata log of the change that created it. A stream that is deleted and
+/// created again under the same name has another id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(u64);
 
@@ -140,22 +143,22 @@ impl fmt::Display for StreamId {
     }
 }
 
-/// A partition's number within its stream, from 0; at most `i32::MAX`, which is what the API can carry.
+/// The number of a partition within its stream, from 0 to `i32::MAX`, the largest number that the API supports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionId(u32);
 
 impl PartitionId {
-    /// The partition with this number; `None` above `i32::MAX`.
+    /// The partition with this number. `None` above `i32::MAX`.
     pub const fn new(number: u32) -> Option<Self> {
         if number <= i32::MAX as u32 { Some(Self(number)) } else { None }
     }
 
-    /// The partition the API means; `None` for a negative number.
+    /// The partition with this number in the API. `None` if the number is negative.
     pub fn from_wire(number: i32) -> Option<Self> {
         u32::try_from(number).ok().map(Self)
     }
 
-    /// The number as the API writes it.
+    /// The number in the API.
     #[expect(clippy::cast_possible_wrap, reason = "`new` and `from_wire` keep it at or below `i32::MAX`")]
     pub const fn to_wire(self) -> i32 {
         self.0 as i32

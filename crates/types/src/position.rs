@@ -1,18 +1,19 @@
-//! Positions in a log and the counters that order decisions about it. Owns their arithmetic; never a position in a file.
+//! Offsets in a log, and the counters that order the decisions about it.
 
 use std::fmt;
 
-/// The position of one record in a partition's log, counted from 0 without gaps at append time.
+/// The position of a record in a partition's log. Appended records are counted from 0 without gaps.
 ///
-/// Ranges of offsets are half-open: a *log end* is the offset the next record will get, a *high watermark* the end of
-/// what is committed. The inclusive numbers of the public API (with -1 for none) exist only at the edge.
+/// Ranges of offsets are half-open. A *log end* is the offset that the next record will get, and a *high watermark*
+/// is the end of the committed records. The public API uses inclusive numbers, with -1 for none; the server converts
+/// them where it handles API calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Offset(u64);
 
 impl Offset {
     /// The first offset of every partition.
     pub const ZERO: Self = Self(0);
-    /// The largest offset, which no record ever reaches; as an end it means "without end".
+    /// The largest offset, which no record ever gets. As the end of a range it means "without end".
     pub const MAX: Self = Self(u64::MAX);
 
     /// The offset with this number.
@@ -25,7 +26,7 @@ impl Offset {
         self.0
     }
 
-    /// The offset `count` records later, or [`Offset::MAX`] where that would overflow.
+    /// The offset `count` records later, or [`Offset::MAX`] if that would overflow.
     #[must_use]
     pub const fn plus(self, count: u64) -> Self {
         Self(self.0.saturating_add(count))
@@ -37,7 +38,7 @@ impl Offset {
         self.plus(1)
     }
 
-    /// The offset right before this one; `None` before the first.
+    /// The offset right before this one. `None` for the first offset.
     pub const fn previous(self) -> Option<Self> {
         match self.0.checked_sub(1) {
             Some(number) => Some(Self(number)),
@@ -45,7 +46,7 @@ impl Offset {
         }
     }
 
-    /// How many offsets lie in `earlier..self`; 0 when `earlier` is not earlier.
+    /// The number of offsets in `earlier..self`. 0 if `earlier` is not before this offset.
     pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
@@ -84,19 +85,22 @@ macro_rules! counter {
 }
 
 counter! {
-    /// Which leadership wrote a batch. Grows with every leader of a partition; the metadata log's index of the decision.
+    /// The leadership that wrote a batch. It is the index in the metadata log of the decision that began the
+    /// leadership, so it grows with every new leader of a partition.
     LeaderEpoch
 }
 counter! {
-    /// The version of a partition's agreed state (leader, in-sync replicas). Changes to it are compare-and-set on this.
+    /// The version of a partition's agreed state, such as its leader and in-sync replicas. Changes are
+    /// compare-and-set on this version.
     PartitionEpoch
 }
 counter! {
-    /// Which version of a consumer group's members, coordinator and assignment is meant. Grows with each of them, and from one life
-    /// of the group's name to the next; the metadata log's index of the change.
+    /// The version of a consumer group's members, coordinator and assignment. It is the index of the last change in
+    /// the metadata log, so it grows with every change, and also when a deleted group is created again.
     GroupEpoch
 }
 counter! {
-    /// Which life of a broker speaks: a broker that comes back has a larger one, so its earlier self is fenced.
+    /// An incarnation of a broker. It grows with every start of the broker, so that messages of the earlier process
+    /// can be refused.
     BrokerIncarnation
 }

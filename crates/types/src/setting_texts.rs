@@ -1,22 +1,48 @@
-//! What applies to a stream, as people write it. Owns the words; never which setting counts.
+//! The settings that apply to a stream, as texts.
 
-use crate::duration_text::write as duration;
-use crate::size_text::write as size;
+use crate::duration_text::{self, write as duration};
+use crate::size_text::{self, write as size};
 use crate::{SettingOverrides, StreamSetting, StreamSettings, SyncPolicy};
 
-/// One setting of a stream.
+/// A setting of a stream, with the value that applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppliedSetting {
-    /// Which one.
+    /// The setting.
     pub setting: StreamSetting,
-    /// What applies, as `liftbridge-admin streams alter` takes it; `0` = no limit, `majority` = of the replicas.
+    /// The value, in the form that `liftbridge-admin streams alter` accepts. `0` = no limit, `majority` = a majority
+    /// of the replicas.
     pub value: String,
-    /// Whether the stream itself says so, and not the server's configuration.
+    /// Whether the stream sets the value itself. If not, it is from the server's configuration.
     pub is_own: bool,
 }
 
+impl AppliedSetting {
+    /// The value for people to read. Sizes and durations with many digits are rounded.
+    pub fn readable(&self) -> String {
+        let readable = match self.setting {
+            StreamSetting::RetentionMaxBytes | StreamSetting::SegmentMaxBytes => {
+                size_text::parse(&self.value).ok().map(size_text::readable)
+            }
+            StreamSetting::RetentionMaxAge
+            | StreamSetting::CleanerInterval
+            | StreamSetting::SegmentMaxAge
+            | StreamSetting::AutoPauseTime
+            | StreamSetting::Sync => duration_text::parse(&self.value).ok().map(duration_text::readable),
+            StreamSetting::RetentionMaxMessages
+            | StreamSetting::CompactMaxGoroutines
+            | StreamSetting::CompactEnabled
+            | StreamSetting::AutoPauseDisableIfSubscribers
+            | StreamSetting::MinIsr
+            | StreamSetting::OptimisticConcurrencyControl
+            | StreamSetting::Encryption
+            | StreamSetting::Compression => None,
+        };
+        readable.unwrap_or_else(|| self.value.clone())
+    }
+}
+
 impl StreamSettings {
-    /// Everything that applies to a stream that says `own`, under these settings of the server.
+    /// Every setting that applies to a stream with the overrides `own`, if the server has these settings.
     pub fn applied_to(&self, own: &SettingOverrides) -> Vec<AppliedSetting> {
         let effective = self.with_overrides(own);
         let applied = |setting: StreamSetting| {
@@ -26,7 +52,7 @@ impl StreamSettings {
         StreamSetting::all().filter_map(applied).collect()
     }
 
-    /// `None` where nothing is set and every server goes by what it has.
+    /// The value of the setting as text. `None` if the setting is not set, and each server uses its own default.
     fn text_of(&self, setting: StreamSetting, own: &SettingOverrides) -> Option<String> {
         let count = |count: Option<u64>| count.unwrap_or(0).to_string();
         Some(match setting {
@@ -80,5 +106,11 @@ mod tests {
         assert_eq!(shown(StreamSetting::Sync), Some(("100ms", true)));
         assert_eq!(shown(StreamSetting::CompactMaxGoroutines), None);
         assert_eq!(applied.len(), StreamSetting::names().count() - 1);
+        let read = |setting: StreamSetting| {
+            applied.iter().find(|applied| applied.setting == setting).map(AppliedSetting::readable)
+        };
+        assert_eq!(read(StreamSetting::SegmentMaxBytes).as_deref(), Some("1MB"));
+        assert_eq!(read(StreamSetting::SegmentMaxAge).as_deref(), Some("0"));
+        assert_eq!(read(StreamSetting::MinIsr).as_deref(), Some("majority"));
     }
 }

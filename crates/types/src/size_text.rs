@@ -1,27 +1,32 @@
-//! Sizes as people write them in flags and settings: `4096`, `64MiB`, `1.5g`. Owns the units; never what has the size.
+//! Sizes in flags and settings: `4096`, `64MiB`, `1.5g`.
 
 use thiserror::Error;
 
-use crate::duration_text::in_units;
+use crate::duration_text::{in_units, short, with_one_decimal};
 
-/// More digits behind the point name no byte of any unit.
+/// Units that are powers of 1024, the largest first.
+const BINARY: [(u128, &str); 4] = [(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
+/// Units that are powers of 1000, the largest first.
+const DECIMAL: [(u128, &str); 4] = [(1_000_000_000_000, "TB"), (1_000_000_000, "GB"), (1_000_000, "MB"), (1_000, "kB")];
+
+/// The most digits after the decimal point. More digits cannot change the size by a byte in any unit.
 const FRACTION_DIGITS_MAX: usize = 18;
 
-/// A text that is no size.
+/// The text is not a size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum InvalidSize {
-    /// It has no number, or a unit that there is not.
+    /// The text has no number, or an unknown unit.
     #[error("a size is a number of bytes, or has a unit (KiB, MiB, GiB, or kB, MB, GB), such as 4096, 64MiB or 1GB")]
     Unreadable,
-    /// It is beyond 64 bits.
+    /// The size does not fit into 64 bits.
     #[error("a size of 16 EiB or more is too large")]
     TooLarge,
 }
 
-/// Reads a size in bytes. Units with an `i`, and single letters, are powers of 1024, the others of 1000.
+/// Reads a size in bytes. Units with an `i`, and single letters, are powers of 1024. The others are powers of 1000.
 ///
 /// # Errors
-/// When the text is none, or is too large.
+/// If the text is not a size, or the size is too large.
 pub fn parse(text: &str) -> Result<u64, InvalidSize> {
     let text = text.trim();
     let unit_start = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
@@ -47,17 +52,23 @@ pub fn parse(text: &str) -> Result<u64, InvalidSize> {
     if whole.is_empty() || !is_number(fraction) || fraction.len() > FRACTION_DIGITS_MAX {
         return Err(InvalidSize::Unreadable);
     }
-    // Digits alone can only be too many.
+    // The text consists of digits, so it can only fail to parse because it is too large.
     let whole: u64 = whole.parse().map_err(|_| InvalidSize::TooLarge)?;
     let parts = fraction.bytes().fold((0, 1), |(parts, of), digit| (parts * 10 + u128::from(digit - b'0'), of * 10));
     let bytes = u128::from(whole) * factor + parts.0 * factor / parts.1;
     u64::try_from(bytes).map_err(|_| InvalidSize::TooLarge)
 }
 
-/// The size in the largest unit of which it is a whole number.
+/// The size in the largest unit that gives a whole number.
 pub fn write(bytes: u64) -> String {
-    const UNITS: [(u128, &str); 4] = [(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
-    in_units(u128::from(bytes), &UNITS, "")
+    in_units(u128::from(bytes), &BINARY, "")
+}
+
+/// The size, rounded for people to read: `10GB`, `9.8MiB`.
+pub(crate) fn readable(bytes: u64) -> String {
+    let bytes = u128::from(bytes);
+    let exact = short(in_units(bytes, &BINARY, "")).or_else(|| short(in_units(bytes, &DECIMAL, "")));
+    exact.unwrap_or_else(|| with_one_decimal(bytes, &BINARY, ""))
 }
 
 #[cfg(test)]
@@ -84,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_size_is_refused() {
+    fn text_that_is_no_size_is_refused() {
         for text in ["", "-1", "1.5", "1.GB", ".5GB", "1.2.3GB", "1 parsec", "GB", "1,5GB"] {
             check(text, Err(InvalidSize::Unreadable));
         }
@@ -93,9 +104,26 @@ mod tests {
         }
     }
 
+    #[test]
+    fn people_read_few_digits() {
+        for (bytes, expected) in [
+            (0, "0"),
+            (4000, "4kB"),
+            (256 << 20, "256MiB"),
+            (10_000_000_000, "10GB"),
+            (10_240_000, "9.8MiB"),
+            (1536 << 20, "1.5GiB"),
+            ((1 << 30) - 1, "1.0GiB"),
+            (1001, "1001"),
+            (u64::MAX, "16777216.0TiB"),
+        ] {
+            assert_eq!(readable(bytes), expected);
+        }
+    }
+
     proptest! {
         #[test]
-        fn what_is_written_is_read(bytes: u64) {
+        fn a_written_size_is_read(bytes: u64) {
             prop_assert_eq!(parse(&write(bytes)), Ok(bytes));
         }
 

@@ -1,4 +1,5 @@
-//! What can be set per stream and what applies when it is not. Owns the bounds of every setting; never where they come from.
+//! The settings of a stream: their allowed values, their defaults, and how a stream's own settings override those of
+//! the server.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -8,26 +9,26 @@ use thiserror::Error;
 use crate::compression::StreamCompression;
 use crate::sync_policy::SyncPolicy;
 
-/// A setting outside its range.
+/// The value of a setting is outside its range.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("`{name}` is {value}, it must be {allowed}")]
 pub struct InvalidSetting {
-    /// The API's name of the setting.
+    /// The name of the setting in the API.
     pub name: &'static str,
-    /// What was given.
+    /// The given value.
     pub value: i64,
-    /// What would be legal.
+    /// The allowed values.
     pub allowed: &'static str,
 }
 
-/// What one stream's creator asked for; `None` falls back to the server's [`StreamSettings`].
+/// The settings that a stream's creator chose. `None` means the value from the server's [`StreamSettings`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SettingOverrides {
-    /// Most bytes a partition keeps; 0 = no limit.
+    /// The most bytes that a partition keeps; 0 = no limit.
     pub retention_max_bytes: Option<u64>,
-    /// Most messages a partition keeps; 0 = no limit.
+    /// The most messages that a partition keeps; 0 = no limit.
     pub retention_max_messages: Option<u64>,
-    /// How long a message is kept; zero = no limit.
+    /// How long messages are kept; zero = no limit.
     pub retention_max_age: Option<Duration>,
     /// How often retention is enforced; zero = the server's interval.
     pub cleaner_interval: Option<Duration>,
@@ -35,7 +36,8 @@ pub struct SettingOverrides {
     pub segment_max_bytes: Option<u64>,
     /// Age at which a segment is rolled; zero = the retention age.
     pub segment_max_age: Option<Duration>,
-    /// Workers compaction may use; kept for the clients that set it. How many logs are compacted at once is the server's matter.
+    /// Has no effect, and is only kept because existing clients set it. The server decides how many logs it compacts
+    /// at once.
     pub compact_max_goroutines: Option<u32>,
     /// Whether the stream is compacted by key.
     pub compact_enabled: Option<bool>,
@@ -43,7 +45,7 @@ pub struct SettingOverrides {
     pub auto_pause_time: Option<Duration>,
     /// Whether subscribers keep a partition from pausing itself.
     pub auto_pause_disable_if_subscribers: Option<bool>,
-    /// Fewest in-sync replicas that may commit.
+    /// The minimum of in-sync replicas for a commit.
     pub min_isr: Option<u32>,
     /// Whether publishers must name the offset they expect.
     pub optimistic_concurrency_control: Option<bool>,
@@ -51,12 +53,12 @@ pub struct SettingOverrides {
     pub encryption: Option<bool>,
     /// How messages are compressed.
     pub compression: Option<StreamCompression>,
-    /// When messages are forced to the medium, and so may count as committed.
+    /// When messages are synced to disk, and so when they may count as committed.
     pub sync: Option<SyncPolicy>,
 }
 
 impl SettingOverrides {
-    /// These with what `changes` says in their place.
+    /// These settings, with the ones that are set in `changes` replaced.
     #[must_use]
     pub fn changed_by(&self, changes: &Self) -> Self {
         Self {
@@ -82,7 +84,7 @@ impl SettingOverrides {
         }
     }
 
-    /// These without what is said of some settings, for which the server's count again.
+    /// These settings without the ones in `unset`. For those, the server's values apply again.
     #[must_use]
     pub fn without(mut self, unset: &[StreamSetting]) -> Self {
         for setting in unset {
@@ -108,7 +110,7 @@ impl SettingOverrides {
     }
 }
 
-/// A setting of [`SettingOverrides`] by its name.
+/// The name of a setting in [`SettingOverrides`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "each is the field of `SettingOverrides` with its name")]
 pub enum StreamSetting {
@@ -129,16 +131,16 @@ pub enum StreamSetting {
     Sync,
 }
 
-/// No setting has this name.
+/// There is no setting with this name.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("streams have no setting `{name}`")]
 pub struct UnknownSetting {
-    /// What was given, or the beginning of it.
+    /// The given name, or its beginning.
     pub name: String,
 }
 
 impl StreamSetting {
-    /// Every setting with its name. Names are persisted, never reuse.
+    /// Every setting with its name. The names are stored in the metadata, so never reuse one.
     const NAMES: [(Self, &'static str); 15] = [
         (Self::RetentionMaxBytes, "retention-max-bytes"),
         (Self::RetentionMaxMessages, "retention-max-messages"),
@@ -157,17 +159,17 @@ impl StreamSetting {
         (Self::Sync, "sync"),
     ];
 
-    /// All of them.
+    /// Every setting.
     pub fn all() -> impl Iterator<Item = Self> {
         Self::NAMES.iter().map(|(setting, _)| *setting)
     }
 
-    /// The names of all.
+    /// The names of all settings.
     pub fn names() -> impl Iterator<Item = &'static str> {
         Self::NAMES.iter().map(|(_, name)| *name)
     }
 
-    /// Its name.
+    /// The name of the setting.
     pub fn name(self) -> &'static str {
         Self::NAMES.iter().find(|(setting, _)| *setting == self).map_or("", |(_, name)| *name)
     }
@@ -182,39 +184,40 @@ impl FromStr for StreamSetting {
     }
 }
 
-/// How much of a wrong name is repeated.
+/// The most characters of a wrong name that an error repeats.
 const GIVEN_CHARS_MAX: usize = 40;
 
-/// Fewest in-sync replicas of so many under which a publisher may be promised `ALL`, when `configured` says so.
+/// The minimum of in-sync replicas for the ack policy `ALL`, among `replica_count` replicas.
 ///
-/// Unset it is a majority, because one disk less than that can lose what was acknowledged.
+/// The default is a majority. With fewer, the loss of a minority of the disks could lose acknowledged messages.
 pub fn minimum_in_sync(replica_count: usize, configured: Option<u32>) -> usize {
     let majority = replica_count / 2 + 1;
     configured.map_or(majority, |minimum| usize::try_from(minimum).unwrap_or(usize::MAX).max(1))
 }
 
-/// What applies to a stream once its overrides and the server's configuration are put together.
+/// The settings that apply to a stream, after its overrides are combined with the server's configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamSettings {
-    /// Most bytes a partition keeps; `None` = no limit.
+    /// The most bytes that a partition keeps; `None` = no limit.
     pub retention_max_bytes: Option<u64>,
-    /// Most messages a partition keeps; `None` = no limit.
+    /// The most messages that a partition keeps; `None` = no limit.
     pub retention_max_messages: Option<u64>,
-    /// How long a message is kept; `None` = no limit.
+    /// How long messages are kept; `None` = no limit.
     pub retention_max_age: Option<Duration>,
     /// How often retention is enforced.
     pub cleaner_interval: Duration,
     /// Size at which a segment is rolled, in bytes.
     pub segment_max_bytes: u64,
-    /// Age at which a segment is rolled; `None` = the retention age, and never when that is unlimited too.
+    /// Age at which a segment is rolled; `None` = the retention age, or never if that is unlimited too.
     pub segment_max_age: Option<Duration>,
-    /// Whether only the newest message of each key is kept.
+    /// Whether the stream keeps only the newest message of each key.
     pub compact_enabled: bool,
-    /// How long a message stays at least, even when a newer one has its key.
+    /// How long a message is kept at least, even if a newer message has the same key.
     pub compact_lag_min: Duration,
-    /// How long a message may stay at most when a newer one has its key; `None` = until enough of them are to be removed.
+    /// How long a message is kept at most after a newer message has the same key. `None` = until there are enough
+    /// such messages to make a compaction worthwhile.
     pub compact_lag_max: Option<Duration>,
-    /// Fewest in-sync replicas that may commit; `None` = a majority of the replicas.
+    /// The minimum of in-sync replicas for a commit; `None` = a majority of the replicas.
     pub min_isr: Option<u32>,
     /// Whether publishers must name the offset they expect.
     pub optimistic_concurrency_control: bool,
@@ -226,7 +229,7 @@ pub struct StreamSettings {
     pub compression: StreamCompression,
     /// Whether data is encrypted at rest.
     pub encryption: bool,
-    /// When messages are forced to the medium, and so may count as committed.
+    /// When messages are synced to disk, and so when they may count as committed.
     pub sync: SyncPolicy,
 }
 
@@ -254,26 +257,26 @@ impl Default for StreamSettings {
 }
 
 impl StreamSettings {
-    /// Retention is enforced at most this often, and segments are this old before they are rolled for their age, and partitions
-    /// idle for as long before they pause themselves: with less, a partition would do nothing else.
+    /// The shortest time between two runs of retention, before a segment is rolled for its age, and before an idle
+    /// partition pauses itself. With a shorter time, a partition would be busy with nothing else.
     pub const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-    /// The age at which the newest file of a compacted stream is closed where no setting gives a lower one. Only closed files are
-    /// compacted, and a small stream that is kept for ever would never fill one.
+    /// The age at which the newest segment of a compacted stream is closed, unless a setting gives a lower one. Only
+    /// closed segments are compacted, and a small stream would never fill one.
     pub const COMPACTED_SEGMENT_MAX_AGE: Duration = Duration::from_secs(24 * 3600);
 
-    /// The age at which the newest file is closed, whichever setting that follows from; `None` = never.
+    /// The age at which the newest segment is closed, from whichever setting applies; `None` = never.
     pub fn applied_segment_max_age(&self) -> Option<Duration> {
         let of_compacted = self.compact_enabled.then_some(Self::COMPACTED_SEGMENT_MAX_AGE);
         self.segment_max_age.or_else(|| self.retention_max_age.into_iter().chain(of_compacted).min())
     }
 
-    /// Whether time alone can make more of a log go, without anything being appended.
+    /// Whether the passing of time alone can make more records removable, without an append.
     pub fn is_cleaned_by_time(&self) -> bool {
         self.retention_max_age.is_some() || self.applied_segment_max_age().is_some()
     }
 
-    /// These settings with a stream's own in their place.
+    /// These settings, with the stream's own overrides applied.
     #[must_use]
     pub fn with_overrides(&self, overrides: &SettingOverrides) -> Self {
         let limit = |own: Option<u64>, server: Option<u64>| own.map_or(server, |n| (n > 0).then_some(n));
@@ -369,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_to_be_done_all_the_time() {
+    fn intervals_have_a_minimum() {
         let nanosecond = Some(Duration::from_nanos(1));
         let own = SettingOverrides {
             cleaner_interval: nanosecond,

@@ -1,4 +1,5 @@
-//! NATS subjects and the patterns streams attach to. Owns what is legal and what matches; never who is subscribed.
+//! NATS subjects and the patterns that streams subscribe to: which ones are valid, and which subjects a pattern
+//! matches.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,17 +11,18 @@ use crate::PartitionId;
 /// The longest subject, in bytes.
 pub const SUBJECT_BYTES_MAX: usize = 1024;
 
-/// A text that cannot be a subject: empty, too long, with a blank or control character, or with an empty token.
+/// The text is not a subject: it is empty, too long, has a blank or a control character, or has an empty token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("Subject is invalid")]
 pub struct InvalidSubject;
 
-/// A dot-separated subject. As an attachment it may hold the wildcards `*` (one token) and, last, `>` (one or more).
+/// A subject: tokens with dots between them. The subject of a stream may contain the wildcards `*` (one token) and,
+/// at the end, `>` (one or more tokens).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Subject(Arc<str>);
 
 impl Subject {
-    /// The subject, if `text` can be one; wildcards are legal.
+    /// The subject in `text`, which may contain wildcards.
     ///
     /// # Errors
     /// See [`InvalidSubject`].
@@ -41,24 +43,24 @@ impl Subject {
         &self.0
     }
 
-    /// Whether it holds a wildcard token, so that it can be subscribed to but not published on.
+    /// Whether the subject has a wildcard. Clients can subscribe to such a subject but not publish on it.
     pub fn has_wildcard(&self) -> bool {
         self.0.split('.').any(|token| token == "*" || token == ">")
     }
 
-    /// Whether it can match anything: nothing can stand behind a `>`.
+    /// Whether the subject can match any published subject. It cannot if a token follows a `>`.
     pub fn is_reachable(&self) -> bool {
         self.0.split('.').rev().skip(1).all(|token| token != ">")
     }
 
-    /// The subject a partition of a stream on this subject listens on: the subject itself for partition 0, else
-    /// `<subject>.<partition>` (behaviour spec, section 3).
+    /// The subject that a partition of a stream on this subject listens on. Partition 0 listens on the subject
+    /// itself, the others on `<subject>.<partition>`.
     #[must_use]
     pub fn of_partition(&self, partition: PartitionId) -> Self {
         if partition.get() == 0 { self.clone() } else { Self(format!("{}.{partition}", self.0).into()) }
     }
 
-    /// Whether a message published on `published` reaches a subscription to this subject (NATS subject rules).
+    /// Whether a subscription to this subject receives messages published on `published`, by the rules of NATS.
     pub fn matches(&self, published: &str) -> bool {
         let mut tokens = published.split('.');
         let mut pattern = self.0.split('.').peekable();
@@ -120,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_stands_behind_the_rest() {
+    fn no_token_can_stand_behind_the_wildcard_for_the_rest() {
         for (text, is_reachable) in [("a", true), ("*.1", true), ("a.>", true), (">", true), ("a.>.1", false)] {
             assert_eq!(Subject::new(text).unwrap().is_reachable(), is_reachable, "{text}");
         }

@@ -1,4 +1,4 @@
-//! When appended bytes are forced to the medium. Owns the levels and what each survives; never the clock that drives one.
+//! When appended records are synced to disk, and which crashes they then survive.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,25 +8,26 @@ use thiserror::Error;
 
 use crate::{duration_text, go_duration};
 
-/// How often an interval may come round at most.
+/// The shortest allowed interval.
 const INTERVAL_MIN: Duration = Duration::from_millis(1);
 
-/// A text that is no [`SyncPolicy`].
+/// The text is not a [`SyncPolicy`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("when messages are synced is said as `commit`, `never`, or a duration of 1ms or more, such as 100ms")]
+#[error("the sync policy must be `commit`, `never`, or a duration of 1ms or more, such as 100ms")]
 pub struct InvalidSyncPolicy;
 
-/// When a log's appends reach stable storage, and so when they may count as committed.
+/// When appended records are synced to stable storage, and so when they may count as committed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SyncPolicy {
-    /// What counts as committed has been through `fdatasync`; appends that arrive during one sync share the next one.
-    /// Survives a crash of the process and of the machine.
+    /// Records are committed only after an `fdatasync`. Appends that arrive during one sync share the next one.
+    /// Records survive a crash of the process and of the machine.
     #[default]
     Commit,
-    /// Committed when written, synced at least this often. Survives a crash of the process; a crash of the machine loses
-    /// up to one interval.
+    /// Records are committed when written, and synced at least this often. They survive a crash of the process. A
+    /// crash of the machine loses up to one interval.
     Interval(Duration),
-    /// Committed when written, synced when the operating system likes. Survives a crash of the process only.
+    /// Records are committed when written, and the operating system decides when to sync them. They survive only a
+    /// crash of the process.
     Never,
 }
 
@@ -46,7 +47,7 @@ impl FromStr for SyncPolicy {
     }
 }
 
-/// What [`SyncPolicy::from_str`] reads.
+/// The form that [`SyncPolicy::from_str`] reads.
 impl fmt::Display for SyncPolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,4 +1,4 @@
-//! Time as a value. Owns the unit; never reads a clock.
+//! Timestamps. This module never reads a clock.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -8,11 +8,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub struct Timestamp(i64);
 
 impl Timestamp {
-    /// 1970-01-01T00:00:00Z. The API uses it for "never".
+    /// 1970-01-01T00:00:00Z. In the API it means "never".
     pub const EPOCH: Self = Self(0);
-    /// The earliest time that can be named.
+    /// The earliest time.
     pub const MIN: Self = Self(i64::MIN);
-    /// The latest time that can be named.
+    /// The latest time.
     pub const MAX: Self = Self(i64::MAX);
 
     /// The time this many nanoseconds after the Unix epoch.
@@ -25,19 +25,19 @@ impl Timestamp {
         self.0
     }
 
-    /// The time `later` than this one, or [`Timestamp::MAX`].
+    /// This time plus the duration `later`, at most [`Timestamp::MAX`].
     #[must_use]
     pub fn plus(self, later: Duration) -> Self {
         Self(self.0.saturating_add(i64::try_from(later.as_nanos()).unwrap_or(i64::MAX)))
     }
 
-    /// The time `earlier` than this one, or [`Timestamp::MIN`].
+    /// This time minus the duration `earlier`, at least [`Timestamp::MIN`].
     #[must_use]
     pub fn minus(self, earlier: Duration) -> Self {
         Self(self.0.saturating_sub(i64::try_from(earlier.as_nanos()).unwrap_or(i64::MAX)))
     }
 
-    /// How long after `earlier` this is; zero when it is not after.
+    /// The duration from `earlier` to this time. Zero if `earlier` is not before this time.
     pub fn since(self, earlier: Self) -> Duration {
         let nanos = i128::from(self.0) - i128::from(earlier.0);
         Duration::from_nanos(u64::try_from(nanos.max(0)).unwrap_or(u64::MAX))

@@ -1,5 +1,5 @@
-//! Times as people write them: dates in any zone, what `date` prints, Unix time in any unit, and times relative to now.
-//! Owns what is understood and what is refused because it could mean two things; never reads a clock.
+//! Times as people write them: dates in any time zone, the output of `date`, Unix times in any unit, and times
+//! relative to now. A text that could mean two times is refused. The caller passes the current time.
 
 mod calendar;
 
@@ -7,65 +7,72 @@ use thiserror::Error;
 
 use crate::{Timestamp, duration_text, go_duration};
 
-/// A Unix time is taken for the unit in which it lies between 1990 and 2100. No number does so in two of them.
+/// The unit of a Unix time is the one in which it lies between 1990 and 2100. No number does so in two units.
 const UNIX_SECONDS_MIN: i64 = 631_152_000;
 const UNIX_SECONDS_MAX: i64 = 4_102_444_800;
 
-/// Units of Unix time with their nanoseconds.
+/// The units of Unix time, with their nanoseconds.
 const UNITS: [(&str, u64); 4] = [("s", 1_000_000_000), ("ms", 1_000_000), ("us", 1_000), ("ns", 1)];
 
-/// A time, and how it was written.
+/// A time, and whether its time zone was assumed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WrittenTime {
     /// The time.
     pub time: Timestamp,
-    /// Whether it was written as a date without a time zone, and UTC was assumed.
+    /// Whether the text was a date without a time zone, so that UTC was assumed.
     pub is_zone_assumed: bool,
 }
 
-/// A text that is no time, or might be more than one.
+/// The text is not a time, or could mean more than one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum InvalidTime {
-    /// It is none at all.
+    /// The text is not a time.
     #[error(
         "write a time as 2026-12-24T10:00:00+01:00, 2026-12-24 10:00 (UTC), a Unix time such as 1798106400, or -1h"
     )]
     Unreadable,
-    /// A duration that does not say in which direction.
+    /// A duration without a sign or `ago`, which could lie before or after now.
     #[error("write -1h or `1h ago` for a time before now, and +1h for one after it")]
     Undirected,
-    /// The name of a zone that is unknown, or of several.
+    /// The name of the time zone is unknown, or several zones have it.
     #[error(
         "the name of its time zone is unknown or stands for several: write the offset, such as +05:30, as `date -Iseconds` does"
     )]
     ZoneName,
-    /// A number that is a Unix time in no unit.
+    /// A number that is not between 1990 and 2100 in any unit of Unix time.
     #[error("a number is a Unix time in s, ms, us or ns, and in none of them this one lies between 1990 and 2100")]
     Distant,
-    /// A number whose unit makes it a time far from today.
+    /// A Unix time that is not between 1990 and 2100 in its own unit, but would be in another.
     #[error("in {written} that is no time between 1990 and 2100, in {fitting} it is")]
     WrongUnit {
-        /// The unit it has.
+        /// The unit in the text.
         written: &'static str,
-        /// The unit in which it is near.
+        /// The unit in which the time would lie between 1990 and 2100.
         fitting: &'static str,
     },
-    /// A date that cannot be kept.
+    /// A day that does not exist in its month.
+    #[error("there is no such day: that month has {days} days")]
+    NoSuchDay {
+        /// The number of days in the month.
+        days: i64,
+    },
+    /// A date that does not fit into a [`Timestamp`], or is before 1970.
     #[error("times begin in 1970 and end in 2262")]
     OutOfRange,
 }
 
-/// Reads a time. `now` is what relative ones refer to.
+/// Reads a time. Relative times refer to `now`.
 ///
 /// # Errors
-/// When the text is none, or could as well be another one.
+/// If the text is not a time, or could mean more than one.
 pub fn parse(text: &str, now: Timestamp) -> Result<WrittenTime, InvalidTime> {
     let text = text.trim();
     let exact = |time| WrittenTime { time, is_zone_assumed: false };
     if let Some(time) = relative(text, now) {
         return time.map(exact);
     }
-    if let Some(time) = unix(text) {
+    // `date --date` also accepts a Unix time after an `@`.
+    if let Some(time) = unix(text.strip_prefix('@').unwrap_or(text)) {
         return time.map(exact);
     }
     if duration_text::parse(text).is_ok() {
@@ -74,7 +81,7 @@ pub fn parse(text: &str, now: Timestamp) -> Result<WrittenTime, InvalidTime> {
     calendar::parse(text)
 }
 
-/// `now`, `-1h`, `1h ago` or `+1h`; `None` when the text is of another kind.
+/// Reads `now`, `-1h`, `1h ago` or `+1h`. `None` if the text has another form.
 fn relative(text: &str, now: Timestamp) -> Option<Result<Timestamp, InvalidTime>> {
     if text.eq_ignore_ascii_case("now") {
         return Some(Ok(now));
@@ -87,11 +94,11 @@ fn relative(text: &str, now: Timestamp) -> Option<Result<Timestamp, InvalidTime>
         return Some(duration(text).map(|duration| now.plus(duration)));
     }
     let text = text.strip_prefix('-').or_else(|| text.strip_suffix("ago"))?;
-    // A log has nothing from before 1970.
+    // A log has no messages from before 1970.
     Some(duration(text).map(|duration| now.minus(duration).max(Timestamp::EPOCH)))
 }
 
-/// A number, perhaps with a fraction and a unit; `None` when the text is of another kind.
+/// Reads a Unix time: a number, perhaps with a fraction and a unit. `None` if the text has another form.
 fn unix(text: &str) -> Option<Result<Timestamp, InvalidTime>> {
     let unit_start = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(unit_start);

@@ -1,7 +1,7 @@
-//! How long a message is good for, as its publisher says in a header. Owns the header's name and grammar; never what becomes of a
-//! message afterwards.
+//! The time to live of a message, which its publisher sets in a header.
 //!
-//! The grammar is that of NATS' own header for the same purpose (`Nats-TTL`, ADR-43), so that who knows one knows the other.
+//! The format is the one of NATS' own header for this purpose (`Nats-TTL`, ADR-43), so users of NATS know it
+//! already.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ use thiserror::Error;
 
 use crate::go_duration;
 
-/// The header's name. Persisted with messages.
+/// The name of the header. It is stored with messages, so it must not change.
 pub const TIME_TO_LIVE_HEADER: &str = "Liftbridge-TTL";
 
-/// A header that does not say for how long.
+/// The header does not contain a time to live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("header `{TIME_TO_LIVE_HEADER}` must be a number of seconds such as 90, a duration such as 1h30m, or `never`")]
 pub struct InvalidTimeToLive;
 
-/// How long a message with these headers, given as names and values, is good for; `None` = for ever, which is also what zero means.
-/// Of several such headers the first counts.
+/// The time to live of a message with these headers, given as names and values. `None` means forever, as does a
+/// value of zero. If there are several such headers, the first one counts.
 ///
 /// # Errors
-/// When the header says something else.
+/// If the header has any other value.
 pub fn time_to_live<'a>(
     headers: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,
 ) -> Result<Option<Duration>, InvalidTimeToLive> {

@@ -1,4 +1,4 @@
-//! One PublishAsync stream. Owns matching answers to requests by correlation id; knows nothing of what they should be.
+//! A PublishAsync stream that matches answers to requests by correlation id.
 
 use std::collections::HashMap;
 
@@ -8,7 +8,7 @@ use tonic::{Code, Status, Streaming};
 use super::{Client, wire};
 use crate::server::within;
 
-/// Requests the test may have sent that the server has not read.
+/// How many requests the test may send before the server reads them.
 const UNREAD_MAX: usize = 1024;
 
 /// An open PublishAsync stream.
@@ -21,7 +21,7 @@ pub struct Pipeline {
 }
 
 impl Pipeline {
-    /// Opens the stream. The server has to accept it before the first request comes.
+    /// Opens the stream. The server has to accept it before the first request.
     pub async fn open(client: &mut Client) -> Self {
         let (requests, queue) = channel(UNREAD_MAX);
         let stream = tokio_stream::wrappers::ReceiverStream::new(queue);
@@ -30,7 +30,7 @@ impl Pipeline {
         Self { requests, responses, early: HashMap::new(), published: 0 }
     }
 
-    /// Sends a request under a correlation id of its own, unless it has one; the id.
+    /// Sends a request, and returns its correlation id. A request without one gets a new one.
     pub async fn send(&mut self, mut request: wire::PublishRequest) -> Result<String, Status> {
         self.published += 1;
         if request.correlation_id.is_empty() {
@@ -42,13 +42,13 @@ impl Pipeline {
         Ok(id)
     }
 
-    /// The next answer, whichever request it belongs to.
+    /// The next answer, to any request.
     pub async fn next(&mut self) -> Result<wire::PublishResponse, Status> {
         let response = within("a publish response", self.responses.message()).await?;
         response.ok_or_else(|| Status::new(Code::Ok, "the server ended the stream"))
     }
 
-    /// The answer to one request, keeping others for later.
+    /// The answer to one request. Answers to others are kept for later.
     pub async fn answer(&mut self, id: &str) -> Result<wire::PublishResponse, Status> {
         loop {
             if let Some(response) = self.early.remove(id) {
@@ -59,7 +59,7 @@ impl Pipeline {
         }
     }
 
-    /// Publishes and waits for the ack; a refusal is an error with the refusal's text.
+    /// Publishes a message and waits for the ack. A refusal is returned as an error.
     pub async fn publish(&mut self, request: wire::PublishRequest) -> Result<wire::Ack, wire::PublishAsyncError> {
         let failed = |status: Status| wire::PublishAsyncError {
             code: wire::publish_async_error::Code::Unknown.into(),
@@ -76,7 +76,7 @@ impl Pipeline {
         }
     }
 
-    /// Says that no more requests come and reads the remaining answers, up to the stream's end.
+    /// Ends the requests, and reads the remaining answers up to the end of the stream.
     pub async fn finish(mut self) -> (Vec<wire::PublishResponse>, Status) {
         drop(self.requests);
         let mut responses: Vec<_> = self.early.into_values().collect();

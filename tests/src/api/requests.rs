@@ -1,4 +1,4 @@
-//! Requests with the defaults tests want. Owns those defaults; sends nothing.
+//! Requests with the defaults that most tests need.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::wire;
 /// The expected offset that means "any".
 pub const OCC_ANY: i64 = -1;
 
-/// Create a stream of one partition on a subject of its own name.
+/// A request to create a stream of one partition, on a subject of its own name.
 pub fn stream(name: &str) -> wire::CreateStreamRequest {
     wire::CreateStreamRequest {
         subject: name.to_owned(),
@@ -20,7 +20,7 @@ pub fn stream(name: &str) -> wire::CreateStreamRequest {
     }
 }
 
-/// Publish a text under `ALL`.
+/// A request to publish a text under `ALL`.
 pub fn publish(stream: &str, partition: i32, text: &str) -> wire::PublishRequest {
     wire::PublishRequest {
         value: Bytes::copy_from_slice(text.as_bytes()),
@@ -32,7 +32,7 @@ pub fn publish(stream: &str, partition: i32, text: &str) -> wire::PublishRequest
     }
 }
 
-/// Publish a text to a subject under `ALL`, waiting at most `patience` for the ack.
+/// A request to publish a text to a subject under `ALL`, with a deadline of `patience` for the ack.
 pub fn message(subject: &str, text: &str, patience: Duration) -> tonic::Request<wire::PublishToSubjectRequest> {
     let mut request = tonic::Request::new(wire::PublishToSubjectRequest {
         value: Bytes::copy_from_slice(text.as_bytes()),
@@ -44,14 +44,14 @@ pub fn message(subject: &str, text: &str, patience: Duration) -> tonic::Request<
     request
 }
 
-/// Subscribe to a partition from the earliest record to the latest there is.
+/// A request to read a partition from the earliest record to the latest one at that time.
 pub fn subscribe(stream: &str, partition: i32) -> wire::SubscribeRequest {
     wire::SubscribeRequest {
         stream: stream.to_owned(),
         partition,
         start_position: wire::StartPosition::Earliest.into(),
         stop_position: wire::StopPosition::StopLatest.into(),
-        // Clients send rubbish in fields that their positions do not use; servers must not look at it.
+        // Clients send arbitrary values in fields that their positions do not use. Servers must ignore them.
         start_offset: -7,
         start_timestamp: i64::MIN,
         stop_offset: -7,
@@ -60,7 +60,7 @@ pub fn subscribe(stream: &str, partition: i32) -> wire::SubscribeRequest {
     }
 }
 
-/// Subscribe to a partition from `start` to `stop`, both included.
+/// A request to read a partition from `start` to `stop`, both included.
 pub fn offsets(stream: &str, partition: i32, start: i64, stop: i64) -> wire::SubscribeRequest {
     wire::SubscribeRequest {
         start_position: wire::StartPosition::Offset.into(),

@@ -1,9 +1,9 @@
-//! One running subscription. Owns the handshake and reading to the end; knows nothing of what should arrive.
+//! A running subscription: the handshake, and reading to the end.
 
 use tonic::{Code, Status, Streaming};
 
 use super::{Client, wire};
-use crate::server::within;
+use crate::server::{next_check, within};
 
 /// A subscription after its handshake.
 #[derive(Debug)]
@@ -11,7 +11,7 @@ pub struct Subscription {
     messages: Streaming<wire::Message>,
 }
 
-/// Subscribes and takes the handshake: one message with nothing in it, which comes before everything else.
+/// Subscribes and reads the handshake: an empty message that comes before all others.
 pub async fn open(client: &mut Client, request: wire::SubscribeRequest) -> Result<Subscription, Status> {
     let mut messages = within("an answer to subscribe", client.subscribe(request)).await?.into_inner();
     let handshake = within("the handshake", messages.message()).await?;
@@ -20,7 +20,7 @@ pub async fn open(client: &mut Client, request: wire::SubscribeRequest) -> Resul
 }
 
 impl Subscription {
-    /// The next message, or why there is none.
+    /// The next message, or the reason why there is none.
     pub async fn next(&mut self) -> Result<wire::Message, Status> {
         match within("a message", self.messages.message()).await? {
             Some(message) => Ok(message),
@@ -28,7 +28,7 @@ impl Subscription {
         }
     }
 
-    /// This many further messages.
+    /// The next `count` messages.
     pub async fn take(&mut self, count: usize) -> Vec<wire::Message> {
         let mut messages = Vec::with_capacity(count);
         while messages.len() < count {
@@ -37,7 +37,7 @@ impl Subscription {
         messages
     }
 
-    /// Everything up to the end, and what the end was.
+    /// All messages up to the end, and the status at the end.
     pub async fn to_end(mut self) -> (Vec<wire::Message>, Status) {
         let mut messages = Vec::new();
         loop {
@@ -49,9 +49,18 @@ impl Subscription {
     }
 }
 
-/// Everything that is committed in a partition now, from the earliest; nothing for an empty one.
+/// All committed messages of a partition, from the earliest; none if it is empty.
 pub async fn read_committed(client: &mut Client, stream: &str, partition: i32) -> Vec<wire::Message> {
-    match open(client, super::subscribe(stream, partition)).await {
+    // A new leader may learn of its election a moment later than the other servers.
+    let opened = async {
+        loop {
+            match open(client, super::subscribe(stream, partition)).await {
+                Err(refusal) if refusal.code() == Code::FailedPrecondition => next_check().await,
+                opened => return opened,
+            }
+        }
+    };
+    match within("a leader that takes subscriptions", opened).await {
         Ok(subscription) => {
             let (messages, end) = subscription.to_end().await;
             assert_eq!((end.code(), end.message()), (Code::ResourceExhausted, "Stop offset reached"));

@@ -1,5 +1,5 @@
-//! Runs a cluster of real servers, hurts it, and reads everything back. Owns the command line, the folder of a run and the
-//! exit code; `cargo xtask cluster-test` builds and starts it.
+//! Runs a cluster of real servers, causes faults, and reads all data back. `cargo xtask cluster-test` builds and
+//! starts this program.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use liftbridge_tests::dice::fresh_seed;
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// How long a run goes on when nothing is said, in seconds.
+/// The default length of a run, in seconds.
 const SECONDS: u64 = 120;
 
 #[tokio::main]
@@ -34,12 +34,13 @@ async fn main() -> ExitCode {
     }
 }
 
-/// Runs in a folder that goes when all is well and stays, with the servers' logs and data, when it is not.
+/// Runs in a temporary folder. The folder is removed if the run is good. Otherwise it is kept, with the servers'
+/// logs and data.
 async fn in_folder(plan: &Plan) -> Result<Report, Failure> {
     let folder = TempDir::with_prefix("liftbridge-cluster-test-").map_err(|error| Failure(error.to_string()))?;
     let signal = |kind| signal(kind).map_err(|error| Failure(error.to_string()));
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    // Dropping the run ends its servers and takes away its network and disk.
+    // Dropping the run ends its servers, and removes its network and disk.
     let outcome = tokio::select! {
         outcome = run(plan, folder.path()) => outcome,
         _ = interrupt.recv() => return Err(Failure("interrupted".to_owned())),
@@ -51,7 +52,7 @@ async fn in_folder(plan: &Plan) -> Result<Report, Failure> {
     outcome
 }
 
-/// What the arguments ask for; `None` when they make no sense.
+/// The plan from the arguments; `None` if they are wrong.
 fn plan(arguments: &[String]) -> Option<Plan> {
     let (mut seed, mut seconds, mut nodes, mut scenario) = (fresh_seed(), SECONDS, 3, Scenario::All);
     let mut data = None;
@@ -66,7 +67,7 @@ fn plan(arguments: &[String]) -> Option<Plan> {
             _ => return None,
         }
     }
-    // Only the weather has data.
+    // Only the weather scenario reads a data file.
     let is_sensible = data.is_none() || scenario == Scenario::Weather;
     is_sensible.then(|| Plan { seed, load: Duration::from_secs(seconds), nodes, scenario, data })
 }

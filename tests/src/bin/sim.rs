@@ -1,19 +1,21 @@
-//! Runs the simulations for as many seeds as asked for. Owns the command line; `cargo xtask sim` starts it.
+//! Runs the simulations with a range of seeds. `cargo xtask sim` starts this program.
 //!
-//! With `RUST_LOG=info`, or another filter, the servers of a cluster log to stderr as real ones do.
+//! With `RUST_LOG=info` or another filter, the simulated servers log to stderr as real ones do.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use liftbridge_tests::simulation::{Failure, Summary, WorldKind, run, run_cluster};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
-/// Broken seeds of a world after which it stops: they mostly break for few reasons.
+/// How many seeds may fail before a world stops. Most of them fail for the same few reasons.
 const FAILURES_MAX: usize = 20;
-/// Seeds after which it says how far it is.
+/// How many seeds there are between two progress reports.
 const SEEDS_PER_WORD: u64 = 500;
 
-/// What is run, and what came of it so far.
+/// The runs of one world, and their results so far.
 struct Runs {
     world: WorldKind,
     first: u64,
@@ -44,7 +46,7 @@ impl Runs {
         }
     }
 
-    /// Tries the next seed.
+    /// Runs the next seed.
     fn go_on(&mut self) {
         let seed = self.first.saturating_add(self.tried);
         self.tried += 1;
@@ -109,11 +111,16 @@ fn main() -> ExitCode {
         eprintln!("usage: sim --world node|cluster|both --seed N --steps M --seeds K (0 = for ever)");
         return ExitCode::FAILURE;
     };
-    if std::env::var_os(EnvFilter::DEFAULT_ENV).is_some() {
-        let log = tracing_subscriber::fmt().with_env_filter(EnvFilter::from_default_env()).with_writer(std::io::stderr);
-        log.without_time().with_target(false).with_ansi(false).init();
+    if let Ok(filter) = std::env::var("RUST_LOG") {
+        let Ok(targets) = filter.parse::<Targets>() else {
+            eprintln!("RUST_LOG must be a level, or a list such as `info,liftbridge_broker=debug`, not `{filter}`");
+            return ExitCode::FAILURE;
+        };
+        let log = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+        let log = log.without_time().with_target(false).with_ansi(false);
+        tracing_subscriber::registry().with(log).with(targets).init();
     }
-    // A panic is a broken rule, and told as one.
+    // A panic counts as a broken rule, and is printed like one.
     std::panic::set_hook(Box::new(|panic| eprintln!("{panic}")));
     let mut runs: Vec<Runs> = worlds.iter().map(|world| Runs::new(*world, seed, steps)).collect();
     let goes_on = |runs: &Runs| (seeds == 0 || runs.tried < seeds) && runs.failures < FAILURES_MAX;

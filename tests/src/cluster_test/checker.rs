@@ -1,5 +1,5 @@
-//! What must be true of what was read back. Owns every rule a run can break and the words for it; knows no server, no client
-//! and no fault.
+//! The rules for the data that was read back, and the text for each broken rule. It does not know which faults
+//! there were.
 
 mod group;
 
@@ -11,23 +11,23 @@ use super::raw_copy::RawCopy;
 use super::read_back::Record;
 use super::workload::GO_PUBLISHER;
 
-/// Examples kept of each kind of finding.
+/// How many examples of each broken rule are kept.
 const EXAMPLES_MAX: usize = 5;
 
-/// The copy of a partition that one server keeps.
+/// One server's copy of a partition.
 #[derive(Clone, Debug)]
 pub(super) struct Copy {
     pub(super) node: String,
     pub(super) records: Vec<Record>,
 }
 
-/// Everything there is to know of one partition.
+/// All data about one partition.
 #[derive(Debug)]
 pub(super) struct Evidence<'a> {
     pub(super) partition: usize,
     pub(super) acked: &'a [Acked],
     pub(super) copies: &'a [Copy],
-    /// What a consumer was shown during the run.
+    /// The messages that a consumer got during the run.
     pub(super) seen: &'a [Record],
 }
 
@@ -47,53 +47,55 @@ impl Findings {
     }
 }
 
-/// What a run showed.
+/// The result of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Judgement {
     /// Acknowledged messages that a copy lacks.
     pub(super) lost: Findings,
-    /// Acknowledged messages that are at another offset than the ack said, and messages nobody wrote like this.
+    /// Acknowledged messages that are not at the offset of their ack, and messages that no publisher wrote like
+    /// this.
     pub(super) changed: Findings,
-    /// Offsets at which copies differ, and holes in one.
+    /// Offsets at which copies differ, and missing offsets in a copy.
     pub(super) diverged: Findings,
-    /// Messages that were sent once and are there more than once.
+    /// Messages that were sent once and stored more than once.
     pub(super) duplicated: Findings,
-    /// Acknowledged messages of one publisher that are stored in another order than they were sent in.
+    /// Acknowledged messages of one publisher that are not stored in the order in which it sent them.
     pub(super) reordered: Findings,
-    /// What a consumer was shown and is not there any more, or was not shown in order.
+    /// Messages that a consumer got and that are not stored any more, or that it did not get in order.
     pub(super) forgotten: Findings,
-    /// Messages that were published until they were acknowledged and are not there, or behind a later one.
+    /// Messages that were published until they were acknowledged, and that are missing or stored behind a later
+    /// one.
     pub(super) incomplete: Findings,
-    /// Batches below the high watermark that are not the same bytes on every disk.
+    /// Batches below the high watermark whose bytes are not the same on every disk.
     pub(super) unlike: Findings,
     /// Acknowledged messages that no member of the consumer group has processed.
     pub(super) unprocessed: Findings,
     /// Positions of the group that went back.
     pub(super) taken_back: Findings,
-    /// Partitions that two members were to read at one epoch of the group.
+    /// Partitions that were assigned to two members in the same epoch of the group.
     pub(super) contended: Findings,
-    /// Acknowledged messages.
+    /// The number of acknowledged messages.
     pub(super) acked: u64,
-    /// Messages stored, in the longest copy of each partition.
+    /// The number of stored messages, in the longest copy of each partition.
     pub(super) stored: u64,
-    /// Stored messages whose publisher heard of no ack.
+    /// The number of stored messages whose publisher got no ack.
     pub(super) unacked: u64,
-    /// Messages that are there more than once because their publisher repeated them.
+    /// The number of messages that are stored more than once because their publisher repeated them.
     pub(super) repeated: u64,
-    /// Copies that were read.
+    /// The number of copies that were read.
     pub(super) copies: u64,
-    /// Messages that consumers were shown.
+    /// The number of messages that consumers got.
     pub(super) seen: u64,
-    /// Bytes below the high watermark that are on every disk, and the batches they are.
+    /// The bytes below the high watermark that are the same on every disk, and the number of their batches.
     pub(super) alike_bytes: u64,
     pub(super) alike_batches: u64,
-    /// Messages that the group has processed, and epochs it was seen at.
+    /// The number of messages that the group has processed, and the number of its epochs that were seen.
     pub(super) processed: u64,
     pub(super) group_epochs: u64,
 }
 
 impl Judgement {
-    /// The rules and what broke them.
+    /// The rules, each with the cases in which it was broken.
     pub(super) fn rules(&self) -> [(&'static str, &Findings); 11] {
         [
             ("lost", &self.lost),
@@ -115,7 +117,7 @@ impl Judgement {
         self.rules().iter().all(|(_, findings)| findings.count == 0)
     }
 
-    /// Adds what one partition shows.
+    /// Checks one partition.
     pub(super) fn weigh(&mut self, evidence: &Evidence<'_>) {
         let Evidence { partition, acked, copies, seen } = evidence;
         let Some(longest) = copies.iter().max_by_key(|copy| copy.records.len()) else {
@@ -135,8 +137,9 @@ impl Judgement {
         self.weigh_seen(*partition, seen, longest);
     }
 
-    /// Everything of publishers that repeat until they hear of an ack is in every copy, and what is there for the first time
-    /// is in the order it was sent in. `promised` says how many messages each of them had.
+    /// Checks publishers that repeat each message until they get its ack. Every copy must have all their messages,
+    /// and the first copies of these must be in the order of sending. `promised` has the number of messages of each
+    /// publisher.
     pub(super) fn weigh_promised(&mut self, partition: usize, promised: &[(u16, u32)], copies: &[Copy]) {
         for Copy { node, records } in copies {
             let mut next: BTreeMap<u16, u32> = promised.iter().map(|(publisher, _)| (*publisher, 0)).collect();
@@ -157,7 +160,7 @@ impl Judgement {
         }
     }
 
-    /// What lies on the disks below the high watermark is the same, byte for byte.
+    /// Checks that the bytes below the high watermark are the same on all disks.
     pub(super) fn weigh_raw(&mut self, partition: usize, copies: &[RawCopy]) {
         let Some((first, others)) = copies.split_first() else { return };
         for copy in copies {
@@ -182,7 +185,7 @@ impl Judgement {
         self.alike_bytes += first.batches.iter().map(|batch| batch.len() as u64).sum::<u64>();
     }
 
-    /// Every acknowledged message is where its ack said, in every copy.
+    /// Checks that every copy has every acknowledged message at the offset of its ack.
     fn weigh_acked(&mut self, partition: usize, acked: &[Acked], copy: &Copy) {
         let elsewhere: HashMap<MessageId, u64> =
             copy.records.iter().filter_map(|record| Some((record.id?, record.offset))).collect();
@@ -199,7 +202,8 @@ impl Judgement {
         }
     }
 
-    /// A copy has no holes and is the same as the others, and somebody wrote what is in it.
+    /// Checks that a copy has no missing offsets, has the same records as the longest copy, and has only messages
+    /// that a publisher wrote.
     fn weigh_copy(&mut self, partition: usize, copy: &Copy, longest: &Copy) {
         let node = &copy.node;
         for (expected, record) in (0..).zip(&copy.records) {
@@ -208,7 +212,8 @@ impl Judgement {
                     .add(|| format!("{node}: {} instead of {expected} in partition {partition}", record.offset));
             }
             if record.id.is_none() {
-                self.changed.add(|| format!("{node}: nobody wrote what is at {expected} of partition {partition}"));
+                self.changed
+                    .add(|| format!("{node}: no client wrote the message at {expected} of partition {partition}"));
             }
         }
         for (record, other) in copy.records.iter().zip(&longest.records) {
@@ -225,22 +230,22 @@ impl Judgement {
         }
     }
 
-    /// What was sent once is there once.
+    /// Checks that a message that was sent once is stored once.
     fn weigh_copies_of_messages(&mut self, partition: usize, acked: &[Acked], copy: &Copy) {
         let mut places: BTreeMap<MessageId, Vec<u64>> = BTreeMap::new();
         for record in &copy.records {
-            places.entry(record.id.unwrap_or(NOBODY)).or_default().push(record.offset);
+            places.entry(record.id.unwrap_or(UNKNOWN_ID)).or_default().push(record.offset);
         }
-        places.remove(&NOBODY);
+        places.remove(&UNKNOWN_ID);
         let mut messages = 0;
         let mut last = None;
         for (id, offsets) in &places {
-            // Attempts stand one after the other.
+            // Attempts of the same message follow each other in this order.
             if last != Some((id.publisher, id.sequence)) {
                 messages += 1;
                 last = Some((id.publisher, id.sequence));
             }
-            // The Go client repeats by itself.
+            // The Go client repeats messages by itself.
             if offsets.len() > 1 && id.publisher < GO_PUBLISHER {
                 self.duplicated.add(|| format!("{id} is at {offsets:?} of partition {partition}"));
             }
@@ -249,7 +254,7 @@ impl Judgement {
         self.unacked += (copy.records.len() as u64).saturating_sub(acked.len() as u64);
     }
 
-    /// A publisher's acknowledged messages are stored in the order they were sent in.
+    /// Checks that each publisher's acknowledged messages are stored in the order in which it sent them.
     fn weigh_order(&mut self, partition: usize, acked: &[Acked]) {
         let mut in_order: Vec<&Acked> = acked.iter().collect();
         in_order.sort_by_key(|acked| acked.offset);
@@ -262,7 +267,7 @@ impl Judgement {
         }
     }
 
-    /// What a consumer was shown came in order and is still there.
+    /// Checks that a consumer got its messages in order, and that they are still stored.
     fn weigh_seen(&mut self, partition: usize, seen: &[Record], copy: &Copy) {
         for (expected, record) in (0..).zip(seen) {
             if record.offset != expected {
@@ -279,11 +284,11 @@ impl Judgement {
     }
 }
 
-/// Stands for messages without an author where they are counted.
-const NOBODY: MessageId = MessageId { publisher: u16::MAX, sequence: u32::MAX, attempt: u16::MAX };
+/// Counts messages that no publisher wrote.
+const UNKNOWN_ID: MessageId = MessageId { publisher: u16::MAX, sequence: u32::MAX, attempt: u16::MAX };
 
 fn named(record: &Record) -> String {
-    record.id.map_or_else(|| format!("nobody's ({:x})", record.digest), |id| format!("{id} ({:x})", record.digest))
+    record.id.map_or_else(|| format!("unknown ({:x})", record.digest), |id| format!("{id} ({:x})", record.digest))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A small file system in memory, to be filled. Owns mounting it and taking it away; knows nothing of what is on it.
+//! A small file system in memory that a test can fill.
 
 use std::fs;
 use std::io::Write as _;
@@ -7,17 +7,17 @@ use std::process::Command;
 
 use super::Failure;
 
-/// What is written at once to fill the disk.
+/// How much is written at once to fill the disk.
 const BLOCK_BYTES: usize = 4096;
 
-/// A mounted file system, gone when dropped.
+/// A mounted file system. Dropping it unmounts it.
 #[derive(Debug)]
 pub(super) struct SmallDisk {
     path: PathBuf,
 }
 
 impl SmallDisk {
-    /// Mounts one of this size.
+    /// Mounts a file system of this size.
     pub(super) fn mount(path: &Path, bytes: u64) -> Result<Self, Failure> {
         let failed = |why: String| Failure::new("a small file system cannot be mounted", why.trim());
         fs::create_dir_all(path).map_err(|error| failed(error.to_string()))?;
@@ -30,7 +30,7 @@ impl SmallDisk {
         Ok(Self { path: path.to_owned() })
     }
 
-    /// Takes all the space there is.
+    /// Fills the disk.
     pub(super) fn fill(&self) -> Result<(), Failure> {
         let path = self.ballast();
         let mut file = fs::File::create(&path).map_err(|error| Failure::new(path.display(), error))?;
@@ -38,7 +38,7 @@ impl SmallDisk {
         Ok(())
     }
 
-    /// Gives it back.
+    /// Frees the space again.
     pub(super) fn free(&self) -> Result<(), Failure> {
         let path = self.ballast();
         fs::remove_file(&path).map_err(|error| Failure::new(path.display(), error))
@@ -51,7 +51,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Lazily, since a server's end may still be under way.
+        // Lazily, because a server that uses the disk may still be exiting.
         let _ = Command::new("umount").arg("--lazy").arg(&self.path).status();
     }
 }

@@ -1,40 +1,40 @@
-//! What is done to a cluster. Owns the faults and their names; never how they are done.
+//! The faults that a test can cause in a cluster, and their names. `hurt` causes them.
 
 use std::fmt;
 
-/// One way of hurting a cluster.
+/// A fault in a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// `kill -9` of a partition's leader, started again later.
+    /// `kill -9` of a partition's leader. It is started again later.
     KillLeader,
-    /// `kill -9` of a server that leads nothing of a partition but keeps it.
+    /// `kill -9` of a server that is a follower of a partition.
     KillFollower,
-    /// `kill -9` of the server that decides about metadata.
+    /// `kill -9` of the controller.
     KillController,
-    /// `kill -9` of so many that no majority is left, all started again later.
+    /// `kill -9` of so many servers that there is no majority. All are started again later.
     KillMajority,
-    /// `kill -9` of all servers, started again later.
+    /// `kill -9` of all servers. They are started again later.
     KillAll,
-    /// A partition's leader is stopped for longer than its session lasts, and goes on as if nothing had been.
+    /// A partition's leader is stopped for longer than its session lasts, and then continues where it was.
     FreezeLeader,
-    /// The server that decides about metadata is stopped in the same way.
+    /// The controller is stopped in the same way.
     FreezeController,
-    /// Every server in turn is asked to stop and started again.
+    /// Each server in turn is stopped cleanly and started again.
     RollingRestart,
     /// The disk of one server is full for a while.
     FullDisk,
-    /// A partition's leader and the other servers do not reach each other; clients reach them all.
+    /// A partition's leader and the other servers cannot reach each other. Clients can reach all of them.
     CutLeader,
-    /// What a partition's leader sends to other servers is lost; what they send arrives.
+    /// Packets from a partition's leader to the other servers are lost. Packets to it arrive.
     CutLeaderOut,
-    /// What other servers send to a partition's leader is lost; what it sends arrives.
+    /// Packets from the other servers to a partition's leader are lost. Packets from it arrive.
     CutLeaderIn,
-    /// A partition's leader is reached by nobody, clients included.
+    /// A partition's leader is off the network, for clients, too.
     UnplugLeader,
 }
 
 impl Fault {
-    /// All of them.
+    /// All faults.
     pub const ALL: [Self; 13] = [
         Self::KillLeader,
         Self::KillFollower,
@@ -51,7 +51,7 @@ impl Fault {
         Self::UnplugLeader,
     ];
 
-    /// Its name on the command line and in reports.
+    /// The name on the command line and in reports.
     pub fn name(self) -> &'static str {
         match self {
             Self::KillLeader => "kill-leader",
@@ -70,12 +70,12 @@ impl Fault {
         }
     }
 
-    /// Whether it takes a network of our own.
+    /// Whether the fault needs a network made for the test.
     pub(super) fn needs_network(self) -> bool {
         matches!(self, Self::CutLeader | Self::CutLeaderOut | Self::CutLeaderIn | Self::UnplugLeader)
     }
 
-    /// Whether it takes a disk of our own.
+    /// Whether the fault needs a disk made for the test.
     pub(super) fn needs_disk(self) -> bool {
         self == Self::FullDisk
     }

@@ -1,5 +1,5 @@
-//! The unchanged Go client as one more publisher. Owns building and running the program in `conformance/go/load` and what its
-//! lines mean; it publishes what `message_id` says.
+//! The unchanged Go client as one more publisher. This module builds and runs the program in `conformance/go/load`
+//! and reads its output. `message_id` defines the messages that it publishes.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -13,7 +13,7 @@ use super::Failure;
 use super::message_id::MessageId;
 use super::workload::{GO_PUBLISHER, Load};
 
-/// Builds the program into `folder`; `None` where Go is not installed.
+/// Builds the program into `folder`; `None` if Go is not installed.
 pub(super) async fn build(folder: &Path) -> Result<Option<PathBuf>, Failure> {
     if Command::new("go").arg("version").stdout(Stdio::null()).stderr(Stdio::null()).status().await.is_err() {
         return Ok(None);
@@ -29,7 +29,7 @@ pub(super) async fn build(folder: &Path) -> Result<Option<PathBuf>, Failure> {
     Ok(Some(program))
 }
 
-/// Runs the program until the load is over and puts down what it is told.
+/// Runs the program until the load is over, and notes the acks that it gets.
 pub(super) async fn run(program: PathBuf, load: Load) {
     let addresses: Vec<String> = load.servers.iter().map(ToString::to_string).collect();
     let mut command = Command::new(program);
@@ -52,11 +52,12 @@ pub(super) async fn run(program: PathBuf, load: Load) {
             Ok(None) | Err(_) => return load.ledger.failed("go: the program ended by itself"),
         }
     }
-    // What it was told and did not say any more is not known to be acknowledged.
+    // Acks that the program got and did not print any more do not count.
     let _ = process.kill().await;
 }
 
-/// Puts down one line: `acked <sequence> <attempt> <offset> <microseconds it took>`, or `failed <reason>`.
+/// Notes one line of the output: `acked <sequence> <attempt> <offset> <microseconds it took>`, or `failed
+/// <reason>`.
 fn note(line: &str, load: &Load) {
     let Some((kind, rest)) = line.split_once(' ') else { return load.ledger.failed("go: a line of one word") };
     match (kind, told(rest)) {

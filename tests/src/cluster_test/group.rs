@@ -1,5 +1,6 @@
-//! A consumer group that reads everything during the whole run, while its members come, go and die as well. Owns what the members
-//! processed and what the cluster said of the group; what must be true of that is the checker's.
+//! A consumer group that reads all messages during the whole run, while its members join, leave and die. It notes
+//! the messages that the members processed, and the cluster's answers about the group. `checker` has the rules for
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,15 +19,15 @@ use crate::dice::Dice;
 const GROUP: &str = "cluster-test";
 const MEMBERS: u64 = 3;
 const COMMIT_EVERY: Duration = Duration::from_millis(500);
-/// How long a member stays, in seconds.
+/// The shortest stay of a member, and how much longer it may be, in seconds.
 const STAY_MIN: u64 = 5;
 const STAY_SPREAD: u64 = 20;
 /// How often the cluster is asked about the group.
 const ASK_EVERY: Duration = Duration::from_millis(250);
-/// How long members may take to get through what was acknowledged when the load ends and the cluster is whole.
+/// How long members may take to process the remaining messages after the load has ended and the cluster is whole.
 const REST_MAX: Duration = Duration::from_secs(60);
 
-/// Who reads what, as `member: partitions`.
+/// The partitions of each member.
 pub(super) type Assigned = BTreeMap<String, Vec<String>>;
 
 /// What the group did.
@@ -34,13 +35,13 @@ pub(super) type Assigned = BTreeMap<String, Vec<String>>;
 pub(super) struct GroupWork {
     /// The offsets that were processed, by partition.
     pub(super) processed: Vec<BTreeSet<u64>>,
-    /// Every position that was told, in order, by partition; one that stayed the same once.
+    /// Every position that the cluster reported, in order, by partition. A repeated position is noted once.
     pub(super) positions: Vec<Vec<u64>>,
-    /// Who read what at each epoch, and everything else that was told of the same epoch.
+    /// All assignments that the cluster reported for each epoch. There should be one.
     pub(super) assigned: BTreeMap<u64, BTreeSet<Assigned>>,
 }
 
-/// The group at work.
+/// A running group.
 #[derive(Debug)]
 pub(super) struct Group {
     work: Arc<Mutex<GroupWork>>,
@@ -50,7 +51,7 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Starts the members, and those who watch them.
+    /// Starts the members, and the tasks that ask the cluster about the group.
     pub(super) fn start(client: &Client, load: &Load) -> Self {
         let count = usize::try_from(load.partitions).expect("there are few partitions");
         let nothing = GroupWork {
@@ -70,7 +71,8 @@ impl Group {
         Self { work, end, members, watchers }
     }
 
-    /// Lets the members finish what was acknowledged, for a while, and ends them; what the group did.
+    /// Gives the members some time to process the remaining acknowledged messages, and ends them. Returns what the
+    /// group did.
     pub(super) async fn finish(mut self, told: &Told) -> GroupWork {
         let until = Instant::now() + REST_MAX;
         let mut looks = every(ASK_EVERY);
@@ -103,7 +105,8 @@ struct Member {
 }
 
 impl Member {
-    /// Is in the group for a while, leaves it or just ends, and comes again under another name. Stays when the load is over.
+    /// Joins the group for a while, leaves it or just ends, and joins again under another name. After the load has
+    /// ended, the member stays.
     async fn come_and_go(mut self, mut dice: Dice) {
         let options = ConsumerOptions::new([self.load.stream.clone()]).commit_every(COMMIT_EVERY);
         let mut trying = every(RETRY_EVERY);
@@ -130,7 +133,7 @@ impl Member {
         let mut load_over = self.load.over.clone();
         let goes = async move {
             tokio::time::sleep_until(until).await;
-            // Nobody goes any more once there is only the rest to do.
+            // After the load has ended, the members stay to process the remaining messages.
             if *load_over.borrow_and_update() {
                 std::future::pending::<()>().await;
             }
@@ -153,7 +156,7 @@ impl Member {
     }
 }
 
-/// What a member could not do.
+/// The operation in which a member failed.
 fn reason(error: &ConsumerError) -> &'static str {
     match error {
         ConsumerError::Join(_) => "member: could not join",
@@ -163,7 +166,7 @@ fn reason(error: &ConsumerError) -> &'static str {
     }
 }
 
-/// Asks again and again how far the group has come.
+/// Keeps asking for the group's positions.
 async fn watch_positions(client: Client, load: Load, work: Arc<Mutex<GroupWork>>) {
     let mut asking = every(ASK_EVERY);
     loop {
@@ -181,7 +184,7 @@ async fn watch_positions(client: Client, load: Load, work: Arc<Mutex<GroupWork>>
     }
 }
 
-/// Asks again and again who reads what.
+/// Keeps asking for the group's assignment.
 async fn watch_assignment(client: Client, load: Load, work: Arc<Mutex<GroupWork>>) {
     let mut asking = every(ASK_EVERY);
     loop {

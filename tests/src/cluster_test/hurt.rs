@@ -1,5 +1,4 @@
-//! Carrying out one step of a schedule. Owns who is hurt, how, and that it ends; never when it happens or what it does to
-//! publishers.
+//! Carries out one step of a schedule: chooses the servers, causes the fault, and ends it.
 
 use std::time::Duration;
 
@@ -12,26 +11,26 @@ use super::nodes::Nodes;
 use super::schedule::Step;
 use super::view::PartitionView;
 
-/// How long a cluster may take to be whole again before that counts as a failure of its own.
+/// How long a cluster may take to be whole again. If it takes longer, the run has failed.
 pub(super) const WHOLE_MAX: Duration = Duration::from_secs(60);
 
 /// A fault that happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Outage {
     pub(super) fault: Fault,
-    /// Who was hurt.
+    /// The ids of the servers with the fault.
     pub(super) victims: Vec<String>,
-    /// The partitions they led.
+    /// The partitions that they led.
     pub(super) partitions: Vec<usize>,
-    /// When, from the start of the run.
+    /// The time when it began, from the start of the run.
     pub(super) began: Duration,
-    /// When it was over.
+    /// The time when it ended.
     pub(super) ended: Duration,
-    /// When all replicas were in sync again, if that was waited for.
+    /// The time when all replicas were in sync again, if the test waited for that.
     pub(super) whole: Option<Duration>,
 }
 
-/// Does what a step says and waits until it is over. Nothing happens when nobody can say who leads.
+/// Carries out a step and waits until the fault is over. Does nothing if no server can tell the leader.
 pub(super) async fn carry_out(step: &Step, nodes: &mut Nodes, ledger: &Ledger) -> Result<Vec<Outage>, Failure> {
     if step.fault != Fault::RollingRestart {
         let Some(victims) = victims(step, nodes).await else { return Ok(Vec::new()) };
@@ -39,7 +38,7 @@ pub(super) async fn carry_out(step: &Step, nodes: &mut Nodes, ledger: &Ledger) -
     }
     let mut outages = Vec::new();
     for victim in 0..nodes.all.len() {
-        // Whoever restarts servers one after the other waits in between, or takes two at once.
+        // Wait between two restarts, as an administrator has to. Otherwise two servers are away at the same time.
         nodes.whole(WHOLE_MAX, false).await?;
         outages.push(hurt(step, &[victim], nodes, ledger).await?);
     }
@@ -87,7 +86,7 @@ async fn victims(step: &Step, nodes: &Nodes) -> Option<Vec<usize>> {
         Fault::FullDisk => vec![nodes.all.len() - 1],
         Fault::KillAll | Fault::RollingRestart => (0..nodes.all.len()).collect(),
     };
-    // One that is down cannot be hurt more.
+    // A server that is already down cannot get another fault.
     victims.iter().all(|&victim| nodes.all[victim].is_up()).then_some(victims)
 }
 
@@ -133,7 +132,7 @@ async fn end(fault: Fault, victims: &[usize], nodes: &mut Nodes) -> Result<(), F
     }
 }
 
-/// Does something to every way between the victim and another server that a cut is about.
+/// Calls `act` for every direction between the victim and another server that the fault is about.
 fn each_way(
     fault: Fault,
     victim: usize,

@@ -1,5 +1,5 @@
-//! Asking every server for everything it keeps, and its disk. Owns that all copies are read, through the API first and then,
-//! with the servers gone, from the disks; what must be true of them is the checker's.
+//! Reads all copies of all partitions: first from every server through the API, and then, after the servers are
+//! killed, from their disks. `checker` has the rules for them.
 
 use futures_util::future::join_all;
 
@@ -10,10 +10,11 @@ use super::nodes::Nodes;
 use super::raw_copy::RawCopy;
 use super::read_back::{Identify, Record, read_back};
 
-/// Publishers that repeated until they heard of an ack, and how many messages each had, by partition.
+/// The publishers that repeat each message until they get its ack, with the number of their messages, by partition.
 pub(super) type Promised = [Vec<(u16, u32)>];
 
-/// Reads every copy of every partition and weighs it; which copies cannot be read. The servers are killed on the way.
+/// Reads and checks every copy of every partition. Returns the copies that cannot be read, too. The servers are
+/// killed on the way.
 pub(super) async fn judge(
     nodes: &mut Nodes,
     stream: &str,
@@ -22,9 +23,9 @@ pub(super) async fn judge(
     promised: &Promised,
     identify: &Identify<'_>,
 ) -> Result<(Judgement, Vec<Failure>), Failure> {
-    let view = nodes.view().await.ok_or_else(|| Failure("nobody says who keeps what".to_owned()))?;
+    let view = nodes.view().await.ok_or_else(|| Failure("no server says which replicas there are".to_owned()))?;
     let (mut judgement, mut unreadable) = (Judgement::default(), Vec::new());
-    // What every copy of a partition has below its high watermark, by partition.
+    // For each partition, the servers that keep it, and the end of the records that all copies have.
     let mut committed_ends = Vec::new();
     for (partition, (acked, seen)) in told.acked.iter().zip(seen).enumerate() {
         let keepers = view.get(partition).map(|view| view.replicas.clone()).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What publishers were told. Owns every acknowledgement and the count of everything else; judges nothing.
+//! Notes all acknowledgements that publishers get, and counts their failures.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use super::message_id::MessageId;
 pub(super) struct Acked {
     pub(super) id: MessageId,
     pub(super) offset: u64,
-    /// When it was handed to the client, from the start of the run.
+    /// The time when the client got the message, from the start of the run.
     pub(super) sent: Duration,
-    /// When its ack arrived.
+    /// The time when its ack arrived.
     pub(super) acked: Duration,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Ledger {
     told: Mutex<Told>,
 }
 
-/// Everything publishers were told.
+/// All answers to publishers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Told {
     /// By partition, in the order of arrival.
@@ -36,54 +36,54 @@ pub(super) struct Told {
 }
 
 impl Ledger {
-    /// An empty one; time counts from now.
+    /// An empty ledger. Its time starts now.
     pub(super) fn new(partitions: usize) -> Self {
         let told = Told { acked: vec![Vec::new(); partitions], failed: BTreeMap::new() };
         Self { started: Instant::now(), told: Mutex::new(told) }
     }
 
-    /// How long the run has been going on.
+    /// The time since the start of the run.
     pub(super) fn now(&self) -> Duration {
         self.started.elapsed()
     }
 
-    /// A message was acknowledged just now.
+    /// Notes that a message was acknowledged just now.
     pub(super) fn acked(&self, partition: usize, id: MessageId, offset: u64, sent: Duration) {
         let acked = self.now();
         self.told.lock().acked[partition].push(Acked { id, offset, sent, acked });
     }
 
-    /// A message was not acknowledged, for this reason.
+    /// Notes that a message was not acknowledged, with the reason.
     pub(super) fn failed(&self, reason: &str) {
         *self.told.lock().failed.entry(reason.to_owned()).or_default() += 1;
     }
 
-    /// Everything so far.
+    /// All answers so far.
     pub(super) fn told(&self) -> Told {
         self.told.lock().clone()
     }
 }
 
 impl Told {
-    /// The longest time between `start` and `end` in which this partition's publishers heard of no success.
+    /// The longest time between `start` and `end` in which no message of this partition was acknowledged.
     pub(super) fn silence(&self, partition: usize, start: Duration, end: Duration) -> Duration {
         longest_gap(self.acked[partition].iter().map(|acked| acked.acked), start, end)
     }
 
-    /// The longest time in which no publisher of any partition heard of one.
+    /// The longest time in which no message of any partition was acknowledged.
     pub(super) fn silence_of_all(&self, start: Duration, end: Duration) -> Duration {
         let mut times: Vec<Duration> = self.acked.iter().flatten().map(|acked| acked.acked).collect();
         times.sort_unstable();
         longest_gap(times.into_iter(), start, end)
     }
 
-    /// When the first message of this partition that was sent after `moment` was acknowledged.
+    /// The time of the first ack of this partition for a message that was sent after `moment`.
     pub(super) fn first_acked_after(&self, partition: usize, moment: Duration) -> Option<Duration> {
         self.acked[partition].iter().filter(|acked| acked.sent >= moment).map(|acked| acked.acked).min()
     }
 }
 
-/// The longest gap between ascending times, with the ends of the range among them.
+/// The longest gap between ascending times. `start` and `end` count as times, too.
 fn longest_gap(times: impl Iterator<Item = Duration>, start: Duration, end: Duration) -> Duration {
     let mut last = start;
     let mut longest = Duration::ZERO;

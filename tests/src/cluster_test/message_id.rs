@@ -1,17 +1,17 @@
-//! Who a message is. Owns what a message with a given id looks like, key and value, so that a changed one is seen from the
-//! message alone; never where it was stored.
+//! The id of a message. The key and the value follow from the id, so a changed message is detected from the message
+//! alone.
 
 use std::fmt;
 
-/// Keys each publisher uses in turn.
+/// How many keys each publisher uses in turn.
 const KEYS: u32 = 5;
 /// The shortest filler, in bytes.
 const FILLER_BYTES_MIN: u32 = 64;
 /// How much longer a filler may be.
 const FILLER_BYTES_SPREAD: u32 = 448;
 
-/// One attempt to publish one message. A publisher that repeats a message counts the attempts, so that copies it made itself
-/// are told from those the servers made.
+/// One attempt to publish one message. A publisher that repeats a message counts the attempts. So copies that it
+/// made itself can be told from copies that the servers made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct MessageId {
     pub(super) publisher: u16,
@@ -20,12 +20,12 @@ pub(super) struct MessageId {
 }
 
 impl MessageId {
-    /// Its key.
+    /// The key of the message.
     pub(super) fn key(self) -> String {
         format!("{}-{}", self.publisher, self.sequence % KEYS)
     }
 
-    /// Its value: its name and a filler that follows from it. `conformance/go/load` writes the same.
+    /// The value of the message: the id and a filler that follows from it. `conformance/go/load` writes the same.
     pub(super) fn value(self) -> Vec<u8> {
         let mut value = format!("{self} ").into_bytes();
         let filler = b'a' + u8::try_from(self.sequence % 26).expect("it is below 26");
@@ -34,7 +34,7 @@ impl MessageId {
         value
     }
 
-    /// Whose message this is; `None` when no publisher wrote it like this.
+    /// The id of a message; `None` if no publisher wrote it like this.
     pub(super) fn of(key: &[u8], value: &[u8]) -> Option<Self> {
         let name = value.split(|&byte| byte == b' ').next()?;
         let mut numbers = std::str::from_utf8(name).ok()?.split('/');
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_known_by_its_bytes_and_a_changed_one_is_nobodys() {
+    fn a_message_is_known_by_its_bytes_and_a_changed_one_is_not() {
         let id = MessageId { publisher: 3, sequence: 70_001, attempt: 2 };
         let (key, mut value) = (id.key(), id.value());
         assert_eq!(MessageId::of(key.as_bytes(), &value), Some(id));

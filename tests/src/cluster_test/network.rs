@@ -1,35 +1,35 @@
-//! A network of our own: one namespace for each server, joined by a bridge that the clients are on. Owns making it, cutting
-//! it and taking it away; knows nothing of who talks over it.
+//! A network made for the test: each server has a namespace of its own. A bridge joins them, and the clients are on
+//! the bridge.
 //!
-//! A way between two servers is cut by telling the sender that the other has a hardware address which nobody has. Its
-//! packets are sent and lost without a sign, as in a real network; the way back is cut apart from it. This takes nothing
-//! but `ip`.
+//! To cut the way from one server to another, the sender gets a wrong hardware address for the receiver. Its
+//! packets are sent and lost without an error, as in a real network. The way back is cut separately. This needs no
+//! tool but `ip`.
 
 use std::net::Ipv4Addr;
 use std::process::Command;
 
 use super::Failure;
 
-/// The hardware address that nobody has.
-const NOBODY: &str = "02:00:00:00:00:fe";
-/// The bridge's own place in the network, which clients speak from.
+/// A hardware address that no device has.
+const UNUSED_MAC: &str = "02:00:00:00:00:fe";
+/// The last number of the bridge's address, from which the clients connect.
 const CLIENTS: u8 = 254;
 
-/// The network, gone when dropped.
+/// The network. Dropping it removes it.
 #[derive(Debug)]
 pub(super) struct Network {
-    /// What the names of its parts begin with. Names of devices have at most 15 characters.
+    /// The first part of the names of its devices. A device's name has 15 characters at most.
     prefix: String,
     third: u8,
     nodes: usize,
 }
 
 impl Network {
-    /// Makes one for so many servers.
+    /// Makes a network for `nodes` servers.
     pub(super) fn make(nodes: usize) -> Result<Self, Failure> {
         let number = std::process::id();
         let third = u8::try_from(number % 250).expect("it is below 250");
-        // From here on dropping it takes away whatever was made.
+        // From here on, dropping `network` removes the parts that were made.
         let network = Self { prefix: format!("lbt{}", number % 100_000), third, nodes };
         let bridge = network.bridge();
         ip(&["link", "add", &bridge, "type", "bridge"])?;
@@ -48,24 +48,24 @@ impl Network {
         Ok(network)
     }
 
-    /// The namespace a server runs in.
+    /// The namespace that a server runs in.
     pub(super) fn namespace(&self, node: usize) -> String {
         format!("{}n{node}", self.prefix)
     }
 
-    /// The address a server listens on.
+    /// The address that a server listens on.
     pub(super) fn address(&self, node: usize) -> Ipv4Addr {
         self.address_of(u8::try_from(node + 1).expect("there are few servers"))
     }
 
-    /// Loses what one server sends to another.
+    /// Drops all packets from one server to another.
     pub(super) fn cut(&self, from: usize, to: usize) -> Result<(), Failure> {
         let to = self.address(to).to_string();
         let namespace = self.namespace(from);
-        ip(&["-n", &namespace, "neigh", "replace", &to, "lladdr", NOBODY, "nud", "permanent", "dev", "eth0"])
+        ip(&["-n", &namespace, "neigh", "replace", &to, "lladdr", UNUSED_MAC, "nud", "permanent", "dev", "eth0"])
     }
 
-    /// Lets through again what one server sends to another.
+    /// Ends a cut made with [`cut`](Self::cut).
     pub(super) fn heal(&self, from: usize, to: usize) -> Result<(), Failure> {
         ip(&["-n", &self.namespace(from), "neigh", "del", &self.address(to).to_string(), "dev", "eth0"])
     }
@@ -75,7 +75,7 @@ impl Network {
         ip(&["link", "set", &self.cable(node), "down"])
     }
 
-    /// Puts it back.
+    /// Puts a server back on the network.
     pub(super) fn plug_in(&self, node: usize) -> Result<(), Failure> {
         ip(&["link", "set", &self.cable(node), "up"])
     }
@@ -95,8 +95,8 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // What was never made cannot be taken away, which is what is wanted. A namespace lives on for as long as connections
-        // of killed servers are being closed, and its cable with it: that goes first.
+        // Errors are ignored: some parts may never have been made. Remove the cable first, because a namespace and
+        // its cable stay for as long as connections of killed servers are being closed.
         for node in 0..self.nodes {
             let _ = ip(&["link", "del", &self.cable(node)]);
             let _ = ip(&["netns", "del", &self.namespace(node)]);

@@ -1,5 +1,4 @@
-//! One server and its lives. Owns its process, its addresses, which stay the same, and what it says; knows nothing of the
-//! others.
+//! One server, with its process, its log and its addresses, which stay the same when it restarts.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -13,22 +12,22 @@ use tokio::process::Command;
 use super::Failure;
 use crate::server::{Options, Server, command};
 
-/// How long a server may take until it serves. It waits for a majority of the others.
+/// How long a server may take until it serves. It has to wait for a majority of the cluster.
 const READY_MAX: Duration = Duration::from_secs(60);
-/// How long a server that was asked to stop may take.
+/// How long a server may take to stop.
 const STOP_MAX: Duration = Duration::from_secs(30);
-/// Lines of what a server said last that are shown when it does not start.
+/// How many of the last log lines are shown if a server does not start.
 const LAST_LINES: usize = 12;
 
-/// One server, running or not.
+/// One server, running or stopped.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) id: String,
-    /// Where clients reach it.
+    /// The address for clients.
     pub(super) address: SocketAddr,
     options: Options,
     data: PathBuf,
-    /// Everything it ever said.
+    /// The log of all its runs.
     log: PathBuf,
     namespace: Option<String>,
     server: Option<Server>,
@@ -48,7 +47,7 @@ impl Node {
         Self { id, address, options, data, log, namespace, server: None, is_frozen: false }
     }
 
-    /// Where it keeps its data.
+    /// The directory of its data.
     pub(super) fn data(&self) -> &Path {
         &self.data
     }
@@ -58,7 +57,7 @@ impl Node {
         self.server.is_some() && !self.is_frozen
     }
 
-    /// Starts it and waits until it serves.
+    /// Starts the server and waits until it serves.
     pub(super) async fn start(&mut self) -> Result<(), Failure> {
         let mut command = self.command();
         let started = tokio::time::timeout(READY_MAX, Server::spawn(&mut command)).await;
@@ -72,7 +71,7 @@ impl Node {
         }
     }
 
-    /// Kills it, as `kill -9` does.
+    /// Kills the server, as `kill -9` does.
     pub(super) async fn kill(&mut self) {
         self.is_frozen = false;
         if let Some(server) = self.server.take() {
@@ -80,7 +79,7 @@ impl Node {
         }
     }
 
-    /// Asks it to stop and waits until it has.
+    /// Asks the server to stop and waits until it has.
     pub(super) async fn stop(&mut self) -> Result<(), Failure> {
         let Some(server) = self.server.take() else { return Ok(()) };
         server.signal(Signal::TERM);
@@ -92,7 +91,7 @@ impl Node {
         }
     }
 
-    /// Lets it do nothing at all until it is thawed.
+    /// Stops the process until [`thaw`](Self::thaw).
     pub(super) fn freeze(&mut self) {
         if let Some(server) = &self.server {
             server.signal(Signal::STOP);
@@ -100,7 +99,7 @@ impl Node {
         }
     }
 
-    /// Lets it go on as if nothing had been.
+    /// Lets the process continue where it was.
     pub(super) fn thaw(&mut self) {
         if let Some(server) = &self.server {
             server.signal(Signal::CONT);
@@ -108,13 +107,13 @@ impl Node {
         }
     }
 
-    /// The newest term in which it was elected to decide about metadata.
+    /// The newest term in which it was elected as the controller.
     pub(super) fn last_term_led(&self) -> Option<u64> {
         let said = fs::read_to_string(&self.log).ok()?;
         said.lines().filter_map(led_term).max()
     }
 
-    /// The command that starts it: in its namespace, if it has one, and with what it says added to its log.
+    /// The command that starts the server, in its namespace if it has one. Its output is appended to its log.
     fn command(&self) -> Command {
         let server = command(&self.data, &self.options);
         let server = server.as_std();
@@ -141,7 +140,7 @@ impl Node {
     }
 }
 
-/// The term in a line that tells of an election won.
+/// The term in a log line about a won election.
 fn led_term(line: &str) -> Option<u64> {
     let rest = line.split_once("became leader at term ")?.1;
     rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()

@@ -1,5 +1,4 @@
-//! The servers of one cluster. Owns how they find each other, and questions to whichever of them can answer; hurts nobody by
-//! itself.
+//! The servers of one cluster: how they find each other, and questions that any running server can answer.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -16,37 +15,37 @@ use super::node::Node;
 use super::view::{PartitionView, view};
 use crate::server::Options;
 
-/// Ports of servers in networks of their own.
+/// The ports of servers in a network made for the test.
 const API_PORT: u16 = 9292;
 const PEER_PORT: u16 = 9294;
-/// Where free ports are looked for on this machine: below those the system gives to connections, so that nothing takes the
-/// port of a server while it is down.
+/// The range in which free ports are looked for on this machine. It is below the ports that the system gives to
+/// connections, so no connection takes the port of a server that is down.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
-/// What the servers prove to each other.
+/// The secret by which the servers know each other.
 const SECRET: &str = "only the servers of this test know it";
-/// How often servers are asked while something is waited for.
+/// How often servers are asked while the test waits.
 const ASK_EVERY: Duration = Duration::from_millis(50);
 
-/// What servers can be hurt with besides signals.
+/// The means for faults that need more than signals.
 #[derive(Debug, Default)]
 pub(super) struct Means {
-    /// Missing where this machine does not allow it.
+    /// `None` if this machine does not allow it.
     pub(super) network: Option<Network>,
-    /// The disk of the last server; missing where this machine does not allow it.
+    /// The disk of the last server; `None` if this machine does not allow it.
     pub(super) disk: Option<SmallDisk>,
 }
 
-/// The servers.
+/// The servers of a cluster.
 #[derive(Debug)]
 pub(super) struct Nodes {
-    /// Before what they are hurt with, so that they end before it is taken away.
+    /// Declared before `means`, so that the servers end before their network and disk are removed.
     pub(super) all: Vec<Node>,
     pub(super) means: Means,
     stream: String,
 }
 
 impl Nodes {
-    /// Starts so many as one cluster that keeps its data in `folder`; the first founds it.
+    /// Starts a cluster of `count` servers that keep their data in `folder`. The first one founds it.
     pub(super) async fn start(count: usize, folder: &Path, means: Means, stream: &str) -> Result<Self, Failure> {
         let places = places(count, means.network.as_ref())?;
         let seed = places[0].1;
@@ -55,7 +54,7 @@ impl Nodes {
             let id = format!("node-{number}");
             let mut options = Options::default()
                 .with_config("logging.raft: true")
-                // Members that die are to be missed several times in a run.
+                // Short timeouts, so that a run has several cases in which a dead member is put out of the group.
                 .with_config("groups.consumer.timeout: 3s")
                 .with_config("groups.coordinator.timeout: 3s")
                 .with_config(format!("clustering.secret: {SECRET}"));
@@ -79,7 +78,7 @@ impl Nodes {
         Ok(nodes)
     }
 
-    /// Starts these, all at once: some may need the others before they serve.
+    /// Starts these servers at the same time, because some may need the others before they serve.
     pub(super) async fn start_again(&mut self, which: &[usize]) -> Result<(), Failure> {
         let chosen = self.all.iter_mut().enumerate().filter(|(number, _)| which.contains(number));
         for started in join_all(chosen.map(|(_, node)| node.start())).await {
@@ -88,7 +87,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// The addresses clients are told.
+    /// The addresses for clients.
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
         self.all.iter().map(|node| node.address).collect()
     }
@@ -98,7 +97,7 @@ impl Nodes {
         self.all.iter().position(|node| node.id == id)
     }
 
-    /// The partitions as the first of the servers sees them that can answer.
+    /// The partitions, from the first server that answers.
     pub(super) async fn view(&self) -> Option<Vec<PartitionView>> {
         for node in self.all.iter().filter(|node| node.is_up()) {
             if let Some(view) = view(node.address, &self.stream).await {
@@ -108,14 +107,14 @@ impl Nodes {
         None
     }
 
-    /// The server that decides about metadata, as far as is known.
+    /// The controller, as far as the logs tell.
     pub(super) fn controller(&self) -> Option<usize> {
         let terms = self.all.iter().enumerate().filter_map(|(number, node)| Some((node.last_term_led()?, number)));
         terms.max().map(|(_, number)| number)
     }
 
-    /// Waits until every server sees every partition led and with all replicas in sync, and all copies end alike when
-    /// `is_quiet`; how it was last, when that takes longer than `patience`.
+    /// Waits until every server reports a leader and in-sync replicas for every partition. With `is_quiet`, all
+    /// copies also have to end at the same offset. Fails after `patience`, with the last obstacle.
     pub(super) async fn whole(&self, patience: Duration, is_quiet: bool) -> Result<(), Failure> {
         let until = Instant::now() + patience;
         let mut asking = tokio::time::interval(ASK_EVERY);
@@ -129,7 +128,7 @@ impl Nodes {
         }
     }
 
-    /// What keeps the cluster from being whole.
+    /// The first obstacle to the cluster being whole.
     fn trouble(&self, views: &[Option<Vec<PartitionView>>], is_quiet: bool) -> Option<String> {
         for (node, view) in self.all.iter().zip(views) {
             let Some(view) = view else { return Some(format!("{} does not answer", node.id)) };
@@ -154,13 +153,13 @@ impl Nodes {
     }
 }
 
-/// Where each server is reached, by clients and by the others.
+/// The addresses of each server, for clients and for the other servers.
 fn places(count: usize, network: Option<&Network>) -> Result<Vec<(SocketAddr, SocketAddr)>, Failure> {
     if let Some(network) = network {
         let place = |number, port| SocketAddr::from((network.address(number), port));
         return Ok((0..count).map(|number| (place(number, API_PORT), place(number, PEER_PORT))).collect());
     }
-    // Begin somewhere else in each process, so that two runs at once do not find the same ports.
+    // Each process begins at another port, so that two runs at the same time do not find the same ones.
     let skipped = usize::try_from(std::process::id()).unwrap_or(0).wrapping_mul(40) % PORTS.len();
     let candidates = PORTS.cycle().skip(skipped).take(PORTS.len());
     let addresses = candidates.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));

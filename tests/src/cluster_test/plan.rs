@@ -1,21 +1,22 @@
-//! What a run is asked for. Owns the limits of what may be asked; never what happens then.
+//! The plan of a run, from the command line.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use super::fault::Fault;
 
-/// The weather's name.
+/// The name of the weather scenario.
 const WEATHER: &str = "weather";
 
-/// What is done to the cluster.
+/// The faults that a run causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scenario {
-    /// Every fault this machine allows, in an order that follows from the seed.
+    /// Every fault that this machine allows, in an order that follows from the seed.
     All,
-    /// This one, again and again.
+    /// One fault, again and again.
     Only(Fault),
-    /// Leaders are killed in turn while weather readings are published, each until it is acknowledged.
+    /// Leaders are killed in turn while weather readings are published. Each reading is repeated until it is
+    /// acknowledged.
     Weather,
 }
 
@@ -29,7 +30,7 @@ impl Scenario {
         }
     }
 
-    /// Its name.
+    /// The name of the scenario.
     pub fn name(self) -> &'static str {
         match self {
             Self::All => "all",
@@ -38,7 +39,7 @@ impl Scenario {
         }
     }
 
-    /// The faults it is made of.
+    /// The faults of the scenario.
     pub(super) fn faults(self) -> Vec<Fault> {
         match self {
             Self::All => Fault::ALL.to_vec(),
@@ -48,24 +49,24 @@ impl Scenario {
     }
 }
 
-/// What a run is asked for.
+/// The plan of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Decides what happens when.
+    /// The faults and their times follow from this number.
     pub seed: u64,
-    /// How long there is load and faults; starting before and reading back after it come on top. The weather takes as long
-    /// as it has readings.
+    /// How long there are load and faults. Starting the cluster and reading back take additional time. The weather
+    /// scenario runs until all readings are published.
     pub load: Duration,
-    /// How many servers.
+    /// The number of servers.
     pub nodes: usize,
-    /// What is done to them.
+    /// The faults.
     pub scenario: Scenario,
-    /// A file with the readings of the weather, plain or `.gz`; the project's sample when `None`.
+    /// A file with the weather readings, plain or `.gz`; `None` = the project's sample.
     pub data: Option<PathBuf>,
 }
 
 impl Plan {
-    /// How to see the same schedule again.
+    /// The command that repeats the same schedule.
     pub fn command(&self) -> String {
         let Self { seed, load, nodes, scenario, data } = self;
         let (seconds, name) = (load.as_secs(), scenario.name());

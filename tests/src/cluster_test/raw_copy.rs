@@ -1,4 +1,4 @@
-//! What a server that is gone left on its disk of a partition. Owns finding it and how far it counts; compares nothing.
+//! Reads a partition's data from the disk of a server that is not running.
 
 use std::fs;
 use std::path::Path;
@@ -9,23 +9,23 @@ use liftbridge_commitlog::{DiskVolume, Volume as _};
 
 use super::Failure;
 
-/// The batches of a partition below a high watermark, as they lie on one disk.
+/// The batches of a partition below a high watermark, as they are on one disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct RawCopy {
     pub(super) node: String,
-    /// Each with its header.
+    /// The batches, each with its header.
     pub(super) batches: Vec<Bytes>,
-    /// What does not verify among them, in words.
+    /// Descriptions of the damaged batches among them.
     pub(super) damaged: Vec<String>,
 }
 
 impl RawCopy {
-    /// What `data` holds of a partition before the offset `end`.
+    /// Reads the batches of a partition before the offset `end` from the data directory `data`.
     pub(super) fn read(node: &str, data: &Path, stream: &str, partition: usize, end: u64) -> Result<Self, Failure> {
         let failed = |why: String| Failure::new(format!("partition {partition} on the disk of {node}"), why);
         let mut copy = Self { node: node.to_owned(), ..Self::default() };
         if end == 0 {
-            // A log that nothing was written to has no folder.
+            // A log without records has no folder.
             return Ok(copy);
         }
         let folder = stream_folder(data, stream).map_err(|error| failed(error.to_string()))?;
@@ -37,7 +37,7 @@ impl RawCopy {
         Ok(copy)
     }
 
-    /// Keeps what counts; whether more may follow.
+    /// Keeps an item if it is before `end`. Returns whether more may follow.
     fn take(&mut self, item: ScanItem, end: u64) -> bool {
         match item {
             ScanItem::Batch { batch, .. } if batch.header().base_offset.get() < end => {

@@ -1,5 +1,5 @@
-//! Reading a copy of a partition from the server that keeps it. Owns what is kept of each message to compare by; compares
-//! nothing.
+//! Reads a copy of a partition from the server that keeps it. Of each message it keeps only what is needed for
+//! comparisons.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -17,18 +17,18 @@ use crate::api::{subscribe, wire};
 
 /// How long a server may take from one message to the next.
 const MESSAGE_MAX: Duration = Duration::from_secs(20);
-/// How a server ends a subscription that has reached its stop position.
+/// The text with which a server ends a subscription at its stop position.
 const REACHED: &str = "Stop offset reached";
-/// How a server refuses to read a partition that holds nothing.
+/// The text with which a server refuses to read an empty partition.
 const EMPTY: &str = "Stream is empty";
 
-/// A message as somebody read it.
+/// A message that was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) offset: u64,
-    /// Whose it is; `None` when nobody wrote it like this.
+    /// The id of the message; `None` if no publisher wrote it like this.
     pub(super) id: Option<MessageId>,
-    /// Differs when anything a consumer sees of it differs.
+    /// A hash of everything that a consumer sees of the message.
     pub(super) digest: u64,
 }
 
@@ -58,18 +58,19 @@ impl From<&ReceivedMessage> for Record {
 }
 
 impl Record {
-    /// A message as the API sends it, which is that of `id`.
+    /// A message of the API. `id` is the id that was found for it.
     fn of_wire(message: &wire::Message, id: Option<MessageId>) -> Self {
-        // A negative offset would be the server's fault and is found as one: nothing was acknowledged there.
+        // A negative offset is an error of the server. The checker finds it, because no message was acknowledged at
+        // this offset.
         let offset = u64::try_from(message.offset).unwrap_or(u64::MAX);
         Self::new(offset, id, message.timestamp, &message.key, &message.value, message.headers.iter())
     }
 }
 
-/// Whose a message is, as far as can be told from the message.
+/// Finds the id of a message from its contents.
 pub(super) type Identify<'a> = dyn Fn(&wire::Message) -> Option<MessageId> + Sync + 'a;
 
-/// Everything committed in the copy of a partition that the server at `address` keeps.
+/// Reads all committed records of a partition from the server at `address`.
 pub(super) async fn read_back(
     address: SocketAddr,
     stream: &str,
@@ -98,7 +99,7 @@ async fn read(
     let mut is_first = true;
     loop {
         match tokio::time::timeout(MESSAGE_MAX, messages.message()).await.map_err(|_| in_time())? {
-            // The first is empty: the sign that the subscription stands.
+            // The first message is empty. It says that the subscription has begun.
             Ok(Some(_)) if is_first => is_first = false,
             Ok(Some(message)) => records.push(Record::of_wire(&message, identify(&message))),
             Ok(None) => return Ok(records),

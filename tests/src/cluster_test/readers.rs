@@ -1,5 +1,5 @@
-//! Consumers that follow every partition during the whole run, through leaders and through in-sync replicas. Owns what they
-//! were shown; whether it is still there at the end is for others to say.
+//! Consumers that follow every partition during the whole run, through leaders and through in-sync replicas. They
+//! note the messages that they get. The checker later tests whether these are still stored.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use super::read_back::Record;
 use super::workload::{Load, RETRY_EVERY, every};
 
-/// What was shown, by partition.
+/// The messages that the consumers got, by partition.
 #[derive(Debug)]
 pub(super) struct Readers {
     seen: Arc<Mutex<Vec<Vec<Record>>>>,
@@ -19,7 +19,7 @@ pub(super) struct Readers {
 }
 
 impl Readers {
-    /// Starts one for each partition; every other one reads from replicas.
+    /// Starts a consumer for each partition. Every other one reads from in-sync replicas.
     pub(super) fn start(client: &Client, load: &Load) -> Self {
         let count = usize::try_from(load.partitions).expect("there are few partitions");
         let seen = Arc::new(Mutex::new(vec![Vec::new(); count]));
@@ -31,14 +31,14 @@ impl Readers {
         Self { seen, tasks }
     }
 
-    /// Ends them; what they were shown.
+    /// Ends the consumers, and returns the messages that they got.
     pub(super) async fn finish(mut self) -> Vec<Vec<Record>> {
         self.tasks.shutdown().await;
         std::mem::take(&mut *self.seen.lock())
     }
 }
 
-/// Reads a partition for as long as it may, beginning again behind what was shown whenever a subscription fails.
+/// Follows a partition without end. When a subscription fails, the next one begins after the last message.
 async fn follow(client: Client, load: Load, partition: u32, seen: Arc<Mutex<Vec<Vec<Record>>>>) {
     let place = PartitionId::new(partition).expect("partition numbers are small");
     let index = usize::try_from(partition).expect("partition numbers are small");
@@ -62,7 +62,7 @@ async fn follow(client: Client, load: Load, partition: u32, seen: Arc<Mutex<Vec<
             }
             Err(error) => load.ledger.failed(&format!("reader: {error}")),
         }
-        // One that is refused at once would ask without a pause.
+        // Without this pause, a subscription that is refused at once would be repeated in a tight loop.
         trying.tick().await;
     }
 }

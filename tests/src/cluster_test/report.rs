@@ -1,4 +1,4 @@
-//! What a run showed, for people and for programs. Owns the words and the verdict; finds out nothing by itself.
+//! The result of a run as text, as JSON, and as a verdict.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use super::hurt::Outage;
 use super::ledger::Told;
 use super::plan::{Plan, Scenario};
 
-/// The longest that publishers of a partition may hear of no success before that counts as a failure of its own. No fault lasts
-/// long, and two that overlap at worst take each other's place.
+/// How long a partition may take no message at most. Beyond that the run has failed. No fault lasts long, and at
+/// worst two overlap and follow each other.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// What a run showed.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Report {
     pub(super) plan: Plan,
@@ -23,24 +23,25 @@ pub struct Report {
     pub(super) judgement: Judgement,
     pub(super) outages: Vec<Outage>,
     pub(super) told: Told,
-    /// What this machine did not allow, and so was not shown.
+    /// The faults that were left out because this machine does not allow them.
     pub(super) left_out: Vec<String>,
-    /// What did not become well again by itself.
+    /// Reports of the cluster not becoming whole again by itself.
     pub(super) not_whole: Vec<String>,
 }
 
 impl Report {
-    /// Whether the run kept every promise, and anything was promised at all.
+    /// Whether the run kept every promise, and at least one message was acknowledged.
     pub fn is_good(&self) -> bool {
         self.judgement.is_clean() && self.not_whole.is_empty() && self.judgement.acked > 0 && !self.is_too_silent()
     }
 
-    /// Whether a partition could not be published to for too long. The weather's publishers end when they are through.
+    /// Whether a partition took no message for too long. This does not apply to the weather scenario, whose
+    /// publishers stop when they are done.
     fn is_too_silent(&self) -> bool {
         self.plan.scenario != Scenario::Weather && self.partition_silence() > SILENCE_MAX
     }
 
-    /// One line for programs.
+    /// The result as one line of JSON.
     pub fn json(&self) -> String {
         let Judgement { acked, stored, unacked, repeated, copies, seen, alike_bytes, processed, group_epochs, .. } =
             self.judgement;
@@ -68,15 +69,15 @@ impl Report {
         })
     }
 
-    /// The longest time in which publishers of one partition heard of no success.
+    /// The longest time in which no message of a partition was acknowledged.
     fn partition_silence(&self) -> Duration {
         let partitions = 0..self.told.acked.len();
         let silences = partitions.map(|partition| self.told.silence(partition, Duration::ZERO, self.load));
         silences.max().unwrap_or_default()
     }
 
-    /// Time from the fault to the first ack of something sent after it, for the slowest partition whose leader was hurt;
-    /// `None` when none was led, or none was acked any more.
+    /// The time from the fault to the first ack of a message sent after it, for the slowest partition whose leader
+    /// had the fault. `None` if the servers led no partition, or one got no ack any more.
     fn failover(&self, outage: &Outage) -> Option<Duration> {
         let first = |&partition: &usize| self.told.first_acked_after(partition, outage.began);
         let slowest = outage.partitions.iter().map(first).collect::<Option<Vec<_>>>()?.into_iter().max()?;

@@ -1,4 +1,4 @@
-//! One run from start to verdict. Owns the order of things and every limit on their time; each thing is done elsewhere.
+//! Carries out a run from the start to the report: the order of the steps, and their time limits.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,16 +28,16 @@ use crate::api::wire;
 const STREAM: &str = "cluster-test";
 const PARTITIONS: u32 = 6;
 const REPLICAS: u32 = 3;
-/// How large the disk that is to be filled is: room for what a server keeps anyway, and for the load.
+/// The size of the disk that is filled: room for a server's own files and for the load.
 const DISK_BYTES: u64 = 256 << 20;
 const DISK_BYTES_PER_SECOND: u64 = 1 << 20;
-/// The load goes on for so long after the last fault, so that an outage at the end is seen to end.
+/// How long the load goes on after the last fault, so that the end of its outage is measured.
 const LAST_PAUSE: Duration = Duration::from_secs(3);
 
-/// Starts the servers, hurts them under load, and reads everything back. Data and logs stay in `folder`.
+/// Starts the servers, causes faults under load, and reads everything back. Data and logs stay in `folder`.
 ///
 /// # Errors
-/// When a server does not start or stop, or does not give back what it keeps.
+/// If a server does not start or stop, or does not return its data.
 pub async fn run(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     match plan.scenario {
         Scenario::Weather => weather::run(plan, folder).await,
@@ -88,7 +88,7 @@ async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     Ok(Report { plan: plan.clone(), load: load_time, judgement, outages, told, left_out, not_whole })
 }
 
-/// The faults this machine allows, what they take, and what is left out.
+/// The faults that this machine allows, the means for them, and the faults that are left out.
 fn allowed(plan: &Plan, folder: &Path) -> (Vec<Fault>, Means, Vec<String>) {
     let mut faults = plan.scenario.faults();
     let (mut means, mut left_out) = (Means::default(), Vec::new());
@@ -111,7 +111,7 @@ fn allowed(plan: &Plan, folder: &Path) -> (Vec<Fault>, Means, Vec<String>) {
     (faults, means, left_out)
 }
 
-/// Creates a stream that three servers keep; a client of it.
+/// Creates a stream with three replicas, and returns a client for it.
 pub(super) async fn create_stream(nodes: &Nodes, name: &str, partitions: u32) -> Result<Client, Failure> {
     let addresses: Vec<String> = nodes.addresses().iter().map(ToString::to_string).collect();
     let client = Client::builder(addresses).connect().await.map_err(|error| Failure::new("no client", error))?;
@@ -120,7 +120,8 @@ pub(super) async fn create_stream(nodes: &Nodes, name: &str, partitions: u32) ->
     Ok(client)
 }
 
-/// Carries out the schedule for as long as there is load. What did not become whole in between is told, too.
+/// Carries out the schedule for as long as there is load. Also returns reports of the cluster not becoming whole in
+/// between.
 async fn hurt(
     plan: &Plan,
     schedule: Schedule,
@@ -129,7 +130,7 @@ async fn hurt(
 ) -> Result<(Vec<Outage>, Vec<String>), Failure> {
     let (mut outages, mut not_whole) = (Vec::new(), Vec::new());
     for step in schedule {
-        // Every step ends before the load does.
+        // Every step has to end before the load does.
         if ledger.now() + step.pause + step.hold + LAST_PAUSE > plan.load {
             break;
         }

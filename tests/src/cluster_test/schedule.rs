@@ -1,32 +1,33 @@
-//! When what happens. Owns how a seed becomes a schedule, and nothing else: no process, no clock.
+//! Turns a seed into a schedule of faults. It starts no process and reads no clock.
 
 use std::time::Duration;
 
 use super::fault::Fault;
 use crate::dice::Dice;
 
-/// Least and most time before a fault, in milliseconds.
+/// The shortest and the longest time before a fault, in milliseconds.
 const PAUSE_MS: (u64, u64) = (500, 3_000);
-/// Least and most time a fault lasts. A session lasts two seconds by default: some faults end before that is over.
+/// The shortest and the longest duration of a fault, in milliseconds. The default session timeout is two seconds,
+/// so some faults end before it.
 const HOLD_MS: (u64, u64) = (1_000, 7_000);
-/// How many of a hundred faults wait until the one before is overcome.
+/// The percentage of faults that wait until the cluster has recovered from the one before.
 const PATIENT_PERCENT: u64 = 75;
 
-/// One fault and its circumstances.
+/// One fault, with its times and its target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) fault: Fault,
-    /// Time between the end of the fault before and this one.
+    /// The time between the end of the last fault and this one.
     pub(super) pause: Duration,
-    /// How long it lasts.
+    /// The duration of the fault.
     pub(super) hold: Duration,
-    /// The partition whose leader or follower is meant.
+    /// The partition whose leader or follower gets the fault.
     pub(super) partition: usize,
-    /// Whether all replicas have to be in sync again before it begins.
+    /// Whether all replicas have to be in sync again before the fault.
     pub(super) is_patient: bool,
 }
 
-/// An endless schedule: every fault once in each round, in another order.
+/// An endless schedule. Each round has every fault once, in another order.
 #[derive(Debug)]
 pub(super) struct Schedule {
     dice: Dice,
@@ -49,7 +50,7 @@ impl Schedule {
 impl Iterator for Schedule {
     type Item = Step;
 
-    /// `None` when there is no fault to choose from.
+    /// `None` if there is no fault to choose from.
     fn next(&mut self) -> Option<Step> {
         if self.round.is_empty() {
             self.round.clone_from(&self.faults);

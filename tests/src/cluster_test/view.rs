@@ -1,4 +1,4 @@
-//! How a server sees the partitions. Owns asking within a short time, since whoever is asked may be hurt; changes nothing.
+//! A server's view of the partitions. Each question has a short time limit, because the server may have a fault.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,26 +7,27 @@ use tonic::transport::Endpoint;
 
 use crate::api::{Client, wire};
 
-/// How long one server may take to answer.
+/// How long a server may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// A partition as one server sees it.
+/// A partition as one server reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PartitionView {
     pub(super) leader: Option<String>,
     pub(super) replicas: Vec<String>,
     pub(super) in_sync: Vec<String>,
-    /// The end of what is committed in this server's own copy.
+    /// The end of the committed records in this server's own copy.
     pub(super) committed_end: u64,
 }
 
-/// A connection to a server, made with the first call.
+/// A client of a server. It connects with the first call.
 pub(super) fn client(address: SocketAddr) -> Client {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address is a URI");
     Client::new(endpoint.connect_timeout(ANSWER_MAX).connect_lazy())
 }
 
-/// The partitions of a stream as the server at `address` sees them, by number; `None` when it does not say in time.
+/// The partitions of a stream, by number, as the server at `address` reports them. `None` if it does not answer in
+/// time.
 pub(super) async fn view(address: SocketAddr, stream: &str) -> Option<Vec<PartitionView>> {
     let request = wire::FetchMetadataRequest { streams: vec![stream.to_owned()], ..Default::default() };
     let mut client = client(address);
@@ -38,7 +39,7 @@ pub(super) async fn view(address: SocketAddr, stream: &str) -> Option<Vec<Partit
 }
 
 impl PartitionView {
-    /// Whether it is led and every replica has everything committed.
+    /// Whether the partition has a leader and all replicas are in sync.
     pub(super) fn is_whole(&self) -> bool {
         self.leader.is_some() && self.in_sync.len() == self.replicas.len()
     }
@@ -50,7 +51,7 @@ impl From<wire::PartitionMetadata> for PartitionView {
             leader: (!told.leader.is_empty()).then_some(told.leader),
             replicas: told.replicas,
             in_sync: told.isr,
-            // The API names the last committed offset, -1 for none.
+            // The API has the offset of the last committed record; -1 = none.
             committed_end: u64::try_from(told.high_watermark + 1).unwrap_or(0),
         }
     }

@@ -1,8 +1,9 @@
-//! Weather readings published, each until it is acknowledged, while the leaders of the partitions are killed in turn.
+//! Publishes weather readings, each until it is acknowledged, while the leaders of the partitions are killed in
+//! turn.
 //!
-//! Owns when who is killed: the readings are cut into legs, in the middle of each of which a leader goes, and the next one
-//! begins when all replicas are in sync again. So every leader that is killed has readings coming, whatever a machine is able
-//! to do. What readings are and how they are published is in `readings` and `publishers`.
+//! The readings are split into legs. In the middle of each leg a leader is killed. The next leg begins when all
+//! replicas are in sync again. So there are readings on their way whenever a leader is killed, however fast the
+//! machine is. `readings` turns readings into messages, and `publishers` publishes them.
 
 mod publishers;
 mod readings;
@@ -29,17 +30,17 @@ use crate::weather::Weather;
 
 const STREAM: &str = "weather";
 const PARTITIONS: usize = 3;
-/// Readings for each of which one leader is killed, at least one of each partition.
+/// The number of readings for each leader that is killed. Each partition has its leader killed at least once.
 const READINGS_PER_KILL: usize = 2_000;
-/// How long a leader is down: longer than its session lasts, so that another one takes its place.
+/// How long a leader is down. This is longer than its session, so another broker becomes the leader.
 const HOLD: Duration = Duration::from_secs(4);
-/// How long readings may take to get to where the next leader is killed.
+/// How long a leg may take until its leader is killed.
 const LEG_MAX: Duration = Duration::from_secs(300);
 
-/// Publishes everything, kills leaders meanwhile, and reads it back from every replica and every disk.
+/// Publishes all readings, kills leaders meanwhile, and reads everything back from every replica and every disk.
 ///
 /// # Errors
-/// When a server does not start, the file cannot be read, or readings stay unacknowledged.
+/// If a server does not start, the file cannot be read, or readings are not acknowledged.
 pub(super) async fn run(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     let source = plan.data.clone().unwrap_or_else(Weather::sample);
     let by_airport = Weather::by_airport(&source).map_err(|error| Failure::new(source.display(), error))?;
@@ -69,7 +70,8 @@ pub(super) async fn run(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     Ok(Report { plan: plan.clone(), load, judgement, outages, told, left_out: Vec::new(), not_whole })
 }
 
-/// Kills the leader of one partition after the other; what did not become whole in between is told, too.
+/// Kills the leader of one partition after the other. Also returns reports of the cluster not becoming whole in
+/// between.
 async fn kill_in_turn(
     kills: usize,
     nodes: &mut Nodes,
@@ -92,7 +94,7 @@ async fn kill_in_turn(
         };
         let mut happened = carry_out(&step, nodes, ledger).await?;
         if happened.is_empty() {
-            not_whole.push(format!("nobody led partition {} when its leader was to be killed", step.partition));
+            not_whole.push(format!("no server led partition {} when its leader was to be killed", step.partition));
         }
         match nodes.whole(WHOLE_MAX, false).await {
             Ok(()) => happened.iter_mut().for_each(|outage| outage.whole = Some(ledger.now())),

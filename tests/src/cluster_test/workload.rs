@@ -1,5 +1,5 @@
-//! Publishers under `ALL`, of every kind a client offers. Owns how they publish; what they were told goes into the ledger,
-//! and nobody here looks at the servers.
+//! Publishers under `ALL`, one for each way in which clients can publish. They note the answers in the ledger, and
+//! do not look at the servers' state.
 
 mod one_by_one;
 mod pipelined;
@@ -19,11 +19,11 @@ use super::message_id::MessageId;
 
 /// How long publishers wait for an ack, and for a connection.
 pub(super) const ACK_MAX: Duration = Duration::from_secs(1);
-/// How long publishers wait before they go on after a failure.
+/// How long publishers wait after a failure.
 pub(super) const RETRY_EVERY: Duration = Duration::from_millis(20);
-/// Publishers that have many messages on their way.
+/// The number of publishers that send messages without waiting for the acks.
 const PIPELINED: u16 = 3;
-/// Publishers that ask any server, not the leader.
+/// The number of publishers that send to any server instead of the leader.
 const THROUGH_ANY: u16 = 2;
 /// The first number of each kind of publisher.
 const FIRST_PIPELINED: u16 = 100;
@@ -31,7 +31,7 @@ const FIRST_THROUGH_ANY: u16 = 200;
 /// The number of the Go client's publisher.
 pub(super) const GO_PUBLISHER: u16 = 300;
 
-/// What all publishers share.
+/// The data that all publishers share.
 #[derive(Clone, Debug)]
 pub(super) struct Load {
     pub(super) ledger: Arc<Ledger>,
@@ -39,12 +39,12 @@ pub(super) struct Load {
     pub(super) stream: String,
     pub(super) partitions: u32,
     pub(super) seed: u64,
-    /// Whether it is over.
+    /// Whether the load is over.
     pub(super) over: watch::Receiver<bool>,
 }
 
 impl Load {
-    /// Starts all publishers written in Rust. Each ends after it has heard of its last message.
+    /// Starts all publishers written in Rust. Each ends after the answer to its last message.
     pub(super) fn start(&self) -> JoinSet<()> {
         let mut publishers = JoinSet::new();
         for partition in 0..self.partitions {
@@ -63,7 +63,7 @@ impl Load {
         *self.over.borrow()
     }
 
-    /// A client that tries this server first; `None` when the load is over before any answers.
+    /// A client that tries the server with this number first. `None` if the load is over before any server answers.
     async fn client(&self, first: u16) -> Option<Client> {
         let mut servers: Vec<String> = self.servers.iter().map(ToString::to_string).collect();
         let count = servers.len();
@@ -85,14 +85,14 @@ impl Load {
     }
 }
 
-/// Turns at least this far apart.
+/// An interval whose ticks are at least this far apart, even after a delay.
 pub(super) fn every(time: Duration) -> Interval {
     let mut interval = tokio::time::interval(time);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     interval
 }
 
-/// The kind of a failure, without what differs from one to the next.
+/// The kind of a failure, without the details that differ from case to case.
 pub(super) fn reason(error: &PublishError) -> String {
     match error {
         PublishError::AckTimeout { .. } => "client: no ack in time".to_owned(),

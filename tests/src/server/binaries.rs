@@ -1,13 +1,14 @@
-//! Where the binaries under test are. Owns building them; knows nothing of what they do.
+//! Builds the programs under test, and finds them.
 
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::OnceLock;
 
-/// The path of one of our binaries, built from the sources as they are.
+/// The path of one of our programs, built from the present sources.
 ///
-/// The first call of a test process runs `cargo build` for both binaries: cargo alone knows whether they are up to date,
-/// and a test of yesterday's server proves nothing. When `LIFTBRIDGE_BIN_DIR` is set they are taken from there as they are.
+/// The first call in a test process runs `cargo build` for all programs. Only cargo knows whether they are up to
+/// date, and testing an old build would prove nothing. If `LIFTBRIDGE_BIN_DIR` is set, the programs in that
+/// directory are used as they are.
 pub fn binary(name: &str) -> PathBuf {
     static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
     DIRECTORY.get_or_init(directory).join(name)
@@ -18,13 +19,19 @@ fn directory() -> PathBuf {
         return directory.into();
     }
     let test = std::env::current_exe().expect("a test knows its own path");
-    // <target>/<profile>/deps/<test>: the binaries are two folders up.
+    // The test is in `<target>/<profile>/deps/`. The programs are in `<target>/<profile>/`.
     let directory = test.ancestors().nth(2).expect("tests lie in the target directory").to_path_buf();
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut build = Command::new(cargo);
-    // All binaries at once get the features of a build of the workspace, which the tests were built with: nothing is
-    // compiled a second time with others.
-    build.args(["build", "--quiet", "--locked", "--workspace", "--bins"]).current_dir(env!("CARGO_MANIFEST_DIR"));
+    // With `--workspace` and `--examples`, cargo selects the same features as for `cargo test --workspace`. So no
+    // library is compiled a second time.
+    build.args(["build", "--quiet", "--locked", "--workspace", "--examples"]).current_dir(env!("CARGO_MANIFEST_DIR"));
+    build.args(["--bin", "liftbridged", "--bin", "liftbridge-admin", "--bin", "liftbridge"]);
+    // The build script of `ring` watches these variables, which cargo has set for this test.
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    for name in names.filter(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+        build.env_remove(name);
+    }
     if directory.ends_with("release") {
         build.arg("--release");
     }

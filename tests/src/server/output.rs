@@ -1,25 +1,25 @@
-//! What a process says, as it says it. Owns collecting lines and waiting for one; knows no meaning of any.
+//! Collects the output of a process by line, and waits for lines.
 
 use std::sync::Arc;
 
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::sync::watch;
 
-/// The lines of one output so far, and whether more can come.
+/// The lines so far, and whether the output has ended.
 #[derive(Clone, Debug, Default)]
 struct Said {
     lines: Arc<Vec<String>>,
     ended: bool,
 }
 
-/// One output of a process, collected in the background so that the process never blocks on it.
+/// One output of a process. It is collected in the background, so that the process never blocks on it.
 #[derive(Debug)]
 pub struct Output {
     said: watch::Receiver<Said>,
 }
 
 impl Output {
-    /// Begins to collect.
+    /// Begins to collect an output.
     pub fn collect(output: impl AsyncRead + Send + Unpin + 'static) -> Self {
         let (sender, said) = watch::channel(Said::default());
         tokio::spawn(async move {
@@ -32,7 +32,7 @@ impl Output {
         Self { said }
     }
 
-    /// The first line with `text` in it, as soon as there is one; `None` when the output ends without it.
+    /// Waits for the first line that contains `text`. `None` if the output ends without one.
     pub async fn line_with(&self, text: &str) -> Option<String> {
         let mut said = self.said.clone();
         let found = |said: &Said| said.lines.iter().find(|line| line.contains(text)).cloned();
@@ -40,15 +40,15 @@ impl Output {
         found(&end)
     }
 
-    /// Everything said, once no more can come.
+    /// Waits until the output has ended, and returns all of it.
     pub(super) async fn all(&self) -> String {
         let mut said = self.said.clone();
-        // The collector is gone only after it said that the output ended.
+        // The collecting task sets `ended` before it ends, so this cannot fail early.
         let _ = said.wait_for(|said| said.ended).await;
         self.so_far()
     }
 
-    /// Everything said until now.
+    /// The output so far.
     pub fn so_far(&self) -> String {
         self.said.borrow().lines.iter().flat_map(|line| [line.as_str(), "\n"]).collect()
     }

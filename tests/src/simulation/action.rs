@@ -1,53 +1,53 @@
-//! What can happen in one step, and how often. Owns the odds; knows no outcome.
+//! The actions that a step can have, and how likely each is.
 
 use crate::dice::Dice;
 
-/// What happens in one step.
+/// The action of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     /// Several publishes arrive and become one batch.
     Publish,
-    /// What was written is forced to the medium.
+    /// The log syncs its files.
     Sync,
-    /// A sync is begun, more is written, and the sync ends.
+    /// A sync begins, more is written, and the sync ends.
     SyncAcrossAppend,
-    /// The log says on disk how far it is good.
+    /// The log writes a checkpoint: up to where its files are good.
     Checkpoint,
-    /// Old segments go.
+    /// The log removes old segments.
     Clean,
-    /// Records go that have a newer one.
+    /// The log removes records that have a newer one with the same key.
     Compact,
-    /// Somebody reads a range forward.
+    /// A reader reads a range upward.
     Read,
-    /// Somebody reads downward.
+    /// A reader reads downward.
     ReadReverse,
     /// A running subscriber reads on.
     Follow,
-    /// Somebody asks for a time.
+    /// A reader looks up a time.
     LookUpTime,
-    /// The leadership ends and begins anew, without what was not committed.
+    /// The leadership ends. Some uncommitted records are cut off, and a new leadership begins.
     Depose,
-    /// The partition closes its files and caches and goes on.
+    /// The partition closes its files and caches, and goes on.
     Park,
     /// A clean stop and a new start.
     Restart,
-    /// The process is killed and starts anew; the machine goes on.
+    /// The process is killed and started again. The machine keeps running.
     Kill,
-    /// The power fails, most often in the middle of something.
+    /// The power fails, most often in the middle of a write.
     Crash,
     /// One of the next storage operations fails.
     FailOperation,
-    /// The medium refuses to sync, until that has kept the partition from opening.
+    /// Syncs fail until that has once kept the partition from opening.
     FailSyncs,
-    /// The medium runs full.
+    /// The disk becomes full.
     FillDisk,
-    /// There is space again.
+    /// The disk has free space again.
     FreeDisk,
-    /// A bit of a durable batch flips.
+    /// A bit flips in a durable batch.
     FlipBitInLog,
-    /// A bit of a file flips that can be derived from the log.
+    /// A bit flips in a file that can be rebuilt from the log.
     FlipBitInDerivedFile,
-    /// A file that can be derived from the log is lost, or the end of it.
+    /// A file that can be rebuilt from the log is lost, or its end is.
     LoseDerivedFile,
     /// Time passes.
     Wait,
@@ -55,7 +55,7 @@ pub(super) enum Action {
     StepClockBack,
 }
 
-/// What a power cut may fall into the middle of: everything that writes.
+/// The actions that a power cut can interrupt: all that write.
 const WRITING: &[Action] = &[
     Action::Publish,
     Action::Sync,
@@ -67,7 +67,7 @@ const WRITING: &[Action] = &[
     Action::Park,
 ];
 
-/// How often each action happens, relative to the sum.
+/// How likely each action is, relative to the sum.
 const ODDS: &[(u64, Action)] = &[
     (300, Action::Publish),
     (150, Action::Sync),
@@ -96,7 +96,7 @@ const ODDS: &[(u64, Action)] = &[
 ];
 
 impl Action {
-    /// What happens next.
+    /// Chooses the next action.
     pub(super) fn roll(dice: &mut Dice) -> Self {
         let sum = ODDS.iter().map(|(odds, _)| odds).sum();
         let mut place = dice.below(sum);
@@ -109,7 +109,7 @@ impl Action {
         unreachable!("the place lies below the sum of the odds")
     }
 
-    /// What a power cut falls into the middle of.
+    /// Chooses the action that a power cut interrupts.
     pub(super) fn roll_writing(dice: &mut Dice) -> Self {
         WRITING[dice.index(WRITING.len())]
     }

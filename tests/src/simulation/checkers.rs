@@ -1,4 +1,4 @@
-//! What must be true, one rule a file. Owns judging what was told and read; never makes anything happen.
+//! The rules that must hold, each in its own file. They judge answers and the records that are read.
 
 mod acked;
 mod offsets;
@@ -12,5 +12,5 @@ pub(super) use readers::{check_forward, check_reverse, check_times};
 pub(super) use recovery::{Stop, check_recovered};
 pub(super) use watermark::Watermark;
 
-/// A broken rule, in words.
+/// `Err` = the text of a broken rule.
 pub(super) type Verdict = Result<(), String>;

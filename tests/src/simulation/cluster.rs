@@ -1,11 +1,12 @@
-//! A whole cluster on virtual time, in one thread: three to five servers on faulty disks, a faulty network between them.
+//! A whole cluster with virtual time, in one thread: three to five servers on faulty disks, with a faulty network
+//! between them.
 //!
-//! The code under test is what servers run: metadata by raft, sessions and the controller; the broker's partitions, without
-//! their threads; the commit log, over volumes that lose, tear, flip and refuse. What the broker does in async tasks around
-//! them is modelled in `process`.
+//! The simulation runs the code that servers run: the metadata with raft, sessions and the controller, the broker's
+//! partitions without their threads, and the commit log on volumes that lose writes, tear them, flip bits and
+//! refuse operations. `process` is a model of the broker's async tasks around these parts.
 //!
-//! A run has accidents for a number of steps; then everything is mended, and the cluster has to become well by itself, with
-//! nothing lost. What must be true is said in [`checkers`], each rule in its own file.
+//! Accidents happen for a number of steps. Then everything is repaired, and the cluster has to recover by itself,
+//! without losing anything. The rules that must hold are in [`checkers`], each in its own file.
 
 mod accident;
 mod checkers;

@@ -1,4 +1,4 @@
-//! What the log should hold, kept the plain way. Owns the truth that checkers compare with; knows no file.
+//! A simple model of the log's contents, with which the checkers compare the real log. It has no files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -8,40 +8,42 @@ use liftbridge_types::{Offset, Timestamp};
 use super::partition::key_of;
 use super::read_back::{ReadBack, Seen};
 
-/// A record that should be there.
+/// A record that the log should have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Kept {
     pub(super) value: Vec<u8>,
     pub(super) time: Timestamp,
-    /// The offsets of the batch it is in.
+    /// The offsets of its batch.
     pub(super) batch: Range<Offset>,
 }
 
-/// The log as it should be.
+/// The contents that the log should have.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
     records: BTreeMap<Offset, Kept>,
-    /// Records that compaction may let go of at any time, because a newer one of their key is committed.
+    /// Records that compaction may remove at any time, because a newer record of their key is committed.
     replaceable: BTreeSet<Offset>,
-    /// Records that it has let go of. A crash may bring them back, as long as their files are there.
+    /// Records that compaction has removed. A crash may bring them back for as long as their files exist.
     replaced: BTreeMap<Offset, Kept>,
-    /// Offsets whose bytes were damaged on purpose: they may be unreadable, and nothing else may.
+    /// Records whose bytes were damaged on purpose. No others may be unreadable.
     rotten: BTreeSet<Offset>,
-    /// Offsets right before which damaged bytes stand that hold none of the log's offsets any more: the log was cut there.
+    /// Offsets at which the log was cut inside damaged bytes. The bytes are still there, right before the offset,
+    /// but belong to no record of the log any more.
     scars: BTreeSet<Offset>,
-    /// Values that were written, or almost, and never promised, by their offsets. A crash may bring such a record back: what
-    /// a failed write, or one that was cut off again, left behind is not known before that place is written and synced.
+    /// Values that were written at least in part but never promised, by offset. They come from failed writes and
+    /// from records that were cut off. A crash may bring such a record back, until its place is written again and
+    /// synced.
     phantoms: BTreeSet<(Offset, Vec<u8>)>,
-    /// The first offset that is kept.
+    /// The first offset of the log.
     pub(super) start: Offset,
-    /// The offset the next record gets.
+    /// The offset of the next record.
     pub(super) end: Offset,
-    /// The end of what the log said is on stable storage.
+    /// The end of the records that the log has reported as durable.
     pub(super) durable_end: Offset,
 }
 
 impl Model {
-    /// Takes note of records that were appended at the end.
+    /// Adds records that were appended.
     pub(super) fn append(&mut self, values: Vec<Vec<u8>>, time: Timestamp) {
         let count = u64::try_from(values.len()).expect("batches are small");
         let batch = self.end..self.end.plus(count);
@@ -52,7 +54,7 @@ impl Model {
         }
     }
 
-    /// Takes note of records whose write failed.
+    /// Notes records whose write has failed.
     pub(super) fn fail(&mut self, values: &[Vec<u8>]) {
         let mut offset = self.end;
         for value in values {
@@ -61,16 +63,17 @@ impl Model {
         }
     }
 
-    /// Takes note that these records are on stable storage.
+    /// Notes that the records before `durable_end` are durable.
     pub(super) fn sync(&mut self, durable_end: Offset) {
         self.durable_end = self.durable_end.max(durable_end);
     }
 
-    /// Takes note that everything from `end` on was cut away on purpose.
+    /// Removes all records from `end` on, which were cut off on purpose.
     pub(super) fn truncate(&mut self, end: Offset) {
         self.records.split_off(&end);
         self.forget_replaced(end);
-        // Damage that goes on beyond the end stays in the file as a whole, for what of it lies before the end.
+        // A damaged batch that goes on beyond the end stays in the file as a whole, because a part of it is before
+        // the end.
         let goes_on = self.rotten.contains(&end) || self.scars.contains(&end);
         self.scars.split_off(&end);
         self.rotten.split_off(&end);
@@ -84,13 +87,13 @@ impl Model {
         self.durable_end = self.durable_end.min(end);
     }
 
-    /// What stands from `end` on is not what compaction has seen.
+    /// Forgets what compaction may have done from `end` on. There are other records now.
     fn forget_replaced(&mut self, end: Offset) {
         self.replaceable.split_off(&end);
         self.replaced.split_off(&end);
     }
 
-    /// Takes note that everything before `start` was let go of on purpose.
+    /// Removes all records before `start`, which retention has removed.
     pub(super) fn retain_from(&mut self, start: Offset) {
         self.records = self.records.split_off(&start);
         self.replaceable = self.replaceable.split_off(&start);
@@ -100,7 +103,8 @@ impl Model {
         self.start = self.start.max(start);
     }
 
-    /// Takes note that compaction begins, for which everything before `end` is committed and durable.
+    /// Notes that compaction begins. The records before `end` are committed and durable, so it may remove replaced
+    /// ones.
     pub(super) fn let_go_before(&mut self, end: Offset) {
         let mut newer = BTreeSet::new();
         for (offset, kept) in self.records.range(..end).rev() {
@@ -112,7 +116,8 @@ impl Model {
         }
     }
 
-    /// Takes note of what compaction has let go of, going by all that can be read; and of what a crash has brought back.
+    /// Notes the records that compaction has removed, and those that a crash has brought back. `found` has all
+    /// records that can be read.
     pub(super) fn settle_compaction(&mut self, found: &ReadBack) {
         let seen: BTreeMap<Offset, &Seen> = found.seen.iter().map(|seen| (seen.offset, seen)).collect();
         let is_told =
@@ -132,20 +137,21 @@ impl Model {
         }
     }
 
-    /// The record that was at this offset and that compaction has let go of. Readers may still have it from memory.
+    /// The record that compaction has removed from this offset. Readers may still get it from memory.
     pub(super) fn replaced(&self, offset: Offset) -> Option<&Kept> {
         self.replaced.get(&offset)
     }
 
-    /// Takes note that the bytes of these records were damaged.
+    /// Notes that the bytes of these records were damaged.
     pub(super) fn rot(&mut self, offsets: Range<Offset>) {
         let known = self.records.range(offsets.clone()).chain(self.replaced.range(offsets));
         let damaged: Vec<Offset> = known.map(|(offset, _)| *offset).collect();
         self.rotten.extend(damaged);
     }
 
-    /// Concedes that what is reported as damaged beyond what had been durable is gone, where it adjoins damage: a tear behind
-    /// rot cannot always be told from it, and for what was torn nothing had been promised.
+    /// Accepts records as lost that are reported as damaged, if they were not durable and come right after damaged
+    /// ones. The log cannot always tell a torn write behind damage from the damage, and a torn write was never
+    /// promised.
     pub(super) fn concede(&mut self, reported: &[Range<Offset>]) {
         for range in reported {
             if self.rotten.contains(&range.start) {
@@ -155,8 +161,8 @@ impl Model {
         }
     }
 
-    /// Whether this record may be unreadable: it was damaged, or its batch stands right between damaged bytes. Such a batch
-    /// has no neighbour that vouches for it and may be given up.
+    /// Whether a record may be unreadable. Either it was damaged, or its batch is between damaged bytes on both
+    /// sides. The log may give up such a batch, because no neighbour confirms it.
     pub(super) fn may_be_damaged(&self, offset: Offset) -> bool {
         let stands_alone = |Kept { batch, .. }: &Kept| {
             let rotten = |offset: Option<Offset>| offset.is_some_and(|offset| self.rotten.contains(&offset));
@@ -167,7 +173,7 @@ impl Model {
         self.rotten.contains(&offset) || self.get(offset).or_else(|| self.replaced(offset)).is_some_and(stands_alone)
     }
 
-    /// Whether anything may be unreadable.
+    /// Whether any record may be unreadable.
     pub(super) fn has_rot(&self) -> bool {
         !self.rotten.is_empty()
     }
@@ -183,12 +189,13 @@ impl Model {
         self.records.range(offsets).map(|(offset, kept)| (*offset, kept))
     }
 
-    /// Whether this could be what a failed write left behind.
+    /// Whether a failed write can have left this record.
     pub(super) fn is_phantom(&self, seen: &Seen) -> bool {
         self.phantoms.contains(&(seen.offset, seen.value.clone()))
     }
 
-    /// Makes what an opened log holds the truth, beyond what had been durable. All of it is durable now.
+    /// Takes over the contents of a log that was just opened, for the records that were not durable before. All of
+    /// them are durable now.
     pub(super) fn adopt(&mut self, seen: &[Seen], end: Offset) {
         let gone = self.records.split_off(&end);
         self.phantoms.extend(gone.into_iter().map(|(offset, kept)| (offset, kept.value)));

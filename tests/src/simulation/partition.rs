@@ -1,5 +1,4 @@
-//! The partition under test: its log and its leader, driven as the server drives them. Owns the order in which effects are
-//! carried out; judges nothing.
+//! The partition under test: its log and its leader, driven as a server drives them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,10 +13,10 @@ use liftbridge_replication::{
 };
 use liftbridge_types::{AckPolicy, BrokerId, BrokerIncarnation, Damage, LeaderEpoch, Offset, Timestamp};
 
-/// Where the partition lies on its volume.
+/// The directory of the partition on its volume.
 pub(super) const DIRECTORY: &str = "partition";
 
-/// A message on its way in.
+/// A message to publish.
 #[derive(Clone, Debug)]
 pub(super) struct Publish {
     pub(super) value: Vec<u8>,
@@ -25,30 +24,30 @@ pub(super) struct Publish {
     pub(super) expected_offset: Option<Offset>,
 }
 
-/// The key of a message: what stands before the first space of its value; `-` is none.
+/// The key of a message: the part of its value before the first space. `-` = no key.
 pub(super) fn key_of(value: &[u8]) -> Option<&[u8]> {
     value.split(|byte| *byte == b' ').next().filter(|key| *key != b"-")
 }
 
-/// What the partition told somebody.
+/// An answer of the partition.
 #[derive(Clone, Debug)]
 pub(super) enum Told {
-    /// A publisher: the message is stored as its policy wants.
+    /// To a publisher: the message is stored as its ack policy asks.
     Acked { publish: Publish, offset: Offset },
-    /// A publisher: the message is not stored, or nobody knows.
+    /// To a publisher: the message is not stored, or its outcome is unknown.
     Refused { publish: Publish, refusal: Refusal },
-    /// Subscribers: everything before this end is committed.
+    /// To subscribers: everything before this end is committed.
     Committed { end: Offset },
 }
 
-/// What became of a batch.
+/// The outcome of a batch.
 #[derive(Debug)]
 pub(super) enum Batched {
-    /// Nobody was let in.
+    /// The leader accepted no message.
     Nothing,
-    /// It was written.
+    /// The batch was written.
     Written { values: Vec<Vec<u8>>, appended: Appended },
-    /// It was not.
+    /// The batch could not be written.
     Failed { values: Vec<Vec<u8>>, error: AppendError },
 }
 
@@ -60,12 +59,12 @@ pub(super) struct Partition {
     builder: BatchBuilder,
     waiting: BTreeMap<usize, Publish>,
     published: usize,
-    /// Whether a written message counts as durable, which is what a policy of never syncing means.
+    /// Whether a written message counts as durable. That is so if the sync policy is never to sync.
     trusts_writes: bool,
 }
 
 impl Partition {
-    /// Opens the log and takes the lead of it.
+    /// Opens the log and begins to lead it.
     pub(super) fn open(
         storage: Arc<dyn Storage>,
         options: LogOptions,
@@ -80,12 +79,12 @@ impl Partition {
         Ok((Self { log, leader, builder, waiting: BTreeMap::new(), published: 0, trusts_writes }, report))
     }
 
-    /// The end of what is committed.
+    /// The high watermark: the end of the committed records.
     pub(super) fn high_watermark(&self) -> Offset {
         self.leader.high_watermark()
     }
 
-    /// Proposes these messages and writes those that are let in as one batch.
+    /// Proposes these messages, and writes those that the leader accepts as one batch.
     pub(super) fn publish(&mut self, now: Timestamp, publishes: Vec<Publish>, told: &mut Vec<Told>) -> Batched {
         let mut values = Vec::new();
         for publish in publishes {
@@ -121,27 +120,28 @@ impl Partition {
         }
     }
 
-    /// Tells the leader how far this replica is durable.
+    /// Tells the leader up to where this replica is durable.
     pub(super) fn report_durable(&mut self, now: Timestamp, end: Offset, told: &mut Vec<Told>) {
         self.step(now, Event::DurableEnd { end }, told);
     }
 
-    /// Ends the leadership; what waits is refused.
+    /// Ends the leadership. Messages that still wait are refused.
     pub(super) fn resign(&mut self, now: Timestamp, told: &mut Vec<Told>) {
         self.step(now, Event::Resigned, told);
     }
 
-    /// Takes the lead anew, after a resignation.
+    /// Begins a new leadership after the last one has ended.
     pub(super) fn lead(&mut self, epoch: LeaderEpoch) {
         self.leader = leader(&self.log, self.leader.high_watermark(), epoch);
     }
 
-    /// Publishers that have no answer yet.
+    /// The number of publishers without an answer.
     pub(super) fn waiting_count(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Hands one event to the leader and carries out what follows; the messages that were let into the batch.
+    /// Passes an event to the leader and carries out the effects. Returns the messages that the leader accepted
+    /// into the batch.
     fn step(&mut self, now: Timestamp, event: Event, told: &mut Vec<Told>) -> Vec<ProposalId> {
         let mut effects = Vec::new();
         self.leader.step(now, event, &mut effects);
@@ -163,7 +163,7 @@ impl Partition {
                 | Effect::Repair { .. }
                 | Effect::ProposeInSync(_)
                 | Effect::GiveWay { .. } => {
-                    unreachable!("a sole replica has nobody to say anything to")
+                    unreachable!("a sole replica has no other server to send anything to")
                 }
             }
         }
@@ -175,7 +175,7 @@ impl Partition {
     }
 }
 
-/// The leader of a log that nobody else keeps.
+/// The leader of a log with a single replica.
 fn leader(log: &CommitLog, high_watermark: Offset, epoch: LeaderEpoch) -> Leader {
     let me = BrokerLife { id: BrokerId::new("sole").expect("a legal name"), incarnation: BrokerIncarnation::new(1) };
     let history = History::new(log.leader_epochs(), log.log_start(), log.log_end());

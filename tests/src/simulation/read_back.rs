@@ -1,38 +1,38 @@
-//! Reading a log as a subscriber would. Owns turning batches into plain records; judges nothing.
+//! Reads a log as a subscriber does, and turns the batches into plain records.
 
 use std::ops::Range;
 
 use liftbridge_commitlog::{Batch, ForwardReader, LogView, ReadError, ReverseReader};
 use liftbridge_types::{Offset, Timestamp};
 
-/// Bytes asked for at once: small, so that every reading takes several steps.
+/// How many bytes to ask for at once. This is little, so that reading takes several steps.
 const READ_BYTES: usize = 600;
-/// Failing reads that are tried again. Each planned fault fails one operation only.
+/// How often a failed read is repeated. Each planned fault fails only one operation.
 const TRIES: usize = 32;
 
-/// A record as it was read.
+/// A record that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Seen {
     pub(super) offset: Offset,
     pub(super) time: Timestamp,
     pub(super) value: Vec<u8>,
-    /// The offsets of the batch it came in.
+    /// The offsets of its batch.
     pub(super) batch: Range<Offset>,
 }
 
-/// What a reading found, in reading order.
+/// The records and damaged ranges that were found, in the order of reading.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReadBack {
     pub(super) seen: Vec<Seen>,
     pub(super) damaged: Vec<Range<Offset>>,
 }
 
-/// Something no reader may ever answer.
+/// The description of an answer that a reader must never get.
 pub(super) type Nonsense = String;
 
 /// Reads all of `start..end` upward.
 pub(super) fn read(view: &LogView, start: Offset, end: Offset) -> Result<ReadBack, Nonsense> {
-    // The first batch may hold records that were removed.
+    // The first batch may begin with records that are removed already.
     let start = start.max(view.log_start());
     let mut reader = view.reader(start);
     let mut found = ReadBack::default();
@@ -40,7 +40,7 @@ pub(super) fn read(view: &LogView, start: Offset, end: Offset) -> Result<ReadBac
     Ok(found)
 }
 
-/// Reads the next batches of `start..end` upward; whether there may be more.
+/// Reads the next batches of `start..end` upward. Returns whether there may be more.
 pub(super) fn read_on(
     reader: &mut ForwardReader,
     start: Offset,
@@ -88,7 +88,7 @@ pub(super) fn read_reverse(view: &LogView, end: Offset) -> Result<ReadBack, Nons
     }
 }
 
-/// What is still in memory from `start` on; `None` when that is not.
+/// The records from `start` on that are still in memory. `None` if the one at `start` is not.
 pub(super) fn read_tail(view: &LogView, start: Offset, end: Offset) -> Result<Option<ReadBack>, Nonsense> {
     let Some(batches) = view.read_tail(start, end, READ_BYTES) else { return Ok(None) };
     let mut records = batches.iter().map(records).collect::<Result<Vec<_>, _>>()?.concat();
@@ -107,7 +107,7 @@ fn records(batch: &Batch) -> Result<Vec<Seen>, Nonsense> {
     records.map_err(|error| format!("a batch that a reader verified holds nonsense: {error}"))
 }
 
-/// Tries again after failures that are the storage's.
+/// Repeats a read that fails because of the storage.
 fn patiently<T>(mut read: impl FnMut() -> Result<T, ReadError>) -> Result<T, ReadError> {
     for _ in 1..TRIES {
         match read() {

@@ -1,4 +1,4 @@
-//! Flipping bits. Owns the choice of a bit whose damage must be noticed and must stay; knows nothing of how it is told.
+//! Flips bits in places where the log has to notice the damage, and where the damage stays.
 
 use std::ops::Range;
 
@@ -9,14 +9,15 @@ use liftbridge_types::Offset;
 use super::partition::DIRECTORY;
 use crate::dice::Dice;
 
-/// A good batch and where it is.
+/// An undamaged batch and its position.
 struct Place {
     file: String,
     file_position: u64,
     batch: Batch,
 }
 
-/// Flips a bit of a durable batch, the newest one too; the offsets it holds. `None` when there is no batch to choose.
+/// Flips a bit of a durable batch, which may be the newest one. Returns the batch's offsets; `None` if there is no
+/// batch.
 pub(super) fn flip_in_log(
     volume: &FaultyVolume,
     storage: &dyn Storage,
@@ -45,7 +46,7 @@ pub(super) fn flip_in_log(
     Some(batch.header().base_offset..batch.header().end_offset())
 }
 
-/// Flips a bit of an index, a checkpoint or a table of epochs; its file's name.
+/// Flips a bit of an index, a checkpoint or a table of epochs. Returns the name of the file.
 pub(super) fn flip_in_derived_file(volume: &FaultyVolume, storage: &dyn Storage, dice: &mut Dice) -> Option<String> {
     let file = choose_derived_file(storage, dice)?;
     let bit = u8::try_from(dice.below(8)).expect("it is below 8");
@@ -53,7 +54,7 @@ pub(super) fn flip_in_derived_file(volume: &FaultyVolume, storage: &dyn Storage,
     Some(file.name)
 }
 
-/// Removes an index, a checkpoint or a table of epochs, or cuts it short; what became of which.
+/// Removes an index, a checkpoint or a table of epochs, or cuts off its end. Returns a description.
 pub(super) fn lose_derived_file(storage: &dyn Storage, dice: &mut Dice) -> Option<String> {
     let FileEntry { name, bytes } = choose_derived_file(storage, dice)?;
     if dice.percent(50) {
@@ -70,7 +71,7 @@ pub(super) fn lose_derived_file(storage: &dyn Storage, dice: &mut Dice) -> Optio
 
 fn choose_derived_file(storage: &dyn Storage, dice: &mut Dice) -> Option<FileEntry> {
     let mut files = storage.list().ok()?;
-    // What is being written is no derived file yet, and may become a log file. A key can be had from nowhere else.
+    // A temporary file may become a log file. A key file cannot be rebuilt.
     let is_derived = |name: &str| ![".log", ".tmp", ".key"].iter().any(|suffix| name.ends_with(suffix));
     files.retain(|file| is_derived(&file.name) && file.bytes > 0);
     files.sort_by(|a, b| a.name.cmp(&b.name));

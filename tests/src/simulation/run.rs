@@ -1,28 +1,28 @@
-//! One run of a seed. Owns its end: a summary, or a failure that says how to see it again.
+//! Runs one seed. The result is a summary, or a failure with the command that repeats it.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::world::World;
 
-/// What a run that broke no rule did.
+/// The summary of a run that broke no rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// Differs between runs in which anything differed.
+    /// A hash of everything that happened. Two equal runs have the same.
     pub fingerprint: u64,
-    /// Messages acknowledged under `ALL`.
+    /// The number of messages acknowledged under `ALL`.
     pub acked: usize,
-    /// Positions that members of consumer groups have committed.
+    /// The number of positions that members of consumer groups have committed.
     pub committed: usize,
-    /// Times the partition was opened, or a server started.
+    /// How often the partition was opened, or a server started.
     pub lives: u64,
-    /// Leaderships that began.
+    /// The number of leaderships that began.
     pub leaderships: usize,
-    /// How much time passed in it.
+    /// The virtual time of the run.
     pub virtual_time: Duration,
 }
 
-/// Which world.
+/// The kind of a simulated world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WorldKind {
     /// One partition on one server.
@@ -36,9 +36,9 @@ pub enum WorldKind {
 pub struct Failure {
     pub(super) world: WorldKind,
     pub(super) seed: u64,
-    /// The step it was noticed in; one more than there were, when it was noticed after the last.
+    /// The step in which it was noticed. It is `steps + 1` if it was noticed after the last step.
     pub(super) step: u64,
-    /// How many steps there were to be.
+    /// The planned number of steps.
     pub(super) steps: u64,
     pub(super) broken: String,
     pub(super) newest: Vec<String>,
@@ -53,17 +53,18 @@ impl fmt::Display for Failure {
         writeln!(f, "seed {seed}, step {step}: {broken}")?;
         let (kind, steps) = match world {
             WorldKind::Node => ("node", step),
-            // What comes after the last step depends on which one that is.
+            // A failure after the last step has the number `steps + 1`. What happens after the last step depends on
+            // the number of steps, so do not add one.
             WorldKind::Cluster => ("cluster", step.min(steps)),
         };
         write!(f, "see it again: cargo xtask sim --world {kind} --seed {seed} --steps {steps}")
     }
 }
 
-/// Lives one seed for this many steps.
+/// Runs one seed for this many steps.
 ///
 /// # Errors
-/// When a rule is broken.
+/// If a rule is broken.
 pub fn run(seed: u64, steps: u64) -> Result<Summary, Failure> {
     let mut world = World::new(seed);
     for step in 1..=steps {

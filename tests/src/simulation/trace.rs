@@ -1,11 +1,12 @@
-//! What happened, in order. Owns the end of the story for a person and a fingerprint of all of it for a comparison.
+//! The history of a run: its last lines for the report of a failure, and a fingerprint of all of it to compare
+//! runs.
 
 use std::collections::VecDeque;
 
-/// Lines kept for a failure's report.
+/// How many lines are kept for the report of a failure.
 const LINES_KEPT: usize = 60;
 
-/// What happened so far.
+/// The history so far.
 #[derive(Clone, Debug)]
 pub(super) struct Trace {
     newest: VecDeque<String>,
@@ -20,7 +21,7 @@ impl Default for Trace {
 }
 
 impl Trace {
-    /// Adds what happened in one step.
+    /// Adds the description of a step.
     pub(super) fn tell(&mut self, line: String) {
         self.note(&line);
         if self.newest.len() == LINES_KEPT {
@@ -29,14 +30,14 @@ impl Trace {
         self.newest.push_back(line);
     }
 
-    /// Notes a detail that tells runs apart, and is nothing for a person.
+    /// Adds a detail to the fingerprint only. It tells runs apart, but does not help a reader.
     pub(super) fn note(&mut self, detail: &str) {
         for byte in detail.bytes() {
             self.fingerprint = (self.fingerprint ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
         }
     }
 
-    /// A number that differs between different stories.
+    /// A hash of the history.
     pub(super) fn fingerprint(&self) -> u64 {
         self.fingerprint
     }

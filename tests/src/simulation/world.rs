@@ -1,5 +1,5 @@
-//! The world: a volume, a partition on it, publishers, subscribers and accidents. Owns carrying out actions and asking the
-//! checkers; the rules are theirs.
+//! The world of the single partition: its volume, publishers, subscribers and accidents. It carries out the actions
+//! and passes the results to the checkers.
 
 mod accidents;
 mod reading;
@@ -20,21 +20,22 @@ use super::read_back::read;
 use super::trace::Trace;
 use crate::dice::Dice;
 
-/// Openings that may fail one after the other: each planned fault fails one, and a full disk is made room on.
+/// How many openings may fail in a row. Each planned fault fails one, and a full disk gets more space after an
+/// opening has failed.
 const OPENINGS_MAX: usize = 32;
 
-/// Of so many operations of an opening any may be the last before a power cut.
+/// During an opening the power may fail after any of this many storage operations.
 const OPENING_OPERATIONS: u64 = 24;
-/// Most nanoseconds that the clock is set back by: a little, or so far that it must have been wrong before.
+/// The most nanoseconds by which the clock is set back: a little, or so far that it must have been wrong before.
 const CLOCK_STEP_MAX: u64 = 3_000_000_000;
 const CLOCK_STEP_FAR_MAX: u64 = 200_000_000_000;
-/// Of so many times that the clock is set back, one is far.
+/// One of this many times the clock is set back far.
 const CLOCK_STEPS_PER_FAR_ONE: u64 = 4;
 
-/// When it begins.
+/// The time at which the world begins.
 const BEGINNING: Timestamp = Timestamp::from_nanos(1_000_000_000_000);
 
-/// How a step went: a sentence for the trace, or the broken rule.
+/// The result of a step: a sentence for the trace, or the broken rule.
 type Step = Result<String, String>;
 
 /// The world of one seed.
@@ -46,10 +47,11 @@ pub(super) struct World {
     /// `None` only while it is being opened.
     partition: Option<Partition>,
     subscriber: Option<ForwardReader>,
-    /// A pass of compaction under way.
+    /// A compaction that has begun.
     compaction: Option<Compaction>,
     model: Model,
-    /// Up to where the log may start, once a clean-up that failed half-way is finished by opening it.
+    /// The highest offset at which the log may start. Set after a clean-up has failed half-way, until the log is
+    /// opened again.
     unsure_start: Option<Offset>,
     acked: AckedMessages,
     offsets: Offsets,
@@ -60,7 +62,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// The world as it is before the first step.
+    /// The world before the first step.
     pub(super) fn new(seed: u64) -> Self {
         let mut dice = Dice::new(seed);
         let options = options(&mut dice);
@@ -83,7 +85,7 @@ impl World {
         }
     }
 
-    /// One step.
+    /// Carries out one step.
     pub(super) fn step(&mut self, step: u64) -> Result<(), String> {
         if self.partition.is_none() {
             let opened = self.open(Stop::Failed)?;
@@ -96,22 +98,22 @@ impl World {
         Ok(())
     }
 
-    /// What happened so far.
+    /// The history so far.
     pub(super) fn trace(&self) -> &Trace {
         &self.trace
     }
 
-    /// Messages acknowledged under `ALL` so far.
+    /// The number of messages acknowledged under `ALL` so far.
     pub(super) fn acked_count(&self) -> usize {
         self.acked.len()
     }
 
-    /// Times the partition was opened so far.
+    /// How often the partition was opened so far.
     pub(super) fn lives(&self) -> u64 {
         self.lives
     }
 
-    /// How much time has passed so far, going by its clock.
+    /// The virtual time since the beginning.
     pub(super) fn virtual_time(&self) -> Duration {
         self.now.since(BEGINNING)
     }
@@ -158,7 +160,7 @@ impl World {
         self.partition.as_mut().expect("a step begins with an open partition")
     }
 
-    /// Opens the partition, however many of the planned faults get in the way, and judges what it holds.
+    /// Opens the partition. Tries again after planned faults, and checks the log's contents.
     fn open(&mut self, mut stop: Stop) -> Step {
         let mut last = String::new();
         for _ in 0..OPENINGS_MAX {
@@ -184,13 +186,14 @@ impl World {
                     self.partition = Some(partition);
                     return Ok(told);
                 }
-                // Whatever it was, a volume that works again must open again.
+                // Whatever the error was: when the volume works again, the log must open again.
                 Err(error) => {
                     last = error.to_string();
                     if cut_power_after.is_some() {
                         self.volume.crash();
                     }
-                    // What was parked is safe from a medium that fails, but what had been cut off before may come back.
+                    // Parked records survive a disk that fails. But records that were cut off earlier may come
+                    // back.
                     if stop == Stop::Killed || cut_power_after.is_some() {
                         stop = Stop::Failed;
                         self.forget_what_was_not_promised();
@@ -207,20 +210,20 @@ impl World {
         self.volume.limit_free_bytes(None);
     }
 
-    /// Lets the partition go, as a process that ends without a word.
+    /// Drops the partition, like a process that is killed.
     fn drop_partition(&mut self) {
         self.partition = None;
         self.subscriber = None;
         self.compaction = None;
     }
 
-    /// Whether the sync policy promises anything for a crash of the machine.
+    /// Whether the sync policy promises that acknowledged messages survive a crash of the machine.
     fn survives_crashes(&self) -> bool {
         self.options.sync == SyncPolicy::Commit
     }
 }
 
-/// Sizes and limits so small that every edge is met often.
+/// Sizes and limits that are so small that runs often meet every edge case.
 fn options(dice: &mut Dice) -> LogOptions {
     let some = |dice: &mut Dice, value: u64| dice.percent(40).then_some(value);
     LogOptions {

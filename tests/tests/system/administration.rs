@@ -1,4 +1,4 @@
-//! What people who run a cluster see of it: a server alone, and three of which some die.
+//! What operators see of a cluster: a server alone, and three of which some die.
 
 use liftbridge_tests::admin::{Ran, admin};
 use liftbridge_tests::api::{Pipeline, connect, create, open, publish, publish_values, stream, subscribe, wire};
@@ -23,7 +23,7 @@ async fn health(server: &Server) -> Ran {
     admin(server, &["cluster", "health"]).await
 }
 
-/// Asks for the cluster's health until it ends like this; what it said then.
+/// Runs `cluster health` until it ends with this exit code. Returns the last run.
 async fn until_health(server: &Server, code: i32) -> Ran {
     within("another health", async {
         loop {
@@ -36,7 +36,7 @@ async fn until_health(server: &Server, code: i32) -> Ran {
     .await
 }
 
-/// Asks for the cluster's health until this is among the reasons; what it said then.
+/// Runs `cluster health` until this is among its reasons. Returns the last run.
 async fn until_health_says(server: &Server, reason: &str) -> Ran {
     within("another reason", async {
         loop {
@@ -115,23 +115,22 @@ async fn a_server_alone_is_a_healthy_cluster_of_one() {
 }
 
 #[tokio::test]
-async fn a_stream_that_wants_more_in_sync_replicas_than_there_are_degrades_the_cluster() {
+async fn a_stream_that_wants_more_in_sync_replicas_than_it_has_takes_messages_and_is_healthy() {
     let data = TempDir::new().unwrap();
-    let options = without_cursors().with_config("clustering.min.insync.replicas: 2");
+    let options = Options::default().with_config("clustering.min.insync.replicas: 2");
     let server = Server::start_with(&data.path().join("data"), &options).await;
     admin(&server, &["streams", "create", "--name", "careful", "--min-isr", "2"]).await.succeeded();
     let refused = admin(&server, &["streams", "alter", "careful", "--min-isr", "3"]).await;
     assert!(refused.code == 1 && refused.stderr.contains("minIsr 3, replicationFactor 1"), "{refused:?}");
-    let degraded = health(&server).await;
-    assert_eq!(degraded.code, 1);
-    assert_says(&degraded.stdout, &["degraded\n", "careful", "below minimum"]);
-    assert_says(&degraded.stderr, &["error: the cluster is degraded: 1 partitions at or below their minimum"]);
-    let explained = json(&server, &["partitions", "explain", "careful", "0"]).await;
-    assert_eq!(explained["waits_for"][0], "too few replicas are in sync: 1, and it takes 2");
-    assert_eq!(server.metric("liftbridge_partitions_at_min_isr").await, 1.0);
+    admin(&server, &["publish", "careful", "value", "--ack", "all"]).await.succeeded();
+    let (stream, cursor_id) = ("careful".to_owned(), "reader".to_owned());
+    let cursor = wire::SetCursorRequest { stream, cursor_id, offset: 0, ..wire::SetCursorRequest::default() };
+    connect(&server).await.set_cursor(cursor).await.expect("the stream of the cursors has one replica, too");
+    assert_eq!(health(&server).await.code, 0);
+    assert_eq!(server.metric("liftbridge_partitions_at_min_isr").await, 0.0);
 }
 
-/// Of files that failed nobody else knows, and nothing that is agreed on says it.
+/// Only the server itself knows that its files failed: the metadata that the servers agree on does not say it.
 #[tokio::test]
 async fn damage_degrades_the_cluster_and_a_log_that_cannot_be_written_makes_it_unavailable() {
     let folder = TempDir::new().unwrap();
@@ -177,7 +176,7 @@ async fn damage_degrades_the_cluster_and_a_log_that_cannot_be_written_makes_it_u
 }
 
 #[tokio::test]
-async fn what_makes_no_sense_is_refused_with_what_to_do() {
+async fn impossible_commands_are_refused_with_advice() {
     let data = TempDir::new().unwrap();
     let server =
         Server::start_with(&data.path().join("data"), &Options::default().with_argument("--id").with_argument("a"))
@@ -218,7 +217,7 @@ async fn a_dead_member_degrades_the_cluster_and_one_that_was_removed_is_missed()
 
     admin(survivor, &["cluster", "remove", &dead]).await.succeeded();
     let without = admin(survivor, &["cluster", "health"]).await;
-    assert_eq!(without.code, 1, "nobody is there to keep the third replica");
+    assert_eq!(without.code, 1, "no server is left to keep the third replica");
     assert_says(&without.stdout, &["1 partitions under-replicated"]);
     assert!(!without.stdout.contains("not heard of"), "{}", without.stdout);
     let members = json(survivor, &["cluster", "members"]).await;
@@ -243,11 +242,11 @@ async fn a_server_left_alone_says_that_nothing_is_decided_any_more() {
 }
 
 #[tokio::test]
-async fn what_happens_to_the_cluster_can_be_followed() {
+async fn activity_tail_shows_the_events_of_the_cluster() {
     let data = TempDir::new().unwrap();
     let silent = Server::start_with(&data.path().join("silent"), &without_cursors()).await;
     let refused = admin(&silent, &["activity", "tail"]).await;
-    assert_says(&refused.stderr, &["does not publish what happens to it", "`activity.stream.enabled: true`"]);
+    assert_says(&refused.stderr, &["does not publish activity events", "`activity.stream.enabled: true`"]);
     let options = without_cursors().with_config("activity.stream.enabled: true").with_argument("--id=solo");
     let server = Server::start_with(&data.path().join("data"), &options).await;
     let mut client = connect(&server).await;

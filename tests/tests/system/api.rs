@@ -1,4 +1,4 @@
-//! What a single node answers: codes, texts and contents, per operation (behaviour specification, sections 2 and 13).
+//! What a single node answers: codes, texts and contents, per operation (see `docs/api-behaviour.md`).
 
 mod altering;
 mod compaction;

@@ -18,7 +18,7 @@ mod worst_day;
 
 use liftbridge_tests::api::{Client, Pipeline, connect, offsets, open, publish, read_committed, stream, values, wire};
 use liftbridge_tests::cluster::Cluster;
-use liftbridge_tests::server::{Options, within};
+use liftbridge_tests::server::{Options, next_check, within};
 
 const STREAM: &str = "kept";
 /// Messages published through each server while all is well, and through the survivors afterwards.
@@ -28,21 +28,25 @@ fn replicated() -> wire::CreateStreamRequest {
     wire::CreateStreamRequest { replication_factor: 3, ..stream(STREAM) }
 }
 
-/// Publishes texts under `ALL` through one server, each until it is acknowledged; what was acknowledged, in order.
+/// Publishes texts under `ALL` through one server, each until it is acknowledged. Returns them in order.
 async fn publish_through(client: &mut Client, prefix: &str) -> Vec<String> {
     let mut pipeline = Pipeline::open(client).await;
     let mut acked = Vec::new();
     for number in 0..BATCH {
         let text = format!("{prefix}-{number}");
-        let published = async { while pipeline.publish(publish(STREAM, 0, &text)).await.is_err() {} };
+        let published = async {
+            while pipeline.publish(publish(STREAM, 0, &text)).await.is_err() {
+                next_check().await;
+            }
+        };
         within("an acknowledged message", published).await;
         acked.push(text);
     }
     acked
 }
 
-/// Asserts that everything acknowledged is there, in order for each publisher. A message whose outcome nobody could tell may be
-/// there more than once.
+/// Asserts that everything acknowledged is there, in order for each publisher. A message whose outcome no server could
+/// tell may be there more than once.
 #[track_caller]
 fn assert_kept(found: &[String], acked: &[Vec<String>]) {
     for texts in acked {
@@ -56,7 +60,7 @@ fn assert_kept(found: &[String], acked: &[Vec<String>]) {
 #[tokio::test]
 async fn what_was_acked_under_all_outlives_the_leader_which_comes_back_into_the_in_sync_replicas() {
     let mut cluster = Cluster::start(3, &Options::default()).await;
-    // Whoever is asked passes it on to the controller.
+    // Any server passes the request on to the controller.
     let last = cluster.members[2].running();
     connect(last).await.create_stream(replicated()).await.expect("any server creates a stream");
     let mut acked = Vec::new();
@@ -78,7 +82,7 @@ async fn what_was_acked_under_all_outlives_the_leader_which_comes_back_into_the_
     let mut client = connect(cluster.member(&leader).running()).await;
     let last = kept.last().expect("messages were kept").offset;
     let from_replica = wire::SubscribeRequest { read_isr_replica: true, ..offsets(STREAM, 0, 0, last) };
-    // It refuses until it is back in sync. What it says of the in-sync set may be from before it was killed until then.
+    // It refuses until it is back in sync. Until then its in-sync set may be from before it was killed.
     let served = async {
         loop {
             match open(&mut client, from_replica.clone()).await {

@@ -55,7 +55,7 @@ async fn a_master_key_is_changed_while_the_server_runs_and_the_old_one_can_go() 
     assert_eq!(values(&read_committed(&mut client, "secrets", 0).await), ["one", "two"]);
 }
 
-/// What is stored says by name which key it takes: another key of that name would make it unreadable.
+/// Stored messages have the name of the key that they take: another key of that name would make them unreadable.
 #[tokio::test]
 async fn a_key_that_takes_the_name_of_another_is_refused_and_the_old_ones_stay_in_use() {
     let directory = TempDir::new().unwrap();
@@ -94,7 +94,7 @@ async fn a_missing_or_wrong_key_takes_the_streams_offline_that_need_it_and_nothi
     server.stop().await;
 
     let wrong = OLD.replace("00", "ff");
-    for (given, reason) in [(NEW, "takes the master key `old`"), (&wrong, "`old` is not the one")] {
+    for (given, reason) in [(NEW, "requires the master key `old`"), (&wrong, "`old` is not the one")] {
         let server = start(directory.path(), given, "").await;
         let mut client = connect(&server).await;
         publish_values(&mut client, "open", 0, &["more"]).await;
@@ -135,7 +135,7 @@ async fn without_the_file_of_keys_only_what_needs_them_is_offline() {
     let mut client = connect(&server).await;
     publish_values(&mut client, "open", 0, &["one"]).await;
     let refusal = Pipeline::open(&mut client).await.publish(publish("secrets", 0, "lost")).await.unwrap_err();
-    assert!(refusal.message.contains("takes a master key, and there is none"), "{}", refusal.message);
+    assert!(refusal.message.contains("requires a master key, and there is none"), "{}", refusal.message);
     std::fs::write(directory.path().join("keys"), OLD).unwrap();
     keys(&server, "rotate").await;
     assert_eq!(values(&read_committed(&mut client, "secrets", 0).await), ["one"]);

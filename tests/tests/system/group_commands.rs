@@ -76,7 +76,7 @@ async fn a_consumer_takes_the_place_of_one_that_is_called_the_same() {
 }
 
 #[tokio::test]
-async fn a_group_that_nobody_is_in_is_moved_as_a_whole_or_not_at_all_and_wakes_nothing() {
+async fn a_group_without_members_is_moved_as_a_whole_or_not_at_all_and_resumes_no_partition() {
     let data = TempDir::new().unwrap();
     let server = Server::start(data.path()).await;
     let mut api = connect(&server).await;
@@ -95,7 +95,7 @@ async fn a_group_that_nobody_is_in_is_moved_as_a_whole_or_not_at_all_and_wakes_n
 
     let lag = "STREAM PARTITION POSITION END LAG CONSUMER\norders 0 2 3 1 -\norders 1 2 5 3 -";
     assert_eq!(run(&server, "groups lag billing --stream orders").await, lag);
-    assert_eq!(run(&server, "groups lag billing").await, lag, "also where nobody reads now");
+    assert_eq!(run(&server, "groups lag billing").await, lag, "also of partitions that no consumer reads now");
     let nameless = admin(&server, &["groups", "seek", "billing", "--to", "new"]).await;
     assert_eq!((nameless.code, nameless.stderr.contains("positions in orders")), (2, true), "{}", nameless.stderr);
     refused(&format!("{seek} offset:4"), "partition 0 of stream `orders` ends at offset 3").await;
@@ -211,7 +211,7 @@ async fn a_consumer_reads_on_behind_a_read_only_time_a_pause_and_a_stream_that_w
 }
 
 #[tokio::test]
-async fn who_begins_with_what_is_new_misses_nothing_when_it_ends_before_its_first_commit() {
+async fn a_group_that_begins_with_new_messages_misses_none_if_a_member_ends_before_a_commit() {
     let data = TempDir::new().unwrap();
     let server = Server::start(data.path()).await;
     let mut api = connect(&server).await;
@@ -244,8 +244,8 @@ async fn a_cursor_is_set_found_and_deleted() {
     run(&server, "cursors set a b,s 5").await;
     run(&server, "cursors set a,b s 9").await;
     assert_eq!(run(&server, "cursors get a b,s").await, "5", "it is not the other one");
-    let nobody = admin(&server, &["cursors", "get", "__group:", "orders"]).await;
-    assert_eq!((nobody.code, nobody.stderr.contains("No groupId provided")), (1, true), "{}", nobody.stderr);
+    let absent = admin(&server, &["cursors", "get", "__group:", "orders"]).await;
+    assert_eq!((absent.code, absent.stderr.contains("No groupId provided")), (1, true), "{}", absent.stderr);
     let refused = admin(&server, &["cursors", "set", "__group:billing", "orders", "7"]).await;
     assert_eq!((refused.code, refused.stderr.contains("`groups seek`")), (2, true), "{}", refused.stderr);
     run(&server, "cursors delete place orders --partition 3").await;

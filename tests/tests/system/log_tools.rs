@@ -1,4 +1,5 @@
-//! `liftbridge-admin log` on real data: beside a running server, after its disk has rotted, and when nobody else has what was there.
+//! `liftbridge-admin log` on real data: beside a running server, after its disk has rotted, and when no other server
+//! has the messages.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,7 +14,8 @@ use tempfile::TempDir;
 
 const KEY: &str = "ours 000102030405060708090a0b0c0d0e0f000102030405060708090a0b0c0d0e0f";
 
-/// A directory with keys, and with the data of a server that keeps readings compressed and encrypted, many batches to a file.
+/// A directory with keys, and with the data of a server that keeps readings compressed and encrypted, many batches to a
+/// file.
 struct Fixture {
     directory: TempDir,
     options: Options,
@@ -75,7 +77,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[tokio::test]
-async fn what_nobody_else_has_is_exported_and_what_has_rotted_is_set_aside() {
+async fn messages_that_no_other_server_has_are_exported_and_rotten_ones_are_set_aside() {
     let fixture = Fixture::new();
     let readings = &fixture.weather.readings;
     let server = fixture.start().await;

@@ -4,6 +4,7 @@
 
 mod administration;
 mod api;
+mod batches;
 mod cluster;
 mod crash;
 mod encryption;

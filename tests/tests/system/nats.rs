@@ -1,6 +1,6 @@
 //! NATS as a front door: what NATS clients publish is stored, and they hear what is published through the API.
 //!
-//! The cases in `cases` know only the address of a NATS server, whoever serves it.
+//! The cases in `cases` know only an address that serves NATS: that of a NATS server or of the embedded endpoint.
 
 mod admission;
 mod cases;
@@ -16,7 +16,7 @@ mod tls_failover;
 use async_nats::{Client as NatsClient, HeaderMap};
 use liftbridge_tests::api::{Client, connect, open, stream, subscribe, wire};
 use liftbridge_tests::nats::{NatsServer, client};
-use liftbridge_tests::server::{Options, Server, within};
+use liftbridge_tests::server::{Options, Server, next_check, within};
 use tempfile::TempDir;
 
 /// A server with streams, and a client of the NATS server through which they are reached.
@@ -88,7 +88,7 @@ async fn until_gauge(server: &Server, name: &str, value: &str) {
     let wanted = format!("{name} {value}");
     let shown = async {
         while !server.http_get("/metrics").await.1.lines().any(|line| line == wanted) {
-            tokio::task::yield_now().await;
+            next_check().await;
         }
     };
     within(&wanted, shown).await;

@@ -1,4 +1,4 @@
-//! NATS clients of the servers themselves: one alone, and three that share who listens to what.
+//! NATS clients of the servers themselves: of one server alone, and of three that share their clients' subscriptions.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -40,7 +40,7 @@ async fn respond(client: Client, subject: &'static str, name: String) {
     });
 }
 
-/// Asks until somebody is there; who it is.
+/// Repeats a request until a client responds. Returns the response, which names that client.
 async fn ask(client: &Client, subject: &'static str) -> String {
     let answered = async {
         loop {
@@ -50,7 +50,7 @@ async fn ask(client: &Client, subject: &'static str) -> String {
             }
         }
     };
-    within("somebody who responds", answered).await
+    within("a responder", answered).await
 }
 
 #[tokio::test]
@@ -143,7 +143,7 @@ async fn sighup_lets_new_users_in_and_sends_those_away_that_are_gone() {
     assert!(connect_with(&server, user("bob")).await.is_err());
     connect_with(&server, user("eve")).await.expect("a new user gets in");
 
-    write("{user: nobody}");
+    write("{user: absent}");
     server.signal(Signal::HUP);
     within("the complaint", server.stderr().line_with("a user needs")).await.expect("the mistake is named");
     connect_with(&server, user("eve")).await.expect("nothing has changed");
@@ -158,7 +158,7 @@ async fn sighup_lets_new_users_in_and_sends_those_away_that_are_gone() {
     server.signal(Signal::HUP);
     let warning = within("a warning", server.stderr().line_with("without a password or token")).await.unwrap();
     assert!(warning.contains("WARN"), "{warning}");
-    connect_with(&server, ConnectOptions::new()).await.expect("everybody gets in");
+    connect_with(&server, ConnectOptions::new()).await.expect("a client without a password gets in");
 }
 
 #[tokio::test]
@@ -177,7 +177,7 @@ async fn a_client_whose_server_dies_goes_on_at_another_one() {
         }
     };
     within("a message by way of another server", heard).await;
-    // Nobody is sent to the dead one any more.
+    // The servers no longer name the dead one to clients that connect.
     connect_to_one_of(2, cluster.members[0].running()).await;
 }
 
@@ -203,25 +203,25 @@ async fn every_server_of_a_cluster_serves_every_subject() {
         let faithful = ConnectOptions::new().ignore_discovered_servers();
         clients.push(connect_with(member.running(), faithful).await.expect("a NATS client is let in"));
     }
-    // Everybody hears everybody once.
+    // Each client hears every client's message once.
     let mut heard = Vec::new();
     for (client, subject) in clients.iter().zip(["news.*", "news.>", "*.all"]) {
         heard.push(client.subscribe(subject).await.unwrap());
         client.flush().await.unwrap();
     }
     for client in &clients {
-        respond(client.clone(), "anybody", "somebody".to_owned()).await;
+        respond(client.clone(), "shared", "responder".to_owned()).await;
     }
     const SUBJECTS: [&str; 3] = ["only.0", "only.1", "only.2"];
     for (client, subject) in clients.iter().zip(SUBJECTS) {
         respond(client.clone(), subject, subject.to_owned()).await;
     }
-    // Who answers has heard where the answer goes, and so of everything that was listened to before that.
+    // A server that passes an answer on knows the subscription for it, and so every one made before that.
     for client in &clients {
         for subject in SUBJECTS {
             assert_eq!(ask(client, subject).await, subject);
         }
-        assert_eq!(ask(client, "anybody").await, "somebody");
+        assert_eq!(ask(client, "shared").await, "responder");
     }
     for (client, text) in clients.iter().zip(["0", "1", "2"]) {
         client.publish("news.all", text.into()).await.unwrap();
@@ -230,7 +230,7 @@ async fn every_server_of_a_cluster_serves_every_subject() {
         }
     }
 
-    // Nobody responds any more where a server is gone, and again once it is back.
+    // Requests to a client of a dead server have no responder. They have one again once the server is back.
     cluster.member("node-2").kill().await;
     let gone = async {
         let is_gone = |error: async_nats::RequestError| error.kind() == RequestErrorKind::NoResponders;

@@ -32,6 +32,13 @@ async fn admin_does_what_the_command_line_of_its_own_does() {
 }
 
 #[tokio::test]
+async fn the_flags_of_the_server_are_completed() {
+    let script = run("liftbridge", &["admin", "completions", "bash"]).await.succeeded();
+    let server = script.split("liftbridge__subcmd__server)").nth(1).expect("the command has a part of its own");
+    assert!(server.split(";;").next().is_some_and(|part| part.contains("--embedded-nats ")), "{script}");
+}
+
+#[tokio::test]
 async fn server_hands_its_flags_and_exit_code_on() {
     let version = run("liftbridge", &["server", "--version"]).await;
     assert_eq!(version.succeeded(), run("liftbridged", &["--version"]).await.succeeded());

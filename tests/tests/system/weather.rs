@@ -125,7 +125,7 @@ async fn check_ranges(client: &mut Client, partition: i32, all: &[wire::Message]
     let backward: Vec<wire::Message> = all.iter().rev().cloned().collect();
     for (request, expected) in [(by_offset, &all[third..]), (by_time, &all[third..last]), (reverse, &backward[..])] {
         let (messages, _) = open(client, request.clone()).await.expect("it can be read").to_end().await;
-        // Not `assert_eq`: thousands of readings on the screen would help nobody.
+        // Not `assert_eq`: thousands of readings on the screen would not help.
         assert!(messages == expected, "{} of {} messages for {request:?}", messages.len(), expected.len());
     }
 }

@@ -1,5 +1,5 @@
-//! Real readings shared by a consumer group while its members come, leave and die: each airport's in their order, each reading at
-//! least once, and none again that was committed.
+//! Real readings shared by a consumer group while its members come, leave and die: each airport's in their order, each
+//! reading at least once, and none again that was committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -158,7 +158,7 @@ async fn a_group_shares_the_readings_while_its_members_come_leave_and_die() {
         members.push(Member::start(&client, &harvest).await);
     }
     for (leg, end) in ends.into_iter().enumerate() {
-        // A part of each airport's, so that whatever somebody leaves behind is wanted.
+        // A part of each airport's readings, so that every partition that a member leaves behind has some to read.
         for readings in expected.values() {
             let part = readings.chunks(readings.len().div_ceil(ends.len())).nth(leg).unwrap_or_default();
             publish(&client, part).await;

@@ -1,17 +1,17 @@
-//! Where functions begin and end. Owns counting their lines; knows no rule about them.
+//! Finds the functions in a source file and counts their lines.
 
-/// One function with a body.
+/// A function with a body.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Function {
-    /// Its name; several may share one.
+    /// The name. Several functions may have the same one.
     pub(super) name: String,
-    /// The line its `fn` stands on, from 1.
+    /// The line with the `fn`, counted from 1.
     pub(super) line: usize,
-    /// Lines from its `fn` to its closing brace, both included.
+    /// The number of lines from the `fn` to the closing brace, both included.
     pub(super) lines: usize,
 }
 
-/// All functions in masked code, in order.
+/// All functions in masked code, in their order.
 pub(super) fn functions(code: &str) -> Vec<Function> {
     let mut found = Vec::new();
     let mut from = 0;
@@ -31,10 +31,10 @@ pub(super) fn functions(code: &str) -> Vec<Function> {
     found
 }
 
-/// The byte after the brace that closes what opens next; `None` for a declaration without a body.
+/// The byte after the closing brace of the next body. `None` if the declaration has no body.
 fn body_end(code: &str, from: usize) -> Option<usize> {
     let declaration_ends = code[from..].find(['{', ';']).map(|place| from + place)?;
-    // `[u8; 4]` in a signature: its semicolon ends nothing.
+    // The semicolon in a type such as `[u8; 4]` does not end the declaration.
     let open_brackets = |text: &str| text.matches(['(', '[']).count() > text.matches([')', ']']).count();
     if code[declaration_ends..].starts_with(';') {
         let inside = open_brackets(&code[from..declaration_ends]);
@@ -43,7 +43,7 @@ fn body_end(code: &str, from: usize) -> Option<usize> {
     closing_brace(code, declaration_ends)
 }
 
-/// The byte after the brace that closes the one at `open`.
+/// The byte after the closing brace that belongs to the brace at `open`.
 pub(super) fn closing_brace(code: &str, open: usize) -> Option<usize> {
     let mut depth = 0_usize;
     for (place, character) in code[open..].char_indices() {
@@ -59,7 +59,7 @@ pub(super) fn closing_brace(code: &str, open: usize) -> Option<usize> {
     None
 }
 
-/// The line a byte is on, from 1.
+/// The line of a byte, counted from 1.
 pub(super) fn line_of(code: &str, place: usize) -> usize {
     code[..place].matches('\n').count() + 1
 }

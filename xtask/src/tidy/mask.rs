@@ -1,11 +1,12 @@
-//! Splits Rust text into code and comments, keeping every character's place. Owns just enough of the lexer for that;
-//! knows no grammar.
+//! Splits Rust text into code and comments. Every character keeps its line and column. The module only knows as much
+//! of Rust's syntax as this needs.
 
-/// The same text twice, each with what is not its business replaced by blanks: lines and columns stay what they were.
+/// The same text twice, once with only the code and once with only the comments. Everything else is replaced by
+/// blanks, so lines and columns stay the same.
 pub(super) struct Masked {
-    /// Code without comments and without the insides of literals.
+    /// The code, without comments and without the contents of literals.
     pub(super) code: String,
-    /// Comments only.
+    /// The comments.
     pub(super) comments: String,
 }
 
@@ -16,7 +17,7 @@ enum Kind {
     Literal,
 }
 
-/// Splits `text`.
+/// Splits `text` into code and comments.
 pub(super) fn mask(text: &str) -> Masked {
     let characters: Vec<char> = text.chars().collect();
     let mut masked = Masked { code: String::with_capacity(text.len()), comments: String::with_capacity(text.len()) };
@@ -41,7 +42,7 @@ impl Masked {
     }
 }
 
-/// What starts here and how long it is; at least one character.
+/// The kind and the length of the next piece of text. The length is at least one character.
 fn next_piece(rest: &[char], previous: Option<char>) -> (Kind, usize) {
     let in_word = previous.is_some_and(|character| character.is_alphanumeric() || character == '_');
     match rest {
@@ -77,7 +78,7 @@ fn quoted_length(rest: &[char], quote: char) -> usize {
     (at + 1).min(rest.len())
 }
 
-/// `r"…"`, `r#"…"#` and so on; `r#name` is a word.
+/// Recognizes `r"…"`, `r#"…"#` and so on. `r#name` is a word.
 fn raw_string(rest: &[char]) -> (Kind, usize) {
     let hashes = rest[1..].iter().take_while(|character| **character == '#').count();
     if rest.get(1 + hashes) != Some(&'"') {

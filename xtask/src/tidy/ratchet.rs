@@ -1,25 +1,25 @@
-//! Sizes: the limits and the list of what exceeds them. Owns that the list can only shrink; an entry that is larger than
-//! what it excuses, or excuses nothing, is a finding too.
+//! The size limits and the list of exceptions. The exceptions can only shrink: an entry that allows more lines than
+//! necessary, or that is no longer needed, is a finding too.
 
 use std::collections::BTreeMap;
 
 use super::functions::functions;
 use super::source::Source;
 
-/// Most lines of production code in a file.
+/// The most lines of production code in a file.
 const FILE_LINES_MAX: usize = 500;
-/// Most lines of a function.
+/// The most lines of a function.
 const FUNCTION_LINES_MAX: usize = 70;
 
-/// The exceptions: what may be larger, and how large it is.
+/// The exceptions, with their allowed sizes.
 pub(super) struct Ratchet {
-    /// `path` or `path::function` to its lines.
+    /// The allowed number of lines for each `path` or `path::function`.
     allowed: BTreeMap<String, usize>,
     used: Vec<String>,
 }
 
 impl Ratchet {
-    /// Reads `<lines> <path>` and `<lines> <path>::<function>` lines; `#` begins a comment.
+    /// Parses lines of the form `<lines> <path>` or `<lines> <path>::<function>`. A `#` begins a comment.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut allowed = BTreeMap::new();
         for line in text.lines() {
@@ -34,7 +34,7 @@ impl Ratchet {
         Ok(Self { allowed, used: Vec::new() })
     }
 
-    /// What is too large in this file.
+    /// Everything in this file that exceeds its limit.
     pub(super) fn check(&mut self, source: &Source) -> Vec<String> {
         let mut findings = Vec::new();
         findings.extend(self.judge(&source.path, source.production_lines(), FILE_LINES_MAX));
@@ -47,7 +47,7 @@ impl Ratchet {
         findings
     }
 
-    /// Entries that excuse nothing any more.
+    /// Exceptions that are no longer needed.
     pub(super) fn unused(&self) -> Vec<String> {
         let unused = self.allowed.keys().filter(|subject| !self.used.contains(subject));
         unused.map(|subject| format!("{subject}: within the limits now, remove its entry from the ratchet")).collect()

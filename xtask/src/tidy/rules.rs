@@ -1,12 +1,19 @@
-//! The rules about a file's text. Owns each rule and its wording; knows no file system.
+//! The rules for the text of a file, with their messages.
 
 use super::functions::line_of;
 use super::source::Source;
 
-/// Parts of the code base that get time, randomness and I/O as arguments, and the calls that would break that. Lints
-/// catch the clocks; here the rest is caught, and only outside tests, which drive threads of their own.
-const PURE: &[&str] =
-    &["crates/types/src/", "crates/replication/src/", "crates/commitlog/src/", "crates/metadata-raft/src/state/"];
+/// Directories whose code must be pure: it receives the time, random numbers and I/O as arguments. The list after it
+/// contains the calls that break this rule. A lint finds calls of clocks, and this module finds the others. Tests
+/// may use such calls.
+const PURE: &[&str] = &[
+    "crates/types/src/",
+    "crates/replication/src/",
+    "crates/commitlog/src/",
+    "crates/metadata-raft/src/apply/",
+    "crates/metadata-raft/src/state/",
+    "crates/broker/src/rules/",
+];
 const IMPURE_CALLS: &[&str] = &[
     "Instant::now",
     "SystemTime::now",
@@ -20,19 +27,27 @@ const IMPURE_CALLS: &[&str] = &[
     "rand::",
     "tokio::",
 ];
-/// Keys and nonces that anybody could foresee would protect nothing, so this one file asks the system for them.
+/// The one file that may ask the operating system for random numbers. Encryption needs keys and nonces that an
+/// attacker cannot predict.
 const UNFORESEEABLE: &str = "crates/commitlog/src/encryption.rs";
-/// The protocol cores have no files either; the log reaches them through its `Storage` port only.
-const WITHOUT_FILES: &[&str] = &["crates/types/src/", "crates/replication/src/", "crates/metadata-raft/src/state/"];
+/// Directories whose code must not use files at all. `commitlog` is not among them, because it uses files through
+/// its `Storage` trait.
+const WITHOUT_FILES: &[&str] = &[
+    "crates/types/src/",
+    "crates/replication/src/",
+    "crates/metadata-raft/src/apply/",
+    "crates/metadata-raft/src/state/",
+    "crates/broker/src/rules/",
+];
 const FILE_CALLS: &[&str] = &["std::fs", "File::open", "File::create", "OpenOptions"];
 
-/// Macros that mean "not finished".
+/// Macros that mark unfinished code.
 const UNFINISHED: &[&str] = &["todo!(", "unimplemented!(", "dbg!("];
-/// Comment words that need the number of the issue that will remove them, as in `(#12)`.
+/// Words in comments that need the number of the issue that will remove them, as in `(#12)`.
 const MARKERS: &[&str] = &["TODO", "FIXME", "XXX"];
-/// Ways of hoping that something has happened by now.
+/// Calls that only wait and hope that something has happened by then.
 const SLEEPS: &[&str] = &["thread::sleep(", "time::sleep(", "sleep(Duration"];
-/// Words that say nothing, or that something is not done yet.
+/// Phrases without information, or ones that mark unfinished work.
 const EMPTY_PHRASES: &[&str] = &[
     "placeholder",
     "for now",
@@ -46,7 +61,12 @@ const EMPTY_PHRASES: &[&str] = &[
     "quick and dirty",
 ];
 
-/// Everything wrong with one Rust file, one line each.
+/// Pronouns that leave the reader to guess which client, server or request is meant.
+const VAGUE_WORDS: &[&str] = &["whoever", "nobody", "somebody", "everybody", "anybody"];
+/// The most columns of a line. `rustfmt` keeps code within them, but does not wrap comments.
+const COLUMNS_MAX: usize = 120;
+
+/// Every problem in a Rust file, one line each.
 pub(super) fn check_source(source: &Source) -> Vec<String> {
     let mut findings = Vec::new();
     findings.extend(missing_module_doc(source));
@@ -55,19 +75,20 @@ pub(super) fn check_source(source: &Source) -> Vec<String> {
     findings.extend(in_code(source, SLEEPS, |line| source.is_test_line(line), "in a test: wait for an event instead"));
     findings.extend(allows_without_reason(source));
     findings.extend(impure_calls(source));
+    findings.extend(wide_comments(source));
     if source.path != "xtask/src/tidy/rules.rs" {
         findings.extend(empty_phrases(&source.path, &source.comments));
     }
     findings
 }
 
-/// Everything wrong with one document.
+/// Every problem in a document, one line each.
 pub(super) fn check_document(path: &str, text: &str) -> Vec<String> {
     empty_phrases(path, text)
 }
 
 fn missing_module_doc(source: &Source) -> Option<String> {
-    // What the tests of a module are about is said by where they are.
+    // The position of a test module already shows what it tests, so it needs no module comment.
     if source.is_test_file() && !source.path.starts_with("tests/") {
         return None;
     }
@@ -76,7 +97,7 @@ fn missing_module_doc(source: &Source) -> Option<String> {
     (!documented).then(|| format!("{}:1: begins without a `//!` that says what the module owns", source.path))
 }
 
-/// Occurrences of any of `words` in code, on lines that `matters` picks.
+/// The places in the code with any of `words`, but only on lines for which `matters` returns `true`.
 fn in_code(source: &Source, words: &[&str], matters: impl Fn(usize) -> bool, objection: &str) -> Vec<String> {
     let mut findings = Vec::new();
     for word in words {
@@ -103,7 +124,7 @@ fn markers_without_issue(source: &Source) -> Vec<String> {
     findings
 }
 
-/// Whether there is a `#` with digits after it.
+/// Whether the line contains a `#` with digits after it.
 fn names_issue(line: &str) -> bool {
     line.split('#').skip(1).any(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
 }
@@ -112,7 +133,7 @@ fn allows_without_reason(source: &Source) -> Vec<String> {
     let mut findings = Vec::new();
     for mark in ["[allow(", "[expect("] {
         for (place, _) in source.code.match_indices(mark) {
-            // A bracket inside a reason's text is masked, so the next one closes the attribute.
+            // Brackets in the text of the reason are masked, so the next bracket closes the attribute.
             let attribute = source.code[place..].split(']').next().unwrap_or_default();
             if !attribute.contains("reason") {
                 let line = line_of(&source.code, place);
@@ -136,12 +157,23 @@ fn impure_calls(source: &Source) -> Vec<String> {
     findings
 }
 
+/// Rows of tables are exempt, because they cannot be wrapped.
+fn wide_comments(source: &Source) -> impl Iterator<Item = String> {
+    let is_prose = |line: &str| line.trim_start().starts_with("//") && !line.ends_with('|');
+    let wide =
+        (1..).zip(source.text.lines()).filter(move |(_, line)| is_prose(line) && line.chars().count() > COLUMNS_MAX);
+    wide.map(|(number, _)| format!("{}:{number}: the comment is wider than {COLUMNS_MAX} columns", source.path))
+}
+
 fn empty_phrases(path: &str, text: &str) -> Vec<String> {
     let mut findings = Vec::new();
     for (index, line) in text.lines().enumerate() {
         let line = line.to_lowercase();
         for phrase in EMPTY_PHRASES.iter().filter(|phrase| line.contains(**phrase)) {
             findings.push(format!("{path}:{}: \"{phrase}\" says nothing a reader can use", index + 1));
+        }
+        for word in VAGUE_WORDS.iter().filter(|word| line.contains(**word)) {
+            findings.push(format!("{path}:{}: \"{word}\": name the client, server or request", index + 1));
         }
     }
     findings
@@ -151,7 +183,7 @@ fn empty_phrases(path: &str, text: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    /// Findings for `text` at `path`, without the path in front of them.
+    /// Checks the findings for `text` at `path`. The expected ones do not repeat the path.
     #[track_caller]
     fn check(path: &str, text: &str, expected: &[&str]) {
         let source = Source::new(path, format!("//! Doc.\n{text}\n"));
@@ -211,6 +243,8 @@ mod tests {
     #[test]
     fn comments_say_something() {
         check(CODE, "// A Placeholder.", &[":2: \"placeholder\" says nothing a reader can use"]);
+        check(CODE, "// Nobody waits.", &[":2: \"nobody\": name the client, server or request"]);
+        check(CODE, &format!("//{}", " word".repeat(24)), &[":2: the comment is wider than 120 columns"]);
         assert_eq!(check_document("README.md", "Fine.\nBlazing fast.").len(), 1);
     }
 }

@@ -1,24 +1,24 @@
-//! One Rust file as the rules see it. Owns what counts as test code; knows no rule.
+//! A Rust file as the rules need it. This module decides which lines are test code.
 
 use super::functions::{closing_brace, line_of};
 use super::mask::mask;
 
-/// A file, split into code and comments, with its test code marked.
+/// A file, split into code and comments. It also knows which lines are test code.
 pub(super) struct Source {
-    /// Path from the root, with `/`.
+    /// The path from the root directory, with `/` between its parts.
     pub(super) path: String,
-    /// The text as it is.
+    /// The unchanged text.
     pub(super) text: String,
-    /// Its code, masked.
+    /// The code. Comments and the contents of literals are replaced by blanks.
     pub(super) code: String,
-    /// Its comments, masked.
+    /// The comments. Everything else is replaced by blanks.
     pub(super) comments: String,
-    /// Lines of test modules inside it, from 1, half-open.
+    /// The lines of the test modules in the file, counted from 1. The end of each range is not included.
     test_lines: Vec<std::ops::Range<usize>>,
 }
 
 impl Source {
-    /// Reads one file's text.
+    /// Splits the text of a file.
     pub(super) fn new(path: &str, text: String) -> Self {
         let masked = mask(&text);
         let test_lines = test_modules(&masked.code);
@@ -30,12 +30,12 @@ impl Source {
         self.path.starts_with("tests/") || self.path.contains("/tests/") || self.path.ends_with("tests.rs")
     }
 
-    /// Whether this line (from 1) is test code.
+    /// Whether this line is test code. Lines are counted from 1.
     pub(super) fn is_test_line(&self, line: usize) -> bool {
         self.is_test_file() || self.test_lines.iter().any(|lines| lines.contains(&line))
     }
 
-    /// Lines that are not test code, with their numbers.
+    /// The number of lines that are not test code.
     pub(super) fn production_lines(&self) -> usize {
         (1..=self.text.lines().count()).filter(|line| !self.is_test_line(*line)).count()
     }

@@ -1,4 +1,4 @@
-//! `activity`: what has happened to the cluster, as it publishes it. Owns how events look; never what they mean.
+//! `activity`: shows the events that the cluster publishes about itself.
 
 use clap::Subcommand;
 use liftbridge_client::{
@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output::{Format, Output, printable};
 use crate::values;
 
-/// The stream that events are published to.
+/// The stream with these events.
 const ACTIVITY: &str = "__activity";
 
 #[derive(Debug, Subcommand)]
@@ -25,7 +25,7 @@ pub(crate) struct TailArguments {
     /// How many.
     #[arg(long, value_name = "COUNT", default_value = "20")]
     last: u64,
-    /// Go on with what happens from now on.
+    /// Keep showing new events.
     #[arg(long)]
     follow: bool,
 }
@@ -33,7 +33,7 @@ pub(crate) struct TailArguments {
 #[derive(Debug, Serialize)]
 struct EventView<'a> {
     id: u64,
-    /// RFC 3339 in UTC, to the nanosecond.
+    /// The time in RFC 3339, in UTC, to the nanosecond.
     time: String,
     #[serde(flatten)]
     what: What<'a>,
@@ -47,7 +47,7 @@ struct EventView<'a> {
 
 #[derive(Debug, Default, Serialize)]
 struct What<'a> {
-    /// What happened, in one word.
+    /// The kind of event, in one word.
     event: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     stream: Option<&'a str>,
@@ -106,11 +106,11 @@ impl<'a> EventView<'a> {
         }
     }
 
-    /// The event on one line.
+    /// The event in one line.
     fn text(&self) -> String {
         let mut text = format!("{} {} {}", self.time, self.id, self.what.text());
         for ReassignedView { partition, leader, in_sync } in &self.reassigned {
-            text += &format!("; {partition} led by {}, in sync {}", leader.unwrap_or("nobody"), in_sync.join(","));
+            text += &format!("; {partition} led by {}, in sync {}", leader.unwrap_or("no server"), in_sync.join(","));
         }
         if self.reassigned_unnamed > 0 {
             text += &format!("; and {} partitions more", self.reassigned_unnamed);

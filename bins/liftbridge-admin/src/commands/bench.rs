@@ -1,8 +1,10 @@
-//! `bench`: how fast a cluster takes and delivers messages. Owns the workload's options; `latency` owns what is said about times.
+//! `bench`: measures how fast a cluster accepts and delivers messages.
 //!
-//! Closed loop: each publisher keeps a window of messages outstanding. Open loop (`--rate`): messages are due at fixed times, and
-//! latency counts from when a message was due, not from when it could be sent, so that a server that stalls is not flattered.
+//! In a closed loop, each publisher keeps a window of messages unacknowledged. In an open loop (`--rate`), messages
+//! are due at fixed times. The latency then counts from the moment when a message was due, not from when it could be
+//! sent. Otherwise a server that stalls would look faster than it is.
 
+mod batches;
 mod latency;
 mod load;
 mod pacer;
@@ -39,14 +41,14 @@ pub(crate) async fn run(
     }
 }
 
-/// The stream that is there for measurements.
+/// The stream that measurements use by default.
 const DEFAULT_STREAM: &str = "bench";
 
 /// The stream that is measured.
 #[derive(Clone, Copy, Debug)]
 struct BenchStream {
     partitions: u32,
-    /// Whether nobody else can have messages in it.
+    /// Whether the stream exists only for measurements, so that it has no messages of other clients.
     is_ours: bool,
 }
 
@@ -76,7 +78,7 @@ impl WorkloadArguments {
         Ok(clients)
     }
 
-    /// Makes sure that the stream exists.
+    /// Creates the stream if it does not exist.
     async fn create_stream(&self, client: &Client) -> Result<BenchStream, Failure> {
         let stream = NewStream::new(&self.stream).partitions(self.partitions);
         match client.create_stream(stream).await {
@@ -90,7 +92,7 @@ impl WorkloadArguments {
         Ok(BenchStream { partitions, is_ours: self.stream == DEFAULT_STREAM })
     }
 
-    /// A value of the size asked for, which no compression makes smaller.
+    /// A value of the requested size that cannot be compressed.
     fn value(&self) -> Bytes {
         let mut state = 0x2545_f491_4f6c_dd1d_u64;
         let noise = std::iter::repeat_with(|| {
@@ -101,7 +103,7 @@ impl WorkloadArguments {
     }
 }
 
-/// Largest value a bench sends, in bytes.
+/// The largest value that a measurement sends, in bytes.
 const MESSAGE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 fn message_size(text: &str) -> Result<usize, String> {
@@ -112,7 +114,7 @@ fn message_size(text: &str) -> Result<usize, String> {
     usize::try_from(size).map_err(|_| "too large".to_owned())
 }
 
-/// Messages and bytes a second.
+/// Messages and bytes per second.
 #[derive(Debug, serde::Serialize)]
 struct Throughput {
     messages: u64,

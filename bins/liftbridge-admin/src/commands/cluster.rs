@@ -1,4 +1,4 @@
-//! `cluster`: who is in it, whether all is well, and taking a server out that will not come back.
+//! `cluster`: shows the members and the health of a cluster, and moves partitions when servers join or leave it.
 
 mod drain;
 mod health;
@@ -23,7 +23,7 @@ pub(crate) enum ClusterCommand {
     Members,
     /// Say whether all is well, in the exit code too.
     ///
-    /// Every member is asked how its own files are: of those the others do not know.
+    /// Every member is asked about its own files, because only it knows their state.
     ///
     /// Exit codes:
     ///   0 all is well
@@ -34,11 +34,11 @@ pub(crate) enum ClusterCommand {
     ///   3 no broker could be reached
     #[command(verbatim_doc_comment)]
     Health(troubled::TroubledArguments),
-    /// Have others keep what a server keeps, and give it nothing new: before it is taken out.
+    /// Move all replicas off a server and assign it no new ones. Use this before removing it.
     Drain(drain::DrainArguments),
-    /// Have servers that keep less take over partitions from others: after new ones came.
+    /// Move replicas to servers that have fewer than others. Use this after adding servers.
     Rebalance(MoveArguments),
-    /// Take a server out of the cluster that will never come back: others keep what it kept.
+    /// Remove a server that will never come back. Other servers take over its replicas.
     Remove(remove::RemoveArguments),
 }
 

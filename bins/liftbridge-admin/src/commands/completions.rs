@@ -1,4 +1,4 @@
-//! `completions`: a script that teaches a shell this command line.
+//! `completions`: prints a script that completes this command line in a shell.
 
 use clap_complete::Shell;
 
@@ -31,16 +31,17 @@ fn script(shell: Shell, program: Program) -> String {
     }
 }
 
-/// `clap_complete` writes the hyphen of a program's name in two ways: where it finds out which command is typed, and where it lists the
-/// options of that command. So bash would find no options behind the first word. See clap's issue 6421.
+/// `clap_complete` writes the hyphen in a program's name in two different ways: one where the script finds the
+/// current command, another where it lists the options of that command. So bash would offer no options after the
+/// first word. See clap's issue 6421.
 fn with_one_name_for_each_command(script: &str, program: &str) -> String {
     script.replace(&program.replace('-', "__subcmd__"), &program.replace('-', "__"))
 }
 
-/// In zsh a colon ends the name of a value, and `clap_complete` leaves those in names as they are. So zsh would offer nothing behind
-/// `--address HOST:PORT`.
+/// In zsh, a colon ends the name of a value, but `clap_complete` does not escape colons in names. So zsh would offer
+/// nothing after `--address HOST:PORT`.
 fn with_colons_in_value_names(script: &str, command_line: &clap::Command) -> String {
-    // Options of all commands belong to the first or to the second word of a line.
+    // Global options can follow the first or the second word of a line.
     let commands = std::iter::once(command_line).chain(command_line.get_subcommands());
     let names = commands.flat_map(clap::Command::get_arguments).filter_map(clap::Arg::get_value_names).flatten();
     let with_colon = names.filter(|name| name.contains(':'));

@@ -1,4 +1,4 @@
-//! `cursors`: positions that the cluster remembers for whoever reads.
+//! `cursors`: positions in streams that the cluster stores for readers.
 
 use clap::Subcommand;
 use liftbridge_client::{Client, Offset, PartitionId, PartitionName, group_of_cursor};
@@ -67,7 +67,7 @@ pub(crate) async fn run(command: &CursorsCommand, client: &Client, output: &mut 
     let view = CursorView { cursor, stream, partition: partition.get(), offset };
     let partition = PartitionName { stream: stream.clone(), partition: *partition };
     let is_missing = offset.is_none() && matches!(command, CursorsCommand::Get(_));
-    // Programs get the same object whether there is a position or not.
+    // The JSON object is the same whether or not the cursor has a position.
     if !is_missing || output.format() == Format::Json {
         output.result(&view, || {
             offset.map_or_else(|| format!("deleted: cursor `{cursor}` in {partition}"), |offset| offset.to_string())
@@ -77,7 +77,8 @@ pub(crate) async fn run(command: &CursorsCommand, client: &Client, output: &mut 
 }
 
 impl CursorArguments {
-    /// Set like any other, a group's cursor may stay where it is: it counts as what a member commits.
+    /// Refuses the cursors of consumer groups. A position set here could have no effect, because the cluster treats
+    /// it like one that a member of the group commits.
     fn refuse_groups(&self) -> Result<(), Failure> {
         match group_of_cursor(&self.cursor) {
             Some(group) => Err(Failure::Usage(format!(

@@ -1,4 +1,4 @@
-//! `groups`: consumer groups, and how far they have come.
+//! `groups`: consumer groups and their positions.
 
 mod describe;
 mod lag;
@@ -17,7 +17,7 @@ use crate::output::Output;
 pub(crate) enum GroupsCommand {
     /// List the groups that have members, and those that have only positions left.
     List,
-    /// Show who is in a group and reads what.
+    /// Show the members of a group and the partitions that each reads.
     Describe(describe::DescribeArguments),
     /// Show how much a group has still to process.
     Lag(lag::LagArguments),
@@ -37,12 +37,12 @@ pub(crate) async fn run(command: &GroupsCommand, client: &Client, output: &mut O
     }
 }
 
-/// The streams that there are in which a group has positions.
+/// The existing streams in which a group has positions.
 async fn streams_with_positions(client: &Client, group: &str) -> Result<BTreeSet<String>, Failure> {
     let positions = client.list_group_positions(group).await?;
     let mut streams: BTreeSet<String> = positions.into_iter().map(|name| name.stream).collect();
     let names: Vec<&str> = streams.iter().map(String::as_str).collect();
-    // All streams there are would be meant by none.
+    // An empty list of names would ask for all streams.
     if !names.is_empty() {
         let there = client.fetch_metadata(&names).await?.streams;
         streams.retain(|name| there.iter().any(|stream| stream.name == *name));
@@ -50,7 +50,7 @@ async fn streams_with_positions(client: &Client, group: &str) -> Result<BTreeSet
     Ok(streams)
 }
 
-/// How far the log of a partition goes, which a paused one tells without being woken.
+/// The start and the end of a partition's log. Reading them does not resume a paused partition.
 async fn log_of(client: &Client, name: &PartitionName) -> Result<ExplainedLog, Failure> {
     let explained = client.explain_partition(&name.stream, name.partition).await?;
     if let Some(failure) = explained.leader_failure {

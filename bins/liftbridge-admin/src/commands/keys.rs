@@ -1,4 +1,4 @@
-//! `keys`: what the servers encrypt their files with.
+//! `keys`: the master keys with which servers encrypt their files.
 
 use clap::Subcommand;
 use liftbridge_client::{Client, KeysChange, ServerKeys};
@@ -13,7 +13,7 @@ pub(crate) enum KeysCommand {
     List,
     /// Have every server read its master keys again, and use the last one for new files.
     Rotate,
-    /// Have every file that takes an older master key take the current one. Writes no message anew.
+    /// Switch all files from older master keys to the current one. No message is rewritten.
     Rewrap,
 }
 
@@ -21,9 +21,9 @@ pub(crate) enum KeysCommand {
 struct KeyRow {
     server: String,
     key: String,
-    /// Whether it is used for new files.
+    /// Whether the server uses the key for new files.
     current: bool,
-    /// Whether the server has it.
+    /// Whether the server has the key.
     given: bool,
     files: u64,
 }
@@ -48,7 +48,7 @@ pub(super) async fn run(command: KeysCommand, client: &Client, output: &mut Outp
     if troubles.is_empty() { Ok(()) } else { Err(Failure::Keys { troubles: troubles.join("; ") }) }
 }
 
-/// A row for each key that the server has, or that its files take.
+/// One row for each key that the server has, or that its files need.
 fn rows_of(keys: &ServerKeys) -> Vec<KeyRow> {
     let missing = keys.in_use.keys().filter(|id| !keys.master_keys.contains(id));
     let row = |id: &String| KeyRow {
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_that_files_take_and_nobody_gave_are_listed_as_missing() {
+    fn keys_that_files_take_and_the_server_lacks_are_listed_as_missing() {
         let keys = ServerKeys {
             server: "a".to_owned(),
             master_keys: vec!["old".to_owned(), "new".to_owned()],

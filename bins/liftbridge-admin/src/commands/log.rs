@@ -1,5 +1,5 @@
-//! `log`: looking into the files of partitions, offline. All but `repair` only read. A server need not be stopped for those, but then
-//! what is seen is how the files were at one moment.
+//! `log`: commands that read the files of partitions without a server. Only `repair` changes files. The other
+//! commands also work while a server is running, but their output then only describes one moment.
 
 mod directory;
 mod dump;
@@ -10,7 +10,10 @@ mod repair;
 mod stats;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;
 mod undisturbed;
+mod unread;
 mod verify;
 mod walk;
 
@@ -24,14 +27,15 @@ use crate::output::Output;
 pub(crate) enum LogCommand {
     /// Print the batches and records of a partition's log.
     Dump(dump::DumpArguments),
-    /// Check every checksum of a partition's log, and what the server would find at its next start; exit code 1 when anything is
-    /// damaged or gone.
+    /// Check every checksum of a partition's log, and what the server would find at its next start; exit code 1 when
+    /// anything is damaged or gone.
     Verify(verify::VerifyArguments),
     /// Show what partitions hold: messages, keys, sizes, codecs, times.
     Stats(stats::StatsArguments),
     /// Write a partition's messages to standard output, or publish them again.
     Export(export::ExportArguments),
-    /// Save what can be saved of partitions that no other server has. Shows what there is to do; with --write it is done.
+    /// Salvage the readable messages of partitions that no other server has. Shows the planned repair; with --write it
+    /// is done.
     Repair(repair::RepairArguments),
 }
 

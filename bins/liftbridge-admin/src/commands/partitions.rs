@@ -1,4 +1,4 @@
-//! `partitions`: one partition at a time.
+//! `partitions`: commands for single partitions.
 
 mod assign;
 mod elect;
@@ -15,11 +15,11 @@ use crate::output::Output;
 pub(crate) enum PartitionsCommand {
     /// Show why a partition commits messages, or why not.
     Explain(explain::ExplainArguments),
-    /// Have other servers keep a partition: those that go do so once all have everything.
+    /// Move a partition to other servers. The old ones leave once the new ones have every message.
     Assign(assign::AssignArguments),
     /// Have a server lead a partition: within seconds if it is in sync, and from now on whenever it is.
     Prefer(prefer::PreferArguments),
-    /// Have a server lead a partition that nobody leads, though it may lack committed messages: those are lost.
+    /// Have a server lead a partition without a leader. Committed messages that this server lacks are lost.
     Elect(elect::ElectArguments),
 }
 

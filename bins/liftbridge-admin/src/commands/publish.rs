@@ -1,4 +1,5 @@
-//! `publish`: one message, or one per line or CSV record. Owns what is sent where; `input` owns reading, `delivery` the acks.
+//! `publish`: publishes one message, or one for each line or CSV record. `input` reads the messages, and `delivery`
+//! sends them and counts the acks.
 
 mod csv_layout;
 mod csv_records;
@@ -6,6 +7,7 @@ pub(crate) mod delivery;
 mod input;
 mod lines;
 mod saved_text;
+mod unacknowledged;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -19,17 +21,18 @@ use crate::arguments::ConnectionArguments;
 use crate::commands::publish::delivery::Delivery;
 use crate::commands::publish::input::{Entry, Input};
 use crate::commands::publish::saved_text::NamedEncoding;
+use crate::commands::publish::unacknowledged::Unacknowledged;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress;
 use crate::values;
 
-/// Between two tries to reach a server.
+/// The pause between two attempts to reach a server.
 const CONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Debug, clap::Args)]
 #[command(
-    override_usage = "liftbridge-admin publish [OPTIONS] <STREAM> <MESSAGE|--stdin|--file <FILE>>",
+    override_usage = usage("liftbridge-admin"),
     group = ArgGroup::new("source").required(true).args(["message", "stdin", "file"]),
     group = ArgGroup::new("placement").args(["partition", "by_key", "round_robin"])
 )]
@@ -56,7 +59,8 @@ pub(crate) struct PublishArguments {
     /// Line of the CSV header row, where other rows stand above it.
     #[arg(long, requires = "csv", value_parser = clap::value_parser!(u64).range(1..), value_name = "NUMBER")]
     header_line: Option<u64>,
-    /// Encoding of a file that is neither UTF-8 nor marked as UTF-16, as in windows-1252. Messages are published in UTF-8.
+    /// Encoding of a file that is neither UTF-8 nor marked as UTF-16, as in windows-1252. Messages are published in
+    /// UTF-8.
     #[arg(long, conflicts_with = "message", value_name = "NAME")]
     encoding: Option<NamedEncoding>,
     /// Key of every message.
@@ -80,11 +84,16 @@ pub(crate) struct PublishArguments {
     /// What to wait for: `leader`, `all` in-sync replicas, or `none`.
     #[arg(long, default_value = "leader", value_parser = values::ack_policy)]
     ack: AckPolicy,
-    /// Publish a message again when it may have been stored or not, as when the leader is killed. It can then be there twice.
+    /// Publish a message again when it may have been stored or not, as when the leader is killed. It can then be
+    /// there twice.
     #[arg(long)]
     at_least_once: bool,
-    /// How the messages are stored in a stream whose compression is `producer`: none, snappy, lz4, gzip or zstd, the last two also with a
-    /// level, as in zstd:1.
+    /// Write the numbers of the lines that were not acknowledged to this file, one a line, each with `not stored` or
+    /// `may be stored`.
+    #[arg(long, conflicts_with = "message", value_name = "FILE")]
+    unacknowledged: Option<PathBuf>,
+    /// How the messages are stored in a stream whose compression is `producer`: none, snappy, lz4, gzip or zstd, the
+    /// last two also with a level, as in zstd:1.
     #[arg(long, default_value = "none", value_name = "CODEC")]
     compression: Compression,
 }
@@ -95,16 +104,17 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<(), Failure> {
     let mut input = Input::open(&arguments)?;
+    let unacknowledged = Unacknowledged::begin(arguments.unacknowledged.clone(), arguments.file.as_deref())?;
     let client = connect(connection.builder()?.compression(arguments.compression), connection.timeout).await?;
     let bar = if arguments.message.is_none() { progress::messages(None) } else { indicatif::ProgressBar::hidden() };
-    let mut delivery = Delivery::begin(&client, &arguments.stream, arguments.ack, bar);
+    let mut delivery = Delivery::begin_with(&client, &arguments.stream, arguments.ack, bar, unacknowledged);
     let stopped = arguments.publish_all(&mut input, &mut delivery).await;
     let delivered = delivery.finish(stopped, output).await;
     client.close().await;
     delivered
 }
 
-/// Connects, and waits for a server that is being restarted as long as the messages would wait for one.
+/// Connects to the cluster. If a server is restarting, keeps trying for as long as a message would wait for an ack.
 async fn connect(builder: ClientBuilder, timeout: Duration) -> Result<Client, Failure> {
     let started = Instant::now();
     let mut has_said = false;
@@ -121,12 +131,18 @@ async fn connect(builder: ClientBuilder, timeout: Duration) -> Result<Client, Fa
     }
 }
 
+/// The usage line of `publish` in a program that has the commands after `program`. The line that clap generates has
+/// the message before the stream.
+pub(crate) fn usage(program: &str) -> String {
+    format!("{program} publish [OPTIONS] <STREAM> <MESSAGE|--stdin|--file <FILE>>")
+}
+
 impl PublishArguments {
     async fn publish_all(&self, input: &mut Input, delivery: &mut Delivery) -> Result<(), Failure> {
         let turns = RoundRobin::new();
         while let Some(entry) = input.next().await? {
-            let value_bytes = entry.value.len();
-            if !delivery.send(self.message_from(entry, &turns), value_bytes).await? {
+            let (value_bytes, line) = (entry.value.len(), entry.line);
+            if !delivery.send_line(self.message_from(entry, &turns), value_bytes, line).await? {
                 break;
             }
         }
@@ -157,7 +173,7 @@ impl PublishArguments {
     }
 }
 
-/// One byte between columns.
+/// Reads a delimiter, which is one byte.
 fn delimiter(text: &str) -> Result<u8, String> {
     match text.as_bytes() {
         b"tab" | b"\\t" => Ok(b'\t'),

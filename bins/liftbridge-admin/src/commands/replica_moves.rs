@@ -1,4 +1,4 @@
-//! What all commands have in common that have other servers keep partitions.
+//! The part that all commands share that move partitions to other servers.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::output::{Output, table};
 
-/// How often it is looked whether everything has moved.
+/// How often the command checks whether every partition has moved.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]

@@ -1,4 +1,4 @@
-//! `streams`: everything about streams but their messages.
+//! `streams`: commands for streams and their settings.
 
 mod change;
 mod create;
@@ -21,7 +21,7 @@ pub(crate) enum StreamsCommand {
     Create(create::CreateArguments),
     /// Show a stream's partitions and settings.
     Describe(describe::DescribeArguments),
-    /// Change settings of a stream. What is not named stays as it is.
+    /// Change settings of a stream. Settings that are not given stay unchanged.
     Alter(change::AlterArguments),
     /// Remove the oldest messages of a partition for good, whatever retention would keep.
     Truncate(truncate::TruncateArguments),

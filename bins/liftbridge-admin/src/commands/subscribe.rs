@@ -1,23 +1,24 @@
-//! `subscribe`: messages of one partition or of all, in any of three forms. Owns which partitions are read from where to where;
-//! `message_view` owns how a message looks, `partition_read` how a partition is read on behind what is damaged in it.
+//! `subscribe`: prints the messages of one partition or of all, in one of three formats. `message_view` formats a
+//! message, and `partition_read` continues after damaged messages.
 
 mod partition_read;
 
 use futures_util::stream::select_all;
 use futures_util::{Stream, StreamExt};
 use liftbridge_client::{
-    Client, Offset, PartitionId, PartitionInfoError, ReceivedMessage, Start, Stop, Subscribe, SubscribeError,
-    Subscription,
+    Client, Offset, PartitionId, PartitionInfoError, PartitionName, ReceivedMessage, RouteError, Start, Stop,
+    Subscribe, SubscribeError, Subscription,
 };
 
 use crate::arguments::ConnectionArguments;
 use crate::commands::partitions::of_stream;
 use crate::failure::{self, Failure};
-use crate::message_view::MessageView;
+use crate::message_columns::MessageColumns;
+use crate::message_view::{KeyView, MessageView};
 use crate::output::{Format, Output};
 use crate::values;
 
-/// Messages written before the output is flushed, when more are there at once.
+/// The most messages that are written before the output is flushed, while more are already available.
 const MESSAGES_PER_FLUSH_MAX: usize = 1024;
 
 #[derive(Debug, clap::Args)]
@@ -27,18 +28,18 @@ pub(crate) struct SubscribeArguments {
     /// Read only this partition. Without --follow, all partitions are read one after the other.
     #[arg(long, value_parser = values::partition, value_name = "NUMBER")]
     partition: Option<PartitionId>,
-    /// Where to begin: earliest, latest, new, offset:N, or a time such as 2026-12-24T10:00:00+01:00, 2026-12-24 (UTC), time:1798106400 or
-    /// -1h. Default: earliest; with --reverse, latest.
+    /// Where to begin: earliest, latest, new, offset:N, or a time such as 2026-12-24T10:00:00+01:00, 2026-12-24
+    /// (UTC), time:1798106400 or -1h. Default: earliest; with --reverse, latest.
     #[arg(long, value_parser = values::start, allow_hyphen_values = true, value_name = "POSITION")]
     from: Option<Start>,
-    /// Where to end: latest, offset:N, or a time as for --from. Default: the newest message there is now; with --follow, never; with
-    /// --reverse, the oldest.
+    /// Where to end: latest, offset:N, or a time as for --from. Default: the newest message there is now; with
+    /// --follow, never; with --reverse, the oldest.
     #[arg(long, value_parser = values::stop, allow_hyphen_values = true, value_name = "POSITION")]
     to: Option<Stop>,
     /// From newer to older.
     #[arg(long, conflicts_with = "follow")]
     reverse: bool,
-    /// Wait for what is still to be published, up to the position of --to if there is one.
+    /// Wait for new messages, up to the position of --to if there is one.
     #[arg(long)]
     follow: bool,
     /// Wake paused partitions.
@@ -80,13 +81,22 @@ pub(crate) async fn run(
     writer.finish()
 }
 
-/// Writes messages as they come, and tells of what cannot be read.
+/// The reason why a partition that is not paused has no leader to read from. `None` if no server reports one.
+async fn why_unread(client: &Client, stream: &str, partition: PartitionId) -> Option<Failure> {
+    let explained = client.explain_partition(stream, partition).await.ok()?;
+    let unanswered = explained.leader_failure.map(|failure| format!("its leader does not answer: {failure}"));
+    let reason = unanswered.or_else(|| explained.waits_for.into_iter().next())?;
+    Some(Failure::NotLed { partition: PartitionName { stream: stream.to_owned(), partition }, reason })
+}
+
+/// Writes messages as they arrive, and reports damaged ones.
 struct Writer<'a> {
     arguments: &'a SubscribeArguments,
     output: &'a mut Output,
-    /// Messages still to be written.
+    columns: MessageColumns,
+    /// The number of messages that are still to be written.
     left: u64,
-    /// Whether there are other partitions, which are read whatever becomes of one.
+    /// Whether there are other partitions. They are read even if this one fails.
     has_others: bool,
     damaged: u64,
     broken_off: u64,
@@ -95,10 +105,11 @@ struct Writer<'a> {
 impl<'a> Writer<'a> {
     fn new(arguments: &'a SubscribeArguments, output: &'a mut Output, has_others: bool) -> Self {
         let left = arguments.limit.unwrap_or(u64::MAX);
-        Self { arguments, output, left, has_others, damaged: 0, broken_off: 0 }
+        Self { arguments, output, columns: MessageColumns::default(), left, has_others, damaged: 0, broken_off: 0 }
     }
 
-    /// Writes until the messages end or as many are written as there should be, flushing whenever none is ready.
+    /// Writes messages until they end or the limit is reached. Flushes the output whenever no further message is
+    /// available.
     async fn write_all(
         &mut self,
         messages: impl Stream<Item = Result<ReceivedMessage, Failure>> + Unpin,
@@ -106,9 +117,10 @@ impl<'a> Writer<'a> {
         let mut chunks = messages.ready_chunks(MESSAGES_PER_FLUSH_MAX);
         while self.left > 0 {
             let Some(chunk) = chunks.next().await else { break };
+            self.make_room(&chunk);
             for message in chunk {
                 match message {
-                    Ok(message) if self.left > 0 => self.arguments.write(&message, self.output)?,
+                    Ok(message) if self.left > 0 => self.write(&message)?,
                     Ok(_) => break,
                     Err(failure) => {
                         self.pass_over(failure)?;
@@ -122,7 +134,31 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Tells of what cannot be read at once, in its place among the messages, unless it ends everything.
+    /// Widens the columns for the messages that are already available, so that they are aligned from the first one
+    /// on.
+    fn make_room(&mut self, chunk: &[Result<ReceivedMessage, Failure>]) {
+        if self.arguments.values || self.output.format() == Format::Json {
+            return;
+        }
+        let count = usize::try_from(self.left).unwrap_or(usize::MAX);
+        for message in chunk.iter().flatten().take(count) {
+            self.columns.offset.make_room(&message.offset.to_string());
+            self.columns.key.make_room(&KeyView::new(message.key.as_deref()).text());
+        }
+    }
+
+    fn write(&mut self, message: &ReceivedMessage) -> Result<(), Failure> {
+        if self.arguments.values {
+            return self.output.bytes_line(&message.value);
+        }
+        let view = MessageView::received(message);
+        match self.output.format() {
+            Format::Json => self.output.json(&view),
+            Format::Table => self.output.line(&view.text(&mut self.columns)),
+        }
+    }
+
+    /// Reports an error at once, between the messages before and after it. Returns the error if it ends the command.
     fn pass_over(&mut self, failure: Failure) -> Result<(), Failure> {
         self.output.flush()?;
         match &failure {
@@ -143,7 +179,8 @@ impl<'a> Writer<'a> {
 }
 
 impl SubscribeArguments {
-    /// Begins to read a partition, or goes on with it `behind` damage; `None` when it has nothing between the positions asked for.
+    /// Begins to read a partition, or continues `behind` damage. `None` if there are no messages between the
+    /// requested positions.
     async fn begin(
         &self,
         client: &Client,
@@ -163,8 +200,8 @@ impl SubscribeArguments {
         if self.read_isr_replica {
             subscribe = subscribe.read_isr_replica();
         }
-        // That there is nothing in a range which is given by its offsets is the caller's mistake. Behind damage the beginning is where
-        // the server said.
+        // If the user gave a range of offsets that is empty, that is an error of the user. After damage, the server
+        // chose the start, so an empty range is normal.
         let is_range = matches!((behind, self.from, self.to), (None, Some(Start::Offset(_)), Some(Stop::Offset(_))));
         match client.subscribe(subscribe).await {
             Ok(subscription) => Ok(Some(subscription)),
@@ -173,10 +210,12 @@ impl SubscribeArguments {
         }
     }
 
-    /// Where to end; `None` when the partition is empty. Without --follow nothing that is still to come is waited for.
+    /// The position at which to end. `None` if the partition is empty. Without --follow, the command does not wait
+    /// for new messages.
     async fn stop(&self, client: &Client, partition: PartitionId) -> Result<Option<Stop>, Failure> {
         match self.to {
-            // "Latest" itself is the end of the log, which may wait for ever to be committed.
+            // `Latest` means the end of the log. The last messages there may never be committed, so this uses the
+            // high watermark.
             None | Some(Stop::Latest | Stop::Offset(_)) if !self.follow && !self.reverse => {
                 let end = self.high_watermark(client, partition).await?;
                 let newest = end.get().checked_sub(1).map(Offset::new);
@@ -191,7 +230,8 @@ impl SubscribeArguments {
         }
     }
 
-    /// Whether a partition that seems to be empty is only that: of one that is offline nobody knows how far it goes.
+    /// Returns an error if the partition seems empty only because it is offline. Then it is unknown whether it has
+    /// messages.
     async fn check_readable(&self, client: &Client, partition: PartitionId) -> Result<(), Failure> {
         let nothing = Subscribe::new(&self.stream).partition(partition).start(Start::NewOnly);
         match client.subscribe(nothing).await {
@@ -204,24 +244,16 @@ impl SubscribeArguments {
     async fn high_watermark(&self, client: &Client, partition: PartitionId) -> Result<Offset, Failure> {
         match client.fetch_partition_metadata(&self.stream, partition).await {
             Ok(info) => Ok(info.high_watermark),
-            // Nobody leads a paused partition, but every broker that keeps it knows how far it got.
-            Err(error @ PartitionInfoError::NotLeader(_)) => {
+            // A paused partition has no leader, but every broker that keeps it knows its high watermark.
+            Err(error @ (PartitionInfoError::NotLeader(_) | PartitionInfoError::Route(RouteError::NoLeader(_)))) => {
                 let metadata = client.fetch_metadata(&[&self.stream]).await?;
                 let info = metadata.streams.first().and_then(|stream| stream.partition(partition));
-                info.filter(|info| info.paused).map(|info| info.high_watermark).ok_or_else(|| error.into())
+                match info.filter(|info| info.paused) {
+                    Some(info) => Ok(info.high_watermark),
+                    None => Err(why_unread(client, &self.stream, partition).await.unwrap_or_else(|| error.into())),
+                }
             }
             Err(error) => Err(error.into()),
-        }
-    }
-
-    fn write(&self, message: &ReceivedMessage, output: &mut Output) -> Result<(), Failure> {
-        if self.values {
-            return output.bytes_line(&message.value);
-        }
-        let view = MessageView::received(message);
-        match output.format() {
-            Format::Json => output.json(&view),
-            Format::Table => output.line(&view.text()),
         }
     }
 }

@@ -1,18 +1,18 @@
-//! Where the server listens and where clients are told to find it. Owns how these follow from the settings; never a socket.
+//! Derives two addresses from the settings: the one on which the server listens, and the one that it tells clients.
 
 use liftbridge_types::{InvalidAddress, WrittenAddress, parse_host};
 use thiserror::Error;
 
 pub(crate) use liftbridge_types::{HostPort, is_loopback, is_wildcard};
 
-/// Without any other setting, only this machine gets in.
+/// By default, only clients on this machine can connect.
 const LOOPBACK: &str = "127.0.0.1";
-/// Every interface.
+/// All interfaces.
 const WILDCARD: &str = "0.0.0.0";
-/// What clients on this machine call it.
+/// The host name for clients on this machine.
 const LOCALHOST: &str = "localhost";
 
-/// An address that cannot be read.
+/// An invalid address.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum AddressError {
     #[error("Could not parse address string \"{text}\", write it as `host:port`, and an IPv6 address in brackets")]
@@ -25,49 +25,58 @@ pub(crate) enum AddressError {
     Host { text: String },
 }
 
-/// The settings that say where clients find the server.
+/// The settings for the client address.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ClientSettings<'a> {
     pub(crate) listen: Option<&'a str>,
     pub(crate) host: Option<&'a str>,
     pub(crate) port: u16,
-    /// Whether `port` is not the default.
+    /// Whether `port` differs from the default.
     pub(crate) port_is_given: bool,
-    /// The host at which other servers reach this one, if there are to be any.
+    /// The host in the address for other servers, if the settings have one.
     pub(crate) peer_host: Option<&'a str>,
 }
 
-/// Where the server listens and where clients are told to find it.
+/// The address on which the server listens, and the one that it tells clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Addresses {
     pub(crate) bind: HostPort,
-    /// Never a wildcard.
+    /// Never a wildcard address.
     pub(crate) advertised_host: String,
-    /// `None` = the port that is bound.
+    /// `None` = the port on which the server listens.
     pub(crate) advertised_port: Option<u16>,
 }
 
-/// The addresses that follow from the settings.
+/// Derives the addresses from the settings.
 pub(crate) fn resolve(settings: ClientSettings<'_>) -> Result<Addresses, AddressError> {
     let ClientSettings { listen, host, port, port_is_given, peer_host } = settings;
     let host = host.map(read_host).transpose()?;
     let lone_port_host = host.unwrap_or(LOOPBACK);
     let bind = match listen {
         Some(listen) => bind_address(listen, HostPort::new(lone_port_host, port))?,
-        None => HostPort::new(lone_port_host, port),
+        None => HostPort { host: bindable(lone_port_host.to_owned()), port },
     };
     let bound_host = listen.map(|_| bind.host.as_str());
-    // Other machines may reach the server at any of its addresses. One of them is known if other servers use it.
+    // Clients on other machines may be able to use any address of the server. If other servers use one of them, that
+    // one is known to work.
     let peer_host = peer_host.filter(|host| is_wildcard(&bind.host) && !is_loopback(host));
     let named = [host, bound_host, peer_host].into_iter().flatten().find(|host| !is_wildcard(host));
     let advertised_host = named.unwrap_or(LOCALHOST).to_owned();
-    // A port beside `host` may be that of a proxy; without one, and with port 0, it is the port that is bound.
+    // A port beside `host` may be that of a proxy. Without a port, or with port 0, clients use the port on which the
+    // server listens.
     let advertised_port = Some(port).filter(|port| host.is_some() && port_is_given && *port > 0);
     Ok(Addresses { bind, advertised_host, advertised_port })
 }
 
-/// What to tell the operator when the settings name no host for clients on other machines.
+/// The warning for the operator if the settings name no host for clients on other machines.
 pub(crate) fn warning(settings: ClientSettings<'_>, addresses: &Addresses) -> Option<String> {
+    if addresses.advertised_host.contains('%') {
+        return Some(format!(
+            "clients are told to reach this server at `{}`, which names an interface of this machine: set `host` to a name \
+             or an address without a zone",
+            addresses.advertised_host
+        ));
+    }
     let is_named = settings.host.is_some_and(|host| !is_wildcard(host));
     let host = settings.host.filter(|host| is_wildcard(host));
     if is_named || (host.is_none() && !is_wildcard(&addresses.bind.host)) {
@@ -81,28 +90,29 @@ pub(crate) fn warning(settings: ClientSettings<'_>, addresses: &Addresses) -> Op
     ))
 }
 
-/// The address in `text`; `default` has the parts that are missing there.
+/// The address in `text`. Missing parts are taken from `default`.
 pub(crate) fn bind_address(text: &str, default: HostPort) -> Result<HostPort, AddressError> {
     let written = WrittenAddress::parse(text).map_err(|reason| match reason {
         InvalidAddress::Form => AddressError::Address { text: text.to_owned() },
         InvalidAddress::Port { text } => AddressError::Port { text },
     })?;
-    let host = match written.host {
-        Some(host) if host.is_empty() => WILDCARD.to_owned(),
-        Some(host) => host,
-        None => default.host,
-    };
-    Ok(HostPort { host, port: written.port.unwrap_or(default.port) })
+    let host = written.host.map_or(default.host, |host| if host.is_empty() { WILDCARD.to_owned() } else { host });
+    Ok(HostPort { host: bindable(host), port: written.port.unwrap_or(default.port) })
 }
 
-/// An address that others can be sent to. The port may be missing.
+/// The host in the form that the operating system accepts. Some people write `*` for all interfaces.
+fn bindable(host: String) -> String {
+    if host == "*" { WILDCARD.to_owned() } else { host }
+}
+
+/// Reads an address to which other machines can connect. The port may be missing.
 pub(crate) fn reachable_address(text: &str, port_default: u16) -> Result<HostPort, AddressError> {
     let address = bind_address(text, HostPort::new("", port_default))?;
     let is_somewhere = !is_wildcard(&address.host) && address.port > 0;
     is_somewhere.then_some(address).ok_or_else(|| AddressError::Nowhere { text: text.to_owned() })
 }
 
-/// A host without port; an IPv6 address may have brackets and loses them.
+/// Reads a host without a port. If an IPv6 address has brackets, they are removed.
 pub(crate) fn read_host(text: &str) -> Result<&str, AddressError> {
     parse_host(text).ok_or_else(|| AddressError::Host { text: text.to_owned() })
 }
@@ -111,7 +121,8 @@ pub(crate) fn read_host(text: &str) -> Result<&str, AddressError> {
 mod tests {
     use super::*;
 
-    /// Settings, then what is bound and what clients are told (`:*` = the bound port).
+    /// Checks the addresses for these settings. `bind` is where the server listens, and `advertised` is what it
+    /// tells clients (`:*` = the port on which it listens).
     #[track_caller]
     fn check(listen: Option<&str>, host: Option<&str>, port: Option<u16>, bind: &str, advertised: &str) {
         check_beside_peers(None, (listen, host, port), bind, advertised);
@@ -155,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_in_listen_comes_from_port_and_host() {
+    fn missing_parts_of_listen_come_from_port_and_host() {
         check(Some("my-host"), None, Some(7), "my-host:7", "my-host:*");
         check(Some("[::1]"), None, None, "[::1]:9292", "::1:*");
         check(Some(":5050"), None, None, "0.0.0.0:5050", "localhost:*");
@@ -169,6 +180,10 @@ mod tests {
         check(Some("[::]:9292"), None, None, "[::]:9292", "localhost:*");
         check(None, Some("0.0.0.0"), None, "0.0.0.0:9292", "localhost:*");
         check(None, Some("[::]"), Some(7), "[::]:7", "localhost:7");
+        check(Some("*:25600"), None, None, "0.0.0.0:25600", "localhost:*");
+        check(Some("*"), Some("a"), None, "0.0.0.0:9292", "a:*");
+        check(None, Some("*"), None, "0.0.0.0:9292", "localhost:*");
+        check(Some("7"), Some("*"), None, "0.0.0.0:7", "localhost:*");
         check(Some("10.0.0.1:1"), Some("0.0.0.0"), None, "10.0.0.1:1", "10.0.0.1:*");
         let listen = (Some("0.0.0.0"), None, None);
         check_beside_peers(Some("10.0.0.2"), listen, "0.0.0.0:9292", "10.0.0.2:*");
@@ -188,6 +203,9 @@ mod tests {
         }
         let by_listen = warning(Some("0.0.0.0:1"), None).unwrap();
         assert!(by_listen.starts_with("clients are told to reach this server at `localhost`"), "{by_listen}");
+        let by_zone = warning(Some("[fe80::1%eth0]:1"), None).unwrap();
+        assert!(by_zone.contains("`fe80::1%eth0`") && by_zone.contains("set `host`"), "{by_zone}");
+        assert_eq!(warning(Some("[fe80::1%eth0]:1"), Some("a")), None);
         let by_host = warning(Some("10.0.0.1:1"), Some("::")).unwrap();
         assert!(by_host.contains("`host` is `::`") && by_host.contains("at `10.0.0.1`"), "{by_host}");
     }
@@ -209,7 +227,7 @@ mod tests {
         };
         check("a", Some("a:9294"));
         check("[::1]:7", Some("[::1]:7"));
-        for nowhere in ["7", ":7", "0.0.0.0:7", "[::]:7", "a:0", "::1:7"] {
+        for nowhere in ["7", ":7", "*:7", "0.0.0.0:7", "[::]:7", "a:0", "::1:7"] {
             check(nowhere, None);
         }
     }

@@ -1,6 +1,5 @@
-//! Being one of several: where other servers find this one, how they are told from strangers, who founds the cluster.
-//!
-//! Owns what these settings mean together and which combinations are refused. It never reads a file or opens a socket.
+//! The settings for clusters: the address for other servers, how servers authenticate each other, and which server
+//! creates the cluster. This module also refuses combinations that make no sense.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -12,25 +11,26 @@ use liftbridge_types::{BrokerId, InvalidName};
 use thiserror::Error;
 
 use super::addresses::{AddressError, HostPort, bind_address, is_loopback, is_wildcard, reachable_address};
+use super::nats;
 use super::settings::Settings;
 
-/// Where other servers are listened for when there are to be any and nobody says where.
+/// The default address for other servers, if the settings ask for a cluster.
 const LISTEN_DEFAULT: &str = "127.0.0.1:9294";
-/// The port of an address of a server that names none.
+/// The default port in the address of another server.
 const PORT_DEFAULT: u16 = 9294;
-/// Shorter sessions would end at every pause of a busy machine.
+/// With a shorter timeout, a short pause of a busy machine would end the session.
 const SESSION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
-/// What a server is told about being one of several.
+/// The settings of a server in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Clustering {
     /// `None` = there are no other servers.
     pub(crate) peers: Option<PeerListening>,
-    /// Whom a server without a past asks to be let in; nobody = it founds a cluster.
+    /// The servers that a new server asks to let it join the cluster. If the list is empty, it creates a cluster.
     pub(crate) join: Vec<String>,
-    /// Whether a server without a past founds the cluster although there are others to ask.
+    /// Whether a new server creates the cluster even if `join` names other servers.
     pub(crate) founds: bool,
-    /// The servers that found the cluster, this one among them; empty = they are not named.
+    /// The servers that create the cluster together, including this one. Empty if the settings name none.
     pub(crate) founders: BTreeSet<BrokerId>,
     pub(crate) rack: Option<String>,
     pub(crate) session_timeout: Duration,
@@ -40,24 +40,25 @@ pub(crate) struct Clustering {
     pub(crate) unclean_election: bool,
 }
 
-/// Where other servers find this one, and how they are told from strangers.
+/// The address for other servers, and how servers authenticate each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerListening {
     pub(crate) bind: HostPort,
-    /// `None` = what is bound.
+    /// `None` = the address that the server listens on.
     pub(crate) advertised: Option<HostPort>,
     pub(crate) secret: Option<SecretSource>,
     pub(crate) tls: Option<PeerTlsFiles>,
 }
 
-/// Where the cluster's secret is.
+/// The place of the cluster's secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SecretSource {
     Given(ClusterSecret),
     File(PathBuf),
 }
 
-/// Settings about other servers that make no sense. Every text is one line that says what to do; none holds the secret.
+/// Invalid settings for clusters. Every error text is one line that tells the user what to do, and none contains the
+/// secret.
 #[derive(Debug, PartialEq, Eq, Error)]
 pub(crate) enum ClusteringError {
     #[error("`{key}`: {reason}")]
@@ -67,10 +68,13 @@ pub(crate) enum ClusteringError {
     )]
     Unprotected { address: String },
     #[error(
-        "`clustering.listen` is `{address}`, where no other server can be sent: set `clustering.advertise` to the address they reach this one at"
+        "`clustering.listen` is `{address}`, which other servers cannot connect to: set `clustering.advertise` to the \
+         address they reach this one at"
     )]
     NotAdvertised { address: String },
-    #[error("`clustering.advertise` is `{address}`, where no other server can be sent: name one address with its port")]
+    #[error(
+        "`clustering.advertise` is `{address}`, which other servers cannot connect to: name one address with its port"
+    )]
     AdvertisedNowhere { address: String },
     #[error(
         "`clustering.tls.cert`, `clustering.tls.key` and `clustering.tls.ca` must be set all or not at all: `{missing}` is missing"
@@ -87,9 +91,10 @@ pub(crate) enum ClusteringError {
     #[error("`clustering.raft.bootstrap.peers` has a name that is not legal: {0}")]
     PeerName(InvalidName),
     #[error(
-        "`clustering.raft.bootstrap.peers` has `{founder}` found the cluster: set `clustering.join` to its address, or `nats.servers` to find it there, so that this server can join it"
+        "`clustering.raft.bootstrap.peers` makes `{founder}` the founder of the cluster: set `clustering.join` to its \
+         address, or `nats.servers` to find it there, so that this server can join it"
     )]
-    NobodyToJoin { founder: BrokerId },
+    NoJoinAddress { founder: BrokerId },
     #[error(
         "servers that find this one over the NATS server `{server}` may be on other machines, which cannot reach it at {LISTEN_DEFAULT}: set `clustering.listen` to an address that they reach, or to {LISTEN_DEFAULT} if there are none"
     )]
@@ -100,16 +105,17 @@ pub(crate) enum ClusteringError {
     SessionTimeout { found: Duration },
 }
 
-/// What means nothing to a server that no other one can reach.
+/// The settings that have no effect if no other server can connect.
 const MEANT_FOR_PEERS: &[&str] =
     &["clustering.advertise", "clustering.secret", "clustering.secret.file", "clustering.tls.cert"];
 
-/// A server that is told one of these and has NATS servers looks for the others there, and founds no cluster unless it is told to:
-/// several that are started at once would each found one.
+/// If a server has one of these settings and NATS servers, it looks for the other servers over NATS. It creates a
+/// cluster only if the settings say so. Otherwise several servers that start at once would each create their own
+/// cluster.
 const MEANT_FOR_SEVERAL: &[&str] = &["clustering.listen", "clustering.namespace"];
 
 impl Clustering {
-    /// What the settings mean together, for a server that is given this id.
+    /// Reads the settings for clusters. `own_id` is the server's id in the settings.
     pub(crate) fn new(settings: &Settings, own_id: Option<&BrokerId>) -> Result<Self, ClusteringError> {
         let join = settings.list("clustering.join");
         let join = join.iter().map(|address| reachable("clustering.join", address).map(|address| address.to_string()));
@@ -122,7 +128,7 @@ impl Clustering {
         let founds = match founder {
             Some(founder) if Some(founder) == own_id => true,
             Some(founder) if join.is_empty() && !has_nats => {
-                return Err(ClusteringError::NobodyToJoin { founder: founder.clone() });
+                return Err(ClusteringError::NoJoinAddress { founder: founder.clone() });
             }
             Some(_) => false,
             None => is_seed || (join.is_empty() && !seeks_others),
@@ -135,10 +141,13 @@ impl Clustering {
         if join.is_empty()
             && is_one_of_several
             && settings.text("clustering.listen").is_none()
-            && let Some(server) =
-                settings.list("nats.servers").iter().map(|server| host(server)).find(|host| !is_loopback(host))
+            && let Some(server) = settings
+                .list("nats.servers")
+                .iter()
+                .flat_map(|server| nats::host(server))
+                .find(|host| !is_loopback(host))
         {
-            return Err(ClusteringError::FoundInVain { server: server.to_owned() });
+            return Err(ClusteringError::FoundInVain { server });
         }
         let voters_max = usize::try_from(settings.number("clustering.raft.max.quorum.size")).unwrap_or(usize::MAX);
         Ok(Self {
@@ -178,14 +187,7 @@ impl PeerListening {
     }
 }
 
-/// Where a NATS server is: its address without scheme, credentials and port.
-fn host(server: &str) -> &str {
-    let address = server.trim_end_matches('/').rsplit(['/', '@']).next().unwrap_or_default();
-    let host = address.rsplit_once(':').map_or(address, |(host, _port)| host);
-    host.trim_start_matches('[').trim_end_matches(']')
-}
-
-/// An address that servers can be sent to.
+/// Reads an address to which other servers can connect.
 fn reachable(key: &'static str, text: &str) -> Result<HostPort, ClusteringError> {
     reachable_address(text, PORT_DEFAULT).map_err(|reason| match reason {
         AddressError::Nowhere { text } if key == "clustering.advertise" => {
@@ -195,13 +197,13 @@ fn reachable(key: &'static str, text: &str) -> Result<HostPort, ClusteringError>
     })
 }
 
-/// Who founds the cluster together, if they are named; the first of them does it.
+/// The servers that create the cluster together, if the settings name them. The first one does it.
 fn founders(settings: &Settings, own_id: Option<&BrokerId>) -> Result<BTreeSet<BrokerId>, ClusteringError> {
     let names = settings.list("clustering.raft.bootstrap.peers");
     if names.is_empty() {
         return Ok(BTreeSet::new());
     }
-    // The server itself is always one of them.
+    // The server itself always counts as one of them.
     let own_id = own_id.cloned().ok_or(ClusteringError::NoOwnId)?;
     let named = names.iter().map(|name| BrokerId::new(name).map_err(ClusteringError::PeerName));
     [Ok(own_id)].into_iter().chain(named).collect()
@@ -243,7 +245,7 @@ mod tests {
         Clustering::new(&settings, id.as_ref())
     }
 
-    /// What the server does when it has no past.
+    /// Checks whether a new server with these settings creates a cluster.
     #[track_caller]
     fn check_founds(text: &str, founds: bool) {
         assert_eq!(clustering(text).unwrap().founds, founds, "{text}");
@@ -274,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn who_founds_follows_from_seed_peers_and_whom_to_join() {
+    fn whether_a_server_founds_the_cluster_follows_from_seed_peers_and_join() {
         check_founds("clustering.listen: 127.0.0.1:1", true);
         check_founds("clustering.join: a:1", false);
         check_founds("clustering: {join: \"a:1\", raft.bootstrap.seed: true}", true);
@@ -287,9 +289,9 @@ mod tests {
         check_refused("clustering: {server.id: b, join: \"a:1\", raft.bootstrap.peers: [\"a/b\"]}", &["peers"]);
     }
 
-    /// Started at once, each would found a cluster of its own otherwise.
+    /// Otherwise several servers that start at once would each create their own cluster.
     #[test]
-    fn who_looks_for_others_over_nats_founds_only_if_told_to() {
+    fn a_server_that_looks_for_others_over_nats_founds_only_if_told_to() {
         let nats = "nats.servers: nats://u:p@127.0.0.1:4222\nclustering";
         check_founds("nats.servers: nats://elsewhere:4222", true);
         assert!(clustering("nats.servers: nats://elsewhere:4222").unwrap().peers.is_none(), "it is alone");
@@ -333,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_sent_to_every_interface() {
+    fn an_address_that_no_server_can_connect_to_is_neither_advertised_nor_joined() {
         let everywhere = format!("clustering: {{secret: {SECRET}, listen: \":1\"");
         check_refused(&format!("{everywhere}}}"), &["clustering.advertise"]);
         let told = clustering(&format!("{everywhere}, advertise: \"a:1\"}}")).unwrap();

@@ -1,13 +1,13 @@
-//! Where data is kept when nobody says. Owns a place that survives a reboot, unlike temporary directories, and does not
-//! depend on where the server was started.
+//! The default data directory. Unlike temporary directories, it survives a reboot. It does not depend on the
+//! directory in which the server was started.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// The last resort, for services without a home.
+/// The parent directory for services that have no home directory.
 const SYSTEM_STATE: &str = "/var/lib";
 
-/// `liftbridge/<namespace>` in `$XDG_STATE_HOME`, else in `$HOME/.local/state`, else in `/var/lib`.
+/// `liftbridge/<namespace>` in `$XDG_STATE_HOME`, or else in `$HOME/.local/state`, or else in `/var/lib`.
 pub(crate) fn default(namespace: &str, variable: impl Fn(&str) -> Option<OsString>) -> PathBuf {
     let absolute = |name| variable(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let state = absolute("XDG_STATE_HOME").or_else(|| absolute("HOME").map(|home| home.join(".local/state")));

@@ -1,14 +1,14 @@
-//! Every flag and every setting as a page for people. Owns its text; docs/configuration.md is a copy of it.
+//! The documentation of all flags and settings. docs/configuration.md is a copy of it.
 
 use std::fmt;
 
 use super::key::{Key, Status};
 use super::keys::KEYS;
 
-/// The page, in Markdown: what `liftbridged --settings` prints.
+/// The page in Markdown that `liftbridged --settings` prints.
 #[derive(Clone, Debug)]
 pub(crate) struct Documentation {
-    /// Flags as they are typed, each with what it does.
+    /// Each flag as the user types it, with its description.
     pub(crate) flags: Vec<(String, String)>,
 }
 
@@ -24,6 +24,7 @@ variables, from the YAML file given with `--config`, and from the defaults below
   works with and without a file. One set to nothing counts as unset; an unknown one is ignored with a warning.
 - Durations have units, as in `7d`, `1h30m` or `250ms`; a bare number is nanoseconds. Sizes are bytes, or have units, as in
   `64MiB` or `1GB`. Lists are YAML lists, or texts with commas.
+- Where `0` stands for no limit or for the default, `-1` does so too.
 - A setting of a feature that is still to come stops the start unless it has its default value, which asks for nothing.
 
 ## Flags

@@ -1,5 +1,4 @@
-//! Serving NATS clients from this process: whether, where, and by which file. Owns what these settings mean together; never what
-//! is in the file.
+//! The settings for the embedded NATS endpoint: whether there is one, its address, and its configuration file.
 
 use std::path::PathBuf;
 
@@ -8,21 +7,21 @@ use thiserror::Error;
 use super::addresses::{AddressError, HostPort, bind_address};
 use super::settings::Settings;
 
-/// The port that NATS clients use when they are told none.
+/// The default port of NATS clients.
 pub(super) const PORT_DEFAULT: u16 = 4222;
 
-/// What the endpoint for NATS clients is told by the server's own settings.
+/// The server's own settings for the NATS endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct EmbeddedNats {
-    /// Where clients are listened for.
+    /// The address on which the endpoint listens.
     pub(crate) listen: HostPort,
-    /// Whether somebody said so: else the file may say otherwise.
+    /// Whether the user set that address. If not, the address in the endpoint's configuration file applies.
     pub(crate) listen_is_given: bool,
-    /// A configuration as nats-server has one.
+    /// A configuration file in the syntax of nats-server.
     pub(crate) file: Option<PathBuf>,
 }
 
-/// Settings about NATS that make no sense. Every text is one line that says what to do.
+/// Invalid settings for the NATS endpoint. Every error text is one line that tells the user what to do.
 #[derive(Debug, PartialEq, Eq, Error)]
 pub(crate) enum EmbeddedNatsError {
     #[error("`nats.listen`: {0}")]
@@ -34,7 +33,7 @@ pub(crate) enum EmbeddedNatsError {
 }
 
 impl EmbeddedNats {
-    /// What the settings mean together; `None` when nobody asks for an endpoint.
+    /// Reads the settings. `None` if they ask for no endpoint.
     pub(crate) fn new(settings: &Settings) -> Result<Option<Self>, EmbeddedNatsError> {
         let file = settings.path("nats.embedded.config");
         if !settings.flag("nats.embedded") && file.is_none() {
@@ -63,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_served_on_this_machine_when_somebody_asks_for_it() {
+    fn nats_clients_are_served_only_if_configured_and_by_default_on_this_machine() {
         assert_eq!(embedded("nats.listen: 0.0.0.0:1"), Ok(None));
         let plain = embedded("nats.embedded: true").unwrap().unwrap();
         assert_eq!(

@@ -1,6 +1,5 @@
-//! The configuration file: YAML into flat, dotted, lower-case names and their values.
-//!
-//! Owns how nested, dotted and mixed names come together. It never knows which names are legal.
+//! Reads the configuration file. The result is a flat list of names in lower case with dots, and their values. The
+//! file may nest names or write them with dots. This module does not know which names are valid.
 
 use std::fmt;
 use std::fs::File;
@@ -12,10 +11,10 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor}
 use super::malformed::Malformed;
 use super::value::Raw;
 
-/// A file beyond this is not a configuration.
+/// A larger file is not a configuration.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// The text of the configuration file.
+/// Reads the text of the configuration file.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
     let mut text = String::new();
     File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)?;
@@ -25,10 +24,10 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// The names and values in a configuration file's text, in its order. What is set to nothing is left out.
+/// The names and values in the text of a configuration file, in their order. Names without a value are left out.
 ///
 /// # Errors
-/// What is wrong with it.
+/// If the text is not a valid configuration.
 pub(crate) fn parse(text: &str) -> Result<Vec<(String, Raw)>, Malformed> {
     let node: Node = serde_saphyr::from_str(text).map_err(|error| Malformed::of(&error, text))?;
     let mut settings = Vec::new();
@@ -65,7 +64,7 @@ fn flatten(name: String, node: Node, settings: &mut Vec<(String, Raw)>) -> Resul
     Ok(())
 }
 
-/// Any YAML value, with scalars as text: what they mean depends on the setting.
+/// Any YAML value. Scalars are kept as text, because their type depends on the setting.
 enum Node {
     Nothing,
     Scalar(String),
@@ -183,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_list_of_settings_is_refused_in_one_line() {
+    fn text_that_is_no_list_of_settings_is_refused_in_one_line() {
         for text in ["- a\n- b\n", "just text", "a: [1, [2]]", "a: b: c", "{", "a: &x [*x", "? [a]\n: b", "\u{0}"] {
             let error = parse(text).expect_err(text).to_string();
             assert!(!error.is_empty() && !error.contains('\n'), "{text:?}: {error:?}");

@@ -1,32 +1,33 @@
-//! What is known of one setting: its name, what it may be, and what becomes of it. Owns how that is put into words; never which
-//! settings there are.
+//! Describes a setting: its name, its allowed values, and whether this version supports it.
 
 use std::fmt;
 
 use liftbridge_types::size_text;
 
-/// What a setting may be.
+/// The allowed values of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Any text.
     Text,
-    /// A file or a directory.
+    /// A path of a file or a directory.
     Path,
     /// True or false.
     Flag,
-    /// A whole number in this range, ends included.
+    /// A whole number between these two, both included.
     Integer(i64, i64),
-    /// A size in this range of bytes, ends included, with a unit or without.
+    /// A size in bytes between these two, both included. It may have a unit.
     Size(i64, i64),
-    /// A duration, or a number of nanoseconds; not negative.
+    /// A duration, or a number of nanoseconds. It must not be negative.
     Duration,
-    /// Texts.
+    /// A value of this kind, in which 0 has a special meaning such as "no limit". A negative value means the same.
+    Limit(&'static Kind),
+    /// A list of texts.
     List,
     /// One of these words.
     OneOf(&'static [&'static str]),
-    /// When appends are forced to the medium: `commit`, `never`, or a duration.
+    /// When records are synced to disk: `commit`, `never`, or a duration.
     Sync,
-    /// How messages are compressed.
+    /// The compression of messages.
     Compression,
 }
 
@@ -48,6 +49,7 @@ impl fmt::Display for Kind {
                 }
             }
             Self::Duration => f.write_str("a duration such as `7d`, `1h30m` or `250ms`, or a number of nanoseconds"),
+            Self::Limit(kind) => write!(f, "{kind}"),
             Self::List => f.write_str("a list of texts"),
             Self::OneOf(words) => write!(f, "one of `{}`", words.join("`, `")),
             Self::Sync => f.write_str("`commit`, `never` or a duration of at least 1ms"),
@@ -60,36 +62,37 @@ impl fmt::Display for Kind {
     }
 }
 
-/// What becomes of a setting.
+/// Whether a setting is supported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
-    /// It does what it says.
+    /// The setting works as described.
     Works,
-    /// It is taken and changes nothing, because there is nothing it could change.
+    /// The setting is accepted but has no effect, for this reason.
     NoEffect(&'static str),
-    /// It belongs to a feature that this version does not have. Only its default, which asks for nothing, is taken.
+    /// The setting belongs to a feature that this version does not have. Only its default is accepted, which does
+    /// not use the feature.
     Later(&'static str),
 }
 
-/// One setting.
+/// A setting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Key {
-    /// Its name, dotted and in lower case.
+    /// The name, in lower case with dots.
     pub(crate) name: &'static str,
     pub(crate) kind: Kind,
-    /// Its value when nobody gives one, as it would be written; `None` = unset.
+    /// The default value, as a user would write it. `None` = unset.
     pub(crate) default: Option<&'static str>,
     pub(crate) status: Status,
-    /// What it does, in a sentence.
+    /// A description in one sentence.
     pub(crate) about: &'static str,
 }
 
 impl Key {
-    /// The environment variable that sets it.
+    /// The environment variable for this setting.
     pub(crate) fn variable(&self) -> String {
         format!("{VARIABLE_PREFIX}{}", self.name.replace('.', "_").to_uppercase())
     }
 }
 
-/// What the name of every environment variable begins with.
+/// The prefix of every environment variable that is a setting.
 pub(crate) const VARIABLE_PREFIX: &str = "LIFTBRIDGE_";

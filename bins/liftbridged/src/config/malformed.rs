@@ -1,26 +1,22 @@
-//! What is wrong with the text of a configuration file, in the words of this server: the library that reads YAML speaks to
-//! programmers. Owns those texts; never what settings there are.
+//! Error messages for a configuration file that is not valid YAML. The messages of the YAML library are written for
+//! programmers, so this module replaces the most common ones.
 
 use serde_saphyr::Error;
 use thiserror::Error as ThisError;
 
-/// Why a text is no list of settings. Every text is one line that goes behind the file's name.
+/// The reason why a text is not a list of settings. Every error text is one line that follows the name of the file.
 #[derive(Clone, Debug, PartialEq, Eq, ThisError)]
 pub(crate) enum Malformed {
-    #[error("line {line}: {} is there for the second time; keep one of them, and below it what is below either", named(name.as_deref()))]
+    #[error("line {line}: {} is there for the second time; merge the two entries", named(name.as_deref()))]
     Doubled { name: Option<String>, line: u64 },
     #[error(
         "line {line}: `{sign}` is YAML's sign for a value that is repeated, and here it stands for none; write the value itself, \
          in quotes if it begins with `{sign}`"
     )]
     NothingRepeated { sign: char, line: u64 },
-    #[error(
-        "line {line}: what `*` repeats here repeats itself, or is too much for a configuration; write the values themselves"
-    )]
+    #[error("line {line}: the alias (`*`) is recursive or too large for a configuration; write the values themselves")]
     RepeatedTooMuch { line: u64 },
-    #[error(
-        "line {line}: there is more in it, or deeper within each other, than in any configuration; keep only settings"
-    )]
+    #[error("line {line}: the file is too large or too deeply nested; keep only settings")]
     TooMuch { line: u64 },
     #[error("line {line}: a second document begins here; remove the `---` before it and have everything in one")]
     SecondDocument { line: u64 },
@@ -28,13 +24,14 @@ pub(crate) enum Malformed {
     NoSettings,
     #[error("`{name}` must be a list of texts")]
     NoTexts { name: String },
-    /// The library's own words, which say what and where: a bracket that is not closed, a sign that does not belong there.
+    /// A message of the library itself. It names the problem and the place, such as a bracket that is not closed or
+    /// an unexpected character.
     #[error("{0}")]
     Yaml(String),
 }
 
 impl Malformed {
-    /// What the library says about `text`, in the words of this server as far as it has any.
+    /// Translates an error of the library about `text`. Without a translation, it keeps the library's message.
     pub(super) fn of(error: &Error, text: &str) -> Self {
         let location = error.location();
         let line = location.map_or(1, |location| location.line());
@@ -52,7 +49,7 @@ impl Malformed {
     }
 }
 
-/// The sign of something repeated, if one stands there; lines and columns are counted from 1.
+/// The `*` or `&` at this place, with which YAML marks repeated values. Lines and columns are counted from 1.
 fn sign_at(text: &str, line: u64, column: u64) -> Option<char> {
     let before = |count: u64| usize::try_from(count).ok()?.checked_sub(1);
     let found = text.lines().nth(before(line)?)?.chars().nth(before(column)?)?;
@@ -74,7 +71,7 @@ mod tests {
 
     #[test]
     fn a_name_given_twice_is_named_with_its_line() {
-        let twice = "is there for the second time; keep one of them, and below it what is below either";
+        let twice = "is there for the second time; merge the two entries";
         check("port: 1\nhost: a\nport: 2\n", &format!("line 3: `port` {twice}"));
         check("tls:\n  cert: a\nport: 1\n# more\ntls:\n  key: b\n", &format!("line 5: `tls` {twice}"));
         check("tls:\n  cert: a\n  cert: b\n", &format!("line 3: `cert` {twice}"));
@@ -95,9 +92,8 @@ mod tests {
     }
 
     #[test]
-    fn what_repeats_too_much_is_told_to_be_written_out() {
-        let text =
-            "what `*` repeats here repeats itself, or is too much for a configuration; write the values themselves";
+    fn aliases_that_repeat_too_much_are_refused_with_the_advice_to_write_them_out() {
+        let text = "the alias (`*`) is recursive or too large for a configuration; write the values themselves";
         check("a: &x [*x]\n", &format!("line 1: {text}"));
         check("a: &x\n  b: *x\n", &format!("line 2: {text}"));
         let many: String = (0..60_000).map(|number| format!("k{number}: *x\n")).collect();
@@ -105,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_configuration_is_told_apart() {
+    fn each_kind_of_malformed_configuration_has_its_own_message() {
         check(
             "port: 1\n---\nport: 2\n",
             "line 3: a second document begins here; remove the `---` before it and have everything in one",
@@ -113,7 +109,7 @@ mod tests {
         check("- a\n", "it must hold settings, one `name: value` a line");
         check("a: [1, [2]]\n", "`a` must be a list of texts");
         check("a: [1\n", "unclosed bracket '[' at line 1, column 4");
-        let deep = "it, or deeper within each other, than in any configuration; keep only settings";
-        check(&format!("a: [{}]", "x, ".repeat(250_000)), &format!("line 1: there is more in {deep}"));
+        let deep = "too large or too deeply nested; keep only settings";
+        check(&format!("a: [{}]", "x, ".repeat(250_000)), &format!("line 1: the file is {deep}"));
     }
 }

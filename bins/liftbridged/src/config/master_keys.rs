@@ -1,13 +1,13 @@
-//! Where master keys come from. Owns the places; never reads one.
+//! The sources of master keys. This module does not read them.
 
 use std::ffi::OsString;
 use std::fmt;
 use std::path::PathBuf;
 
-/// The variable that holds a key. It is no setting, so that no file can hold it.
+/// The environment variable with a key. It is not a setting, so no configuration file can contain the key.
 pub(crate) const KEY_VARIABLE: &str = "LIFTBRIDGE_ENCRYPTION_KEY";
 
-/// Everything that master keys are read from, the current key's source last.
+/// All sources of master keys. The last one provides the current key.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct MasterKeySources {
     pub(crate) variable: Option<OsString>,
@@ -27,7 +27,7 @@ impl fmt::Debug for MasterKeySources {
 }
 
 impl MasterKeySources {
-    /// Whether there is any.
+    /// Whether there is any source.
     pub(crate) fn is_any(&self) -> bool {
         self.variable.is_some() || self.file.is_some() || self.command.is_some()
     }

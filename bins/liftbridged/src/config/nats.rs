@@ -1,24 +1,32 @@
-//! NATS servers to attach to. Owns what these settings mean together; never connects to anything.
+//! The settings for external NATS servers that this server connects to.
 
 use liftbridge_nats::{AttachmentConfig, Credentials, Secret, TlsFiles};
+use liftbridge_types::{InvalidAddress, WrittenAddress};
 use thiserror::Error;
 
 use super::settings::Settings;
 
-/// Settings about NATS servers that make no sense. Every text is one line that says what to do; none holds a secret.
+/// Invalid settings for NATS servers. Every error text is one line that tells the user what to do, and none contains
+/// a secret.
 #[derive(Debug, PartialEq, Eq, Error)]
 pub(crate) enum NatsError {
     #[error("`{key}` is for NATS servers, and there are none: set `nats.servers`, or remove it")]
     NoServers { key: &'static str },
-    #[error("`{one}` and `{other}` both say who this server is at the NATS servers, keep one of them")]
+    #[error("`{one}` and `{other}` both authenticate this server to the NATS servers, keep one of them")]
     TwoCredentials { one: &'static str, other: &'static str },
     #[error("`{given}` takes `{missing}` as well")]
     Half { given: &'static str, missing: &'static str },
+    #[error("`nats.servers` has `{address}`: {reason}")]
+    Address { address: String, reason: InvalidAddress },
+    #[error(
+        "`nats.servers` has `{address}`, with a zone, which NATS clients do not take: write a name or another address"
+    )]
+    Zone { address: String },
 }
 
-/// Each is a way to say who this server is.
+/// The settings with which the server can authenticate. Only one of them may be used.
 const CREDENTIALS: [&str; 4] = ["nats.user", "nats.token", "nats.nkey.seed", "nats.credentials"];
-/// What means nothing without servers.
+/// The settings that have no effect without NATS servers.
 const MEANT_FOR_SERVERS: [&str; 9] = [
     "nats.user",
     "nats.password",
@@ -31,15 +39,29 @@ const MEANT_FOR_SERVERS: [&str; 9] = [
     "nats.tls.first",
 ];
 
-/// What the settings mean together; `None` = no NATS servers.
+/// Reads the settings for NATS servers. `None` if there are none.
 pub(super) fn attachment(settings: &Settings, namespace: &str) -> Result<Option<AttachmentConfig>, NatsError> {
     let servers = settings.list("nats.servers");
     if servers.is_empty() {
         let of_no_use = MEANT_FOR_SERVERS.into_iter().find(|key| settings.text(key).is_some() || settings.flag(key));
         return of_no_use.map_or(Ok(None), |key| Err(NatsError::NoServers { key }));
     }
+    servers.iter().try_for_each(|server| host(server).map(drop))?;
     let (credentials, tls) = (credentials(settings)?, tls(settings)?);
     Ok(Some(AttachmentConfig { servers, credentials, tls, namespace: namespace.to_owned() }))
+}
+
+/// The host in the address of a NATS server. The address may have a scheme, credentials and a path.
+pub(super) fn host(server: &str) -> Result<String, NatsError> {
+    let address = server.split_once("://").map_or(server, |(_scheme, rest)| rest);
+    let address = address.rsplit_once('@').map_or(address, |(_credentials, rest)| rest);
+    let address = address.split_once('/').map_or(address, |(address, _path)| address);
+    let refused = |reason| NatsError::Address { address: address.to_owned(), reason };
+    let host = WrittenAddress::parse(address).map_err(refused)?.host.filter(|host| !host.is_empty());
+    match host.ok_or_else(|| refused(InvalidAddress::Form))? {
+        host if host.contains('%') => Err(NatsError::Zone { address: address.to_owned() }),
+        host => Ok(host),
+    }
 }
 
 fn credentials(settings: &Settings) -> Result<Credentials, NatsError> {
@@ -98,6 +120,23 @@ mod tests {
         assert_eq!(read("nats.servers: []").unwrap(), None);
         check_refused("nats.user: u", &["`nats.user`", "`nats.servers`"]);
         check_refused("nats.tls.ca: c", &["`nats.tls.ca`"]);
+    }
+
+    #[test]
+    fn addresses_of_nats_servers_are_read_like_all_others() {
+        for (server, expected) in [
+            ("a", "a"),
+            ("nats://a:4222", "a"),
+            ("tls://user:p%40ss@a.example:1/", "a.example"),
+            ("nats://[::1]:4222", "::1"),
+            ("0.0.0.0:4222", "0.0.0.0"),
+        ] {
+            assert_eq!(host(server).as_deref(), Ok(expected), "{server}");
+        }
+        for server in ["nats://user:secret@::1:4222", "nats://token-secret@a:x", ":4222", "4222", "nats://a b"] {
+            check_refused(&format!("nats.servers: ['{server}']"), &["`nats.servers`"]);
+        }
+        check_refused("nats.servers: ['[fe80::1%eth0]:4222']", &["`[fe80::1%eth0]:4222`", "zone"]);
     }
 
     #[test]

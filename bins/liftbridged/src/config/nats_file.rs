@@ -1,6 +1,5 @@
-//! What a nats-server configuration means to the endpoint inside this process.
-//!
-//! Owns which of its names are taken, and what is said about the others. It never reads a file or opens a socket.
+//! Translates a nats-server configuration into settings of the embedded NATS endpoint. It also explains why names
+//! are refused or have no effect.
 
 mod permissions;
 mod setting;
@@ -22,20 +21,21 @@ use super::nats_syntax::{SyntaxError, parse};
 use permissions::permissions;
 use setting::{Scope, Setting};
 
-/// The largest message clients may be allowed: servers pass them on to each other over connections that others wait for.
+/// The upper limit for the maximum message size of clients. Servers forward messages to each other over shared
+/// connections, which a larger message would block for too long.
 const PAYLOAD_BYTES_LIMIT: usize = 64 * 1024 * 1024;
 
-/// Names that are taken and change nothing.
+/// Names that are accepted but have no effect.
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("debug", "see `logging.level`"),
     ("trace", "messages are never logged"),
     ("logtime", "the log always tells the time"),
 ];
 
-/// What the endpoint is told by such a file.
+/// The settings in such a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NatsFile {
-    /// Where clients are listened for; the port alone where there is no host.
+    /// The host on which the endpoint listens. `None` if the file only gives a port.
     pub(crate) host: Option<String>,
     pub(crate) port: Option<u16>,
     pub(crate) server_name: Option<String>,
@@ -46,17 +46,18 @@ pub(crate) struct NatsFile {
     pub(crate) ping_interval: Option<Duration>,
     pub(crate) unanswered_pings_max: Option<u32>,
     pub(crate) write_time_max: Option<Duration>,
-    /// Where clients of the cluster's other servers are told to find this one; `None` = where it listens.
+    /// The address that other servers of the cluster tell their clients for this server. `None` = the address that
+    /// the endpoint listens on.
     pub(crate) advertised: Option<AdvertisedAddress>,
-    /// Whether they are told nothing of it.
+    /// Whether other servers must not tell their clients about this one.
     pub(crate) is_hidden: bool,
-    /// Whether it says nothing at all.
+    /// Whether the file contains no settings.
     pub(crate) is_empty: bool,
-    /// Things to tell the operator.
+    /// Warnings for the operator.
     pub(crate) warnings: Vec<String>,
 }
 
-/// Certificates of the endpoint's own.
+/// The endpoint's own certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NatsTls {
     pub(crate) files: TlsFiles,
@@ -64,14 +65,15 @@ pub(crate) struct NatsTls {
     pub(crate) handshake_first: HandshakeFirst,
 }
 
-/// A file that cannot be taken. Every text is one line that says what to do; none holds a value that may be secret.
+/// An invalid file. Every error text is one line that tells the user what to do, and none contains a value that may
+/// be secret.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum NatsFileError {
     #[error(transparent)]
     Syntax(#[from] SyntaxError),
     #[error("line {line}: `{name}`: {advice}")]
     Elsewhere { line: usize, name: String, advice: &'static str },
-    #[error("line {line}: `{name}` is nothing this server knows of a nats-server configuration: remove it")]
+    #[error("line {line}: `{name}` is not a supported nats-server setting: remove it")]
     Unknown { line: usize, name: String },
     #[error("line {line}: `{name}` must be {kind}")]
     Invalid { line: usize, name: String, kind: &'static str },
@@ -85,8 +87,8 @@ pub(crate) enum NatsFileError {
     TokenAndUsers { line: usize },
     #[error("line {line}: a user needs `user` and `password`")]
     HalfUser { line: usize },
-    #[error("line {line}: permissions are those of users, and there are none: name them in `users`")]
-    NobodysPermissions { line: usize },
+    #[error("line {line}: permissions need users, and none are defined: name them in `users`")]
+    PermissionsWithoutUsers { line: usize },
     #[error("line {line}: there is a user `{name}` already, keep one of them")]
     SameUser { line: usize, name: String },
     #[error("line {line}: `tls` needs `cert_file` and `key_file`")]
@@ -96,14 +98,14 @@ pub(crate) enum NatsFileError {
 type Result<T> = std::result::Result<T, NatsFileError>;
 
 impl NatsFile {
-    /// Whether everything else is the same in both.
+    /// Whether both files are equal except for the users and the certificates.
     pub(crate) fn differs_only_in_who_is_let_in(&self, other: &Self) -> bool {
         let (authorization, tls) = (other.authorization.clone(), other.tls.clone());
         let (is_empty, warnings) = (other.is_empty, other.warnings.clone());
         Self { authorization, tls, is_empty, warnings, ..self.clone() } == *other
     }
 
-    /// What `text` says. `variable` looks names up in the environment.
+    /// Reads the configuration in `text`. `variable` looks up environment variables.
     pub(crate) fn read(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Self> {
         let entries = parse(text)?;
         let scope = Scope { entries: &entries, outer: None, variable };
@@ -123,7 +125,7 @@ impl NatsFile {
                 (self.host, self.port) = (Some(host).filter(|host| !host.is_empty()), Some(port));
             }
             "host" | "net" => self.host = Some(setting.text()?),
-            // Any that is free.
+            // Any free port.
             "port" if setting.text()? == "-1" => self.port = Some(0),
             "port" => self.port = Some(setting.whole(1)?),
             "server_name" => self.server_name = Some(setting.text()?),
@@ -189,9 +191,9 @@ impl NatsFile {
         user.whole(line)?.map_or(Ok(()), |user| add(user, line))?;
         self.authorization = match (token, users.is_empty()) {
             (Some(_), false) => return Err(NatsFileError::TokenAndUsers { line }),
-            (_, true) if unsaid.is_some() => return Err(NatsFileError::NobodysPermissions { line }),
+            (_, true) if unsaid.is_some() => return Err(NatsFileError::PermissionsWithoutUsers { line }),
             (Some(token), true) => Authorization::Token(token),
-            (None, true) => Authorization::Anybody,
+            (None, true) => Authorization::Open,
             (None, false) => {
                 let unsaid = unsaid.unwrap_or_default();
                 let user = |(password, permissions): WholeUser| {
@@ -205,7 +207,7 @@ impl NatsFile {
     }
 }
 
-/// One user, as far as it was read.
+/// The settings of one user that were read so far.
 #[derive(Default)]
 struct User {
     name: Option<String>,
@@ -213,11 +215,11 @@ struct User {
     permissions: Option<Arc<Permissions>>,
 }
 
-/// A user's password and, if they were said, permissions.
+/// A user's password, and the permissions if the file has any.
 type WholeUser = (EndpointSecret, Option<Arc<Permissions>>);
 
 impl User {
-    /// Takes a setting, if it is one of a user's.
+    /// Stores a setting if it is one of a user's settings. Returns whether it is.
     fn set(&mut self, setting: &Setting<'_>) -> Result<bool> {
         match setting.entry.name.as_str() {
             "user" | "username" => self.name = Some(setting.text()?),

@@ -1,33 +1,33 @@
-//! The syntax of a nats-server configuration: names with values, blocks and lists of them. Owns what is legal and where it
-//! stands; never what a name means.
+//! Parses the syntax of a nats-server configuration: names with values, and nested blocks and lists. It does not
+//! know which names are valid.
 
 use thiserror::Error;
 
-/// Blocks and lists in each other; no configuration goes that deep.
+/// The deepest nesting of blocks and lists. No real configuration is nested so deeply.
 const DEPTH_MAX: u32 = 16;
 
 /// A name with its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// In lower case: case makes no difference.
+    /// In lower case, because upper and lower case make no difference.
     pub(crate) name: String,
     pub(crate) value: Value,
-    /// Where the name stands, counted from 1.
+    /// The line of the name, counted from 1.
     pub(crate) line: usize,
 }
 
-/// What stands behind a name.
+/// The value of a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Value {
     /// A text, number or truth value, as it is written.
     Text(String),
-    /// `$NAME`: the value of another name, or of the environment.
+    /// `$NAME`: the value of another name or of an environment variable.
     Variable(String),
     List(Vec<Value>),
     Block(Vec<Entry>),
 }
 
-/// A text that is no configuration.
+/// The text is not a valid configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("line {line}: {problem}")]
 pub(crate) struct SyntaxError {
@@ -35,9 +35,9 @@ pub(crate) struct SyntaxError {
     problem: &'static str,
 }
 
-/// Everything a configuration says, in its order. In JSON all of it stands in one block.
+/// All names and values of a configuration, in their order. A configuration in JSON is one block with all of them.
 pub(crate) fn parse(text: &str) -> Result<Vec<Entry>, SyntaxError> {
-    // Some editors mark a text as Unicode.
+    // Some editors begin a text with a byte order mark.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut reader = Reader { rest: text, line: 1, depth: 0 };
     let entries = match reader.peek() {
@@ -52,8 +52,9 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Entry>, SyntaxError> {
     }
 }
 
-/// The value of an environment variable. nats-server reads it as if it stood in the file, so that a text in quotes loses them: secrets that
-/// consist of digits need some there. What is in neither quotes nor brackets is taken as it is.
+/// Parses the value of an environment variable. Like nats-server, it reads the value as if it was in the file, so
+/// quotes around a text are removed. Secrets that consist of digits need such quotes for nats-server. A text without
+/// quotes or brackets is taken as it is.
 pub(crate) fn parse_variable(text: &str) -> Value {
     let mut reader = Reader { rest: text, line: 1, depth: 0 };
     let is_enclosed = matches!(reader.peek(), Some('"' | '\'' | '[' | '{'));
@@ -70,7 +71,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Names with values, up to the end of the block or text.
+    /// Reads names with values up to the end of the block or text.
     fn entries(&mut self) -> Result<Vec<Entry>, SyntaxError> {
         let mut entries = Vec::new();
         loop {
@@ -109,7 +110,7 @@ impl Reader<'_> {
                 if word.is_empty() && !matches!(first, '\'' | '"') {
                     return Err(self.error("a value is expected"));
                 }
-                // A password that was hashed begins like a variable.
+                // A hashed password also begins with `$`.
                 let variable = word.strip_prefix('$').filter(|name| first == '$' && !name.starts_with("2a$"));
                 Ok(variable.map_or_else(|| Value::Text(word.clone()), |name| Value::Variable(name.to_owned())))
             }
@@ -143,7 +144,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// A text in quotes, or one up to a blank, a comma, a closing bracket or one of `ends`.
+    /// Reads a text in quotes, or a text up to the next blank, comma, closing bracket or character in `ends`.
     fn word(&mut self, ends: &str) -> Result<String, SyntaxError> {
         match self.peek() {
             Some('\'') => self.quoted('\''),
@@ -158,7 +159,8 @@ impl Reader<'_> {
         }
     }
 
-    /// In double quotes a backslash changes the meaning of what follows; in single quotes nothing does.
+    /// Reads a text in quotes. In double quotes, a backslash begins an escape sequence. In single quotes, it is an
+    /// ordinary character.
     fn quoted(&mut self, quote: char) -> Result<String, SyntaxError> {
         let mut word = String::new();
         let mut characters = self.rest.char_indices().skip(1);
@@ -182,13 +184,13 @@ impl Reader<'_> {
         Err(self.error("a quote is not closed"))
     }
 
-    /// What comes next, behind blanks and comments.
+    /// The next character that is not a blank or part of a comment.
     fn peek(&mut self) -> Option<char> {
         self.skip("");
         self.rest.chars().next()
     }
 
-    /// Skips blanks, comments and these signs.
+    /// Skips blanks, comments and the characters in `signs`.
     fn skip(&mut self, signs: &str) {
         loop {
             let is_comment = self.rest.starts_with('#') || self.rest.starts_with("//");
@@ -218,7 +220,7 @@ mod tests {
 
     use super::*;
 
-    /// What a text says, without the lines.
+    /// Checks the parsed configuration, without the line numbers.
     #[track_caller]
     fn check(text: &str, expected: &str) {
         let entries = parse(text).unwrap_or_else(|error| panic!("{text:?}: {error}"));
@@ -272,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_its_line() {
+    fn syntax_errors_are_reported_with_their_line() {
         let refused = |text: &str| parse(text).unwrap_err().to_string();
         assert_eq!(refused("a: 1\nb {\n c: 1\n"), "line 4: a `{` is not closed");
         assert_eq!(refused("a: [1"), "line 1: a `[` is not closed");

@@ -1,7 +1,8 @@
-//! The name someone probably meant. Owns how different two names are.
+//! Finds the name that a user probably meant by a misspelt one.
 
-/// The candidate that differs least from `name`, if any is near enough to be a slip. Case does not count, nor do parts that are
-/// missing at an end, much: whoever writes `retention.max.bytes` means `streams.retention.max.bytes`.
+/// The candidate that is most similar to `name`. `None` if none is similar enough. Upper and lower case make no
+/// difference. Missing parts at either end count little, so `retention.max.bytes` finds
+/// `streams.retention.max.bytes`.
 pub(crate) fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let name = name.to_ascii_lowercase();
     let allowed = (name.chars().count() / 2).max(2);
@@ -11,7 +12,8 @@ pub(crate) fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a s
         .map(|(_, name)| name)
 }
 
-/// How different two names are: one for each changed character, and one for all parts that only one of them has at an end.
+/// The difference between two names: one for each changed character, and one for all the parts that one of them has
+/// in addition at its start or end.
 fn difference(name: &str, candidate: &str) -> usize {
     let begins = candidate.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
     let tails = |long: &str, short: &str| {
@@ -22,7 +24,7 @@ fn difference(name: &str, candidate: &str) -> usize {
     cut.into_iter().flatten().fold(distance(name, candidate), usize::min)
 }
 
-/// How many characters have to be inserted, removed or replaced.
+/// The number of characters to insert, remove or replace.
 fn distance(source: &str, target: &str) -> usize {
     let target: Vec<char> = target.chars().collect();
     let mut row: Vec<usize> = (0..=target.len()).collect();

@@ -1,7 +1,5 @@
-//! What was set where: the layers of flags, environment, file and defaults, with every refusal that needs no more than
-//! the table of keys.
-//!
-//! Owns precedence and the texts of those refusals. It never knows what a setting is used for.
+//! Collects the settings from the flags, the environment, the file and the defaults. This module refuses every value
+//! that is wrong according to the table of settings alone.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,14 +18,19 @@ use super::master_keys::KEY_VARIABLE;
 use super::nearest::nearest;
 use super::value::{Raw, Value};
 
-/// Variables of this prefix that are no settings: one of the tools beside the server, and the key of encrypted streams, which no
-/// file is to hold beside other settings.
+/// Environment variables with the prefix of settings that are not settings. One belongs to the tools. The other
+/// contains the key for encrypted streams, which should not be in a file with other settings.
 const OTHER_VARIABLES: [&str; 2] = ["LIFTBRIDGE_ADDRESS", KEY_VARIABLE];
 
-/// No setting is useful below this, so that a smaller number without a unit is a mistake.
+/// No useful duration is shorter than this. A smaller number without a unit is probably a mistake.
 const NANOSECONDS_MEANT_MIN: Duration = Duration::from_millis(1);
+/// The setting that decides how soon messages are deleted. If a user means seconds or milliseconds but gives no
+/// unit, the number is read as nanoseconds, and messages would be deleted at once.
+const RETENTION_AGE: &str = "streams.retention.max.age";
+/// No useful retention age is shorter than this.
+const RETENTION_AGE_MEANT_MIN: Duration = Duration::from_secs(1);
 
-/// Where a value was given.
+/// The source of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     File(PathBuf),
@@ -35,14 +38,14 @@ pub(crate) enum Source {
     Flag(&'static str),
 }
 
-/// A setting as it is named in messages: by what was written, where.
+/// A setting and its source, as error messages name it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct SettingOrigin {
     key: &'static str,
     source: Source,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SettingOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.source {
             Source::File(path) => write!(f, "`{}` in `{}`", self.key, path.display()),
@@ -52,7 +55,8 @@ impl fmt::Display for Place {
     }
 }
 
-/// A setting that cannot be taken. Every text is one line that says what to do; none holds a value that may be secret.
+/// An invalid setting. Every error text is one line that tells the user what to do, and none contains a value that
+/// may be secret.
 #[derive(Debug, PartialEq, Eq, Error)]
 pub(crate) enum SettingError {
     #[error("Failed to load configuration file: `{}`: {reason}", path.display())]
@@ -62,13 +66,18 @@ pub(crate) enum SettingError {
     #[error("Unknown configuration setting \"{name}\" in `{}`{}", path.display(), suggestion(*nearest))]
     Unknown { name: String, path: PathBuf, nearest: Option<&'static str> },
     #[error("{place} is given without a value; leave it out to have the default")]
-    Empty { place: Place },
+    Empty { place: SettingOrigin },
     #[error("{place} is given twice, keep one of them")]
-    Twice { place: Place },
+    Twice { place: SettingOrigin },
     #[error("{place} is `{value}`, it must be {kind}{hint}")]
-    Invalid { place: Place, value: Raw, kind: Kind, hint: &'static str },
+    Invalid { place: SettingOrigin, value: Raw, kind: Kind, hint: &'static str },
     #[error("{place} asks for {feature}, which this version of the server does not have; remove it to start without")]
-    Later { place: Place, feature: &'static str },
+    Later { place: SettingOrigin, feature: &'static str },
+    #[error(
+        "{place} is `{value}`, which is read as nanoseconds, and messages would be deleted at once; write `{value}s` \
+         for seconds, or `{value}ms` for milliseconds"
+    )]
+    AgeWithoutUnit { place: SettingOrigin, value: String },
     #[error("`{name}` in the environment is not UTF-8")]
     NotText { name: String },
 }
@@ -77,16 +86,17 @@ fn suggestion(nearest: Option<&'static str>) -> String {
     nearest.map(|name| format!("; did you mean \"{name}\"?")).unwrap_or_default()
 }
 
-/// What was set, over the defaults.
+/// The values that were set. For all other settings, the defaults apply.
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
     values: BTreeMap<&'static str, Value>,
-    /// Things to tell the operator that are no reason not to start.
+    /// Warnings for the operator. They do not keep the server from starting.
     pub(crate) warnings: Vec<String>,
 }
 
 impl Settings {
-    /// Puts the layers together, the strongest last.
+    /// Collects the settings from all sources. Flags override the environment, and the environment overrides the
+    /// file.
     pub(crate) fn collect(
         file: Option<&Path>,
         environment: impl IntoIterator<Item = (std::ffi::OsString, std::ffi::OsString)>,
@@ -106,7 +116,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Adds what a file says.
+    /// Adds the settings from a file.
     pub(crate) fn add_file(&mut self, path: &Path, text: &str) -> Result<(), SettingError> {
         let failed = |malformed| SettingError::Malformed { path: path.to_owned(), malformed };
         let mut seen = Vec::new();
@@ -117,7 +127,7 @@ impl Settings {
             };
             let source = Source::File(path.to_owned());
             if seen.contains(&key.name) {
-                return Err(SettingError::Twice { place: Place { key: key.name, source } });
+                return Err(SettingError::Twice { place: SettingOrigin { key: key.name, source } });
             }
             seen.push(key.name);
             self.set(key, source, &raw)?;
@@ -125,8 +135,8 @@ impl Settings {
         Ok(())
     }
 
-    /// Adds what the environment says. An unknown variable only draws a warning: container platforms put variables of
-    /// this prefix there by themselves. One that is set to nothing counts as unset.
+    /// Adds the settings from the environment. An unknown variable only causes a warning, because container
+    /// platforms set variables with this prefix by themselves. An empty variable counts as unset.
     fn add_environment(
         &mut self,
         environment: impl IntoIterator<Item = (std::ffi::OsString, std::ffi::OsString)>,
@@ -148,8 +158,9 @@ impl Settings {
     }
 
     fn set(&mut self, key: &'static Key, source: Source, raw: &Raw) -> Result<(), SettingError> {
-        let place = Place { key: key.name, source };
-        // In a file and in the environment that counts as unset. A flag with nothing is a variable of a script gone missing.
+        let place = SettingOrigin { key: key.name, source };
+        // In a file and in the environment, an empty value counts as unset. An empty flag usually comes from a
+        // script in which a variable is missing, so it is an error.
         if matches!(place.source, Source::Flag(_)) && matches!(raw, Raw::Text(text) if text.trim().is_empty()) {
             return Err(SettingError::Empty { place });
         }
@@ -164,12 +175,21 @@ impl Settings {
             let hint = hint(raw);
             return Err(SettingError::Invalid { place, value: raw.clone(), kind: key.kind, hint });
         };
-        self.warnings.extend(bare_nanoseconds(&place, raw, &value));
+        if let Some(nanoseconds) = bare_nanoseconds(raw, &value) {
+            let value = raw.to_string().trim().to_owned();
+            if key.name == RETENTION_AGE && nanoseconds < RETENTION_AGE_MEANT_MIN {
+                return Err(SettingError::AgeWithoutUnit { place, value });
+            }
+            if nanoseconds < NANOSECONDS_MEANT_MIN {
+                let warning = "which is read as nanoseconds; for seconds write";
+                self.warnings.push(format!("{place} is `{value}`, {warning} `{value}s`"));
+            }
+        }
         self.values.insert(key.name, value);
         Ok(())
     }
 
-    /// Whether somebody gave this setting.
+    /// Whether the user set this setting.
     pub(crate) fn is_given(&self, name: &str) -> bool {
         self.values.contains_key(name)
     }
@@ -179,7 +199,7 @@ impl Settings {
         self.values.get(name).cloned().or_else(|| default(key))
     }
 
-    /// A text or path; `None` when it is unset or empty.
+    /// A text or path. `None` if it is unset or empty.
     pub(crate) fn text(&self, name: &str) -> Option<String> {
         match self.value(name) {
             Some(Value::Text(text)) if !text.is_empty() => Some(text),
@@ -187,12 +207,12 @@ impl Settings {
         }
     }
 
-    /// A path; `None` when it is unset or empty.
+    /// A path. `None` if it is unset or empty.
     pub(crate) fn path(&self, name: &str) -> Option<PathBuf> {
         self.text(name).map(PathBuf::from)
     }
 
-    /// Texts; unset is none.
+    /// A list of texts. Empty if unset.
     pub(crate) fn list(&self, name: &str) -> Vec<String> {
         match self.value(name) {
             Some(Value::List(texts)) => texts,
@@ -200,12 +220,12 @@ impl Settings {
         }
     }
 
-    /// A truth value; unset is false.
+    /// A truth value. False if unset.
     pub(crate) fn flag(&self, name: &str) -> bool {
         self.value(name) == Some(Value::Flag(true))
     }
 
-    /// A number; unset is 0.
+    /// A number. 0 if unset.
     pub(crate) fn number(&self, name: &str) -> u64 {
         match self.value(name) {
             Some(Value::Integer(number)) => u64::try_from(number).unwrap_or(0),
@@ -213,7 +233,7 @@ impl Settings {
         }
     }
 
-    /// A duration; unset is zero.
+    /// A duration. Zero if unset.
     pub(crate) fn duration(&self, name: &str) -> Duration {
         match self.value(name) {
             Some(Value::Duration(duration)) => duration,
@@ -221,7 +241,7 @@ impl Settings {
         }
     }
 
-    /// When appends are forced to the medium.
+    /// When records are synced to disk.
     pub(crate) fn sync(&self, name: &str) -> SyncPolicy {
         match self.value(name) {
             Some(Value::Sync(policy)) => policy,
@@ -229,7 +249,7 @@ impl Settings {
         }
     }
 
-    /// How messages are compressed.
+    /// The compression of messages.
     pub(crate) fn compression(&self, name: &str) -> StreamCompression {
         match self.value(name) {
             Some(Value::Compression(compression)) => compression,
@@ -242,12 +262,11 @@ fn default(key: &Key) -> Option<Value> {
     key.default.and_then(|text| Value::of_text(text, key.kind))
 }
 
-/// A warning about a number that was certainly not meant in nanoseconds, which is what a duration without a unit is.
-fn bare_nanoseconds(place: &Place, raw: &Raw, value: &Value) -> Option<String> {
+/// A duration above zero without a unit, which means nanoseconds.
+fn bare_nanoseconds(raw: &Raw, value: &Value) -> Option<Duration> {
     let Value::Duration(duration) = value else { return None };
     let is_bare = raw.to_string().trim().bytes().all(|byte| byte.is_ascii_digit());
-    let is_meant = !is_bare || duration.is_zero() || *duration >= NANOSECONDS_MEANT_MIN;
-    (!is_meant).then(|| format!("{place} is `{raw}`, which is so many nanoseconds; for seconds write `{raw}s`"))
+    (is_bare && !duration.is_zero()).then_some(*duration)
 }
 
 fn unknown_variable(name: &str) -> String {
@@ -257,7 +276,8 @@ fn unknown_variable(name: &str) -> String {
     format!("`{name}` in the environment is no setting and is ignored{suggestion}")
 }
 
-/// The one mistake that is not the operator's: Kubernetes sets `LIFTBRIDGE_PORT` for a service called liftbridge.
+/// Advice for one error that the operator did not make: Kubernetes sets `LIFTBRIDGE_PORT` if a service is called
+/// liftbridge.
 fn hint(raw: &Raw) -> &'static str {
     match raw {
         Raw::Text(text) if text.starts_with("tcp://") => {

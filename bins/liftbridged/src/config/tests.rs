@@ -139,7 +139,7 @@ fn a_malformed_listen_is_refused() {
 }
 
 #[test]
-fn a_host_that_nobody_can_connect_to_is_refused() {
+fn a_host_that_no_client_can_connect_to_is_refused() {
     let reason = "it must be one name or address without port";
     check_refused("host: \"a b\"", &format!("`host`: Could not read host \"a b\", {reason}"));
     check_refused("host: my-host:9292", &format!("`host`: Could not read host \"my-host:9292\", {reason}"));
@@ -152,12 +152,12 @@ fn half_of_tls_is_refused() {
     check_refused("tls.key: k.pem", &format!("{both}`tls.cert` is missing"));
     check_refused(
         "tls.client.auth.enabled: true",
-        "`tls.client.auth.enabled` asks for client certificates, which takes TLS: set `tls.cert` and `tls.key`",
+        "`tls.client.auth.enabled` asks for client certificates, which requires TLS: set `tls.cert` and `tls.key`",
     );
     check_refused(
         "tls: {cert: c, key: k, client.auth.ca: ca.pem}",
-        "`tls.client.auth.ca` says whose client certificates are let in, but nobody is asked for one: set \
-         `tls.client.auth.enabled: true`, or remove it",
+        "`tls.client.auth.ca` is set, but clients are not asked for a certificate: set `tls.client.auth.enabled: \
+         true`, or remove it",
     );
     let config = config("tls: {cert: c, key: k, client.auth.enabled: true}").unwrap();
     assert_eq!(config.tls.unwrap().client_authorities, Some(ClientAuthorities::System));
@@ -173,11 +173,12 @@ fn http_uses_certificates_as_the_api_does_unless_told_otherwise() {
     assert_eq!(http_tls("{tls: {cert: c, key: k}, http.tls: none}"), HttpTls::None);
     check_refused(
         "http.tls: server",
-        "`http.tls` is `server`, which takes certificates: set `tls.cert` and `tls.key`, or `http.tls: none`",
+        "`http.tls` is `server`, which requires certificates: set `tls.cert` and `tls.key`, or `http.tls: none`",
     );
     check_refused(
         "{tls: {cert: c, key: k}, http.tls: mutual}",
-        "`http.tls` is `mutual`, which takes certificates of clients: set `tls.client.auth.enabled: true`, or `http.tls: server`",
+        "`http.tls` is `mutual`, which requires client certificates: set `tls.client.auth.enabled: true`, or \
+         `http.tls: server`",
     );
 }
 
@@ -197,7 +198,7 @@ fn one_message_must_fit_what_may_wait() {
 }
 
 #[test]
-fn listening_for_everybody_without_a_host_draws_a_warning() {
+fn listening_on_every_interface_without_a_host_draws_a_warning() {
     assert_eq!(config("listen: 0.0.0.0:1").unwrap().warnings.len(), 1);
     assert_eq!(config("listen: 0.0.0.0:1\nhost: h").unwrap().warnings, Vec::<String>::new());
 }

@@ -1,4 +1,4 @@
-//! Values of settings: as they are given, and as they are meant. Owns how each kind is read; never which are given.
+//! Parses the values of settings.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use liftbridge_types::{StreamCompression, parse_duration, parse_go_duration, par
 
 use super::key::Kind;
 
-/// A value as someone wrote it.
+/// A value as the user wrote it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Raw {
     Text(String),
@@ -24,7 +24,7 @@ impl fmt::Display for Raw {
     }
 }
 
-/// A value as it is meant.
+/// A parsed value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Value {
     Text(String),
@@ -37,7 +37,7 @@ pub(crate) enum Value {
 }
 
 impl Value {
-    /// What `raw` means for a setting of this kind; `None` when it means nothing.
+    /// Parses `raw` for a setting of this kind. `None` if the value is invalid.
     pub(crate) fn of(raw: &Raw, kind: Kind) -> Option<Self> {
         match (raw, kind) {
             (Raw::Text(text), kind) => Self::of_text(text, kind),
@@ -46,7 +46,7 @@ impl Value {
         }
     }
 
-    /// The same for a text. A list is written with commas.
+    /// Like [`Value::of`], for a text. The items of a list have commas between them.
     pub(crate) fn of_text(text: &str, kind: Kind) -> Option<Self> {
         let text = text.trim();
         match kind {
@@ -59,8 +59,13 @@ impl Value {
                 let bytes = text.parse().ok().or_else(|| i64::try_from(parse_size(text).ok()?).ok());
                 bytes.filter(|bytes| (min..=max).contains(bytes)).map(Self::Integer)
             }
-            // A number without a unit is one of nanoseconds, as it is for the Go server.
+            // A number without a unit means nanoseconds, as in the Go server.
             Kind::Duration => parse_go_duration(text).or_else(|| parse_duration(text).ok()).map(Self::Duration),
+            Kind::Limit(kind) => match text.strip_prefix('-') {
+                // Configurations of the Go server use -1 for "no limit".
+                Some(number) => Self::of_text(number, *kind).and_then(|_| Self::of_text("0", *kind)),
+                None => Self::of_text(text, *kind),
+            },
             Kind::List => Some(Self::List(trimmed(text.split(',')))),
             Kind::OneOf(words) => {
                 words.iter().find(|word| word.eq_ignore_ascii_case(text)).map(|word| Self::Text((*word).to_owned()))
@@ -79,7 +84,7 @@ fn flag(text: &str) -> Option<bool> {
     }
 }
 
-/// The texts without blanks around them, and without empty ones.
+/// The texts without surrounding blanks. Empty texts are left out.
 fn trimmed<'a>(texts: impl Iterator<Item = &'a str>) -> Vec<String> {
     texts.flat_map(|text| text.split(',')).map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned).collect()
 }
@@ -114,6 +119,7 @@ mod tests {
         }
         check("1h30m", Kind::Duration, Some(Value::Duration(Duration::from_mins(90))));
         check("7 apples", Kind::Duration, None);
+        check("-1", Kind::Duration, None);
         check("INFO", Kind::OneOf(&["info"]), Some(Value::Text("info".to_owned())));
         check("loud", Kind::OneOf(&["info"]), None);
         check("commit", Kind::Sync, Some(Value::Sync(SyncPolicy::Commit)));
@@ -121,6 +127,27 @@ mod tests {
         check("100ms", Kind::Sync, Some(Value::Sync(SyncPolicy::Interval(Duration::from_millis(100)))));
         check("1us", Kind::Sync, None);
         check("sometimes", Kind::Sync, None);
+    }
+
+    #[test]
+    fn a_negative_limit_is_none() {
+        const COUNT: Kind = Kind::Integer(0, 10);
+        const SIZE: Kind = Kind::Size(0, i64::MAX);
+        for (kind, none) in [
+            (Kind::Limit(&COUNT), Value::Integer(0)),
+            (Kind::Limit(&SIZE), Value::Integer(0)),
+            (Kind::Limit(&Kind::Duration), Value::Duration(Duration::ZERO)),
+        ] {
+            for text in ["0", "-1", " -5 "] {
+                check(text, kind, Some(none.clone()));
+            }
+            for text in ["-", "-x", "- 1 apple", "--1"] {
+                check(text, kind, None);
+            }
+        }
+        check("-1s", Kind::Limit(&Kind::Duration), Some(Value::Duration(Duration::ZERO)));
+        check("7", Kind::Limit(&COUNT), Some(Value::Integer(7)));
+        check("11", Kind::Limit(&COUNT), None);
     }
 
     #[test]

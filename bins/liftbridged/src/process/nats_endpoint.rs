@@ -1,4 +1,5 @@
-//! The endpoint for NATS clients, from settings and its own file to a listener. Owns which of them wins; never what clients say.
+//! Starts the embedded endpoint for NATS clients. The server's own settings take precedence over the endpoint's
+//! configuration file.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -15,25 +16,27 @@ use liftbridge_nats::{
 use liftbridge_server_api::Tls;
 use tracing::warn;
 
+use super::numbered_zone::bindable;
 use super::peer_listener::PeerListener;
 use super::start_error::StartError;
 use crate::config::{Config, EmbeddedNats, HostPort, NatsFile, is_loopback, is_wildcard};
 
-/// A file beyond this is no configuration.
+/// A larger file is not a configuration.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
-/// How long a TLS handshake may take when nobody says.
+/// The default time limit for a TLS handshake.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The endpoint, and what it takes to read its file again.
+/// The endpoint, with everything that is needed to read its configuration file again.
 pub(super) struct NatsEndpoint {
     pub(super) endpoint: Endpoint,
-    /// The file, and what it said at the start.
+    /// The path of the file, and its contents at the start.
     file: Option<(PathBuf, NatsFile)>,
     server_tls: Option<Arc<Tls>>,
 }
 
 impl NatsEndpoint {
-    /// Begins to listen, if NATS clients are to be served. Without certificates of its own the endpoint has those of the server.
+    /// Starts to listen, if the settings ask for a NATS endpoint. If the endpoint has no certificates of its own, it
+    /// uses those of the server.
     pub(super) async fn bind(
         config: &Config,
         server_tls: Option<Arc<Tls>>,
@@ -51,7 +54,7 @@ impl NatsEndpoint {
         let advertised = peers.and_then(|peers| {
             advertised(&file, [&listen.host, &config.addresses.advertised_host], peers.advertised_host())
         });
-        let unsaid = EndpointConfig::new(listen.to_string());
+        let unsaid = EndpointConfig::new(bindable(&listen));
         let endpoint = Endpoint::bind(EndpointConfig {
             limits: EndpointLimits { connections_max: file.limits.connections_max.min(connections_max), ..file.limits },
             server_name: file.server_name,
@@ -68,7 +71,8 @@ impl NatsEndpoint {
         Ok(Some(Self { endpoint: endpoint.await?, file: started_with, server_tls }))
     }
 
-    /// Begins to let clients in: what they publish goes into streams too, and what is published through the API reaches them.
+    /// Starts to accept clients. Streams then receive the messages that NATS clients publish, and NATS clients
+    /// receive the messages that are published through the API.
     pub(super) fn serve(&mut self, broker: &Broker, namespace: &str, peers: Option<&PeerListener>) {
         let network = self.endpoint.network();
         broker.attach(Arc::new(NatsAudience::new(Arc::clone(&network))));
@@ -82,10 +86,12 @@ impl NatsEndpoint {
         self.endpoint.serve(id.as_str(), &cluster_id, Arc::new(intake));
     }
 
-    /// Reads again who is let in, and the certificates; `None` when it has no file. When anything is wrong, nothing changes.
+    /// Reads the users and the certificates again. `None` if the endpoint has no file. If there is any error,
+    /// nothing changes.
     pub(super) fn reload(&self) -> Option<Result<(), StartError>> {
         let (path, started_with) = self.file.as_ref()?;
-        // An empty file may be one that is being written. It does not ask to let every client in.
+        // Another program may be just writing the file, so an empty file does not mean that every client may
+        // connect.
         let read_whole = read(path).and_then(|file| match file.is_empty {
             true => Err(StartError::NatsFile { path: path.clone(), reason: "it says nothing".to_owned() }),
             false => Ok(file),
@@ -100,7 +106,7 @@ impl NatsEndpoint {
     }
 }
 
-/// How clients are spoken to in private: by the file, else as the server does.
+/// The TLS settings for clients: those in the file, or else those of the server.
 fn tls(file: &NatsFile, server_tls: Option<&Arc<Tls>>) -> Result<Option<EndpointTls>, StartError> {
     let own = file.tls.clone().map(|tls| Tls::load(tls.files)).transpose().map_err(StartError::NatsTls)?;
     let handshake_time_max = file.tls.as_ref().and_then(|tls| tls.handshake_time_max).unwrap_or(HANDSHAKE_TIME_MAX);
@@ -113,8 +119,10 @@ fn tls(file: &NatsFile, server_tls: Option<&Arc<Tls>>) -> Result<Option<Endpoint
     }))
 }
 
-/// Where clients of other servers are sent, if this one is of use to them: to the address in the file, or the first of `hosts` that is
-/// not only this machine's, or where other servers find this one. An address of this machine alone is one only where all of them are on it.
+/// The address that other servers of the cluster tell their NATS clients for this server. It is the address in the
+/// file. Without one, it is the first of `hosts` that other machines can reach, or else the host that other servers
+/// use. `None` if clients of other servers cannot use the address: a loopback address only works if all servers are
+/// on this machine.
 fn advertised(file: &NatsFile, hosts: [&str; 2], peer_host: &str) -> Option<AdvertisedAddress> {
     if file.is_hidden {
         return None;
@@ -131,7 +139,7 @@ fn advertised(file: &NatsFile, hosts: [&str; 2], peer_host: &str) -> Option<Adve
     is_of_use.then(|| AdvertisedAddress { host: host.to_owned(), port: None })
 }
 
-/// Where clients are listened for: the server's own setting wins over the file.
+/// The address on which the endpoint listens. The server's own setting takes precedence over the file.
 fn address(embedded: &EmbeddedNats, file: &NatsFile) -> HostPort {
     let HostPort { host, port } = embedded.listen.clone();
     match embedded.listen_is_given {

@@ -1,4 +1,4 @@
-//! NATS servers that are there already, from settings to subscriptions. Owns how long a start waits for them; never what comes from them.
+//! Connects the broker to external NATS servers when it starts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,21 +9,22 @@ use tracing::warn;
 
 use super::peer_listener::PeerListener;
 
-/// How long a start waits until what is published on NATS reaches its partitions. One that is cut off from NATS serves without it.
+/// How long the start waits until messages from NATS reach their partitions. If NATS cannot be reached, the server
+/// starts without it.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// How what is published at NATS servers gets to the partitions of this server.
+/// How messages from external NATS servers reach the partitions of this server.
 pub(super) enum NatsServers {
-    /// This server is attached to them.
+    /// This server is connected to NATS servers.
     Attached(Attachment),
-    /// Other servers of the cluster may be.
+    /// Other servers of the cluster may be connected to NATS servers.
     ThroughOthers(UnattachedServer),
-    /// There are no other servers.
+    /// This server has no NATS servers and no other servers.
     Nowhere,
 }
 
 impl NatsServers {
-    /// Attaches the broker to the NATS servers, if there are to be any.
+    /// Connects the broker to the NATS servers, if the settings name any.
     pub(super) async fn attach(
         config: Option<&AttachmentConfig>,
         broker: &Broker,
@@ -43,7 +44,7 @@ impl NatsServers {
         Ok(Self::Attached(attachment))
     }
 
-    /// Ends it, after what was to be sent by now, for which it waits for `patience` at most.
+    /// Closes the connection after the messages queued so far were sent. Waits at most `patience` for that.
     pub(super) async fn stop(self, patience: Duration) {
         match self {
             Self::Attached(attachment) => attachment.stop(patience).await,

@@ -1,5 +1,5 @@
-//! The listener for other servers, from settings to a network. Owns where its secret and its address come from; never what
-//! servers say.
+//! Starts the listener for other servers of the cluster, with its address, secret and certificates from the
+//! settings.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -12,38 +12,39 @@ use liftbridge_server_api::{ClusterSecret, PeerConfig, PeerNetwork, PeerTls};
 use liftbridge_types::BrokerId;
 use tracing::error;
 
+use super::numbered_zone::bindable;
 use super::start_error::StartError;
 use crate::config::{Config, HostPort, PeerListening, SecretSource};
 
-/// A file beyond this holds no secret.
+/// A larger file does not contain a secret.
 const SECRET_FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// The listener for other servers, with what becomes of it while it runs.
+/// The listener for other servers, and the parts of it that are needed while the server runs.
 pub(super) struct PeerListener {
     pub(super) network: PeerNetwork,
-    /// What the NATS endpoints and attachments of the servers say to each other goes over these.
+    /// The connections over which the NATS endpoints and attachments of the servers exchange messages.
     pub(super) tunnels: Arc<Tunnels>,
     tls: Option<Arc<PeerTls>>,
-    /// Where the others are told to reach it.
+    /// The address at which other servers reach this one.
     advertised: HostPort,
 }
 
 impl PeerListener {
-    /// Where other servers are told to reach this one.
+    /// The address at which other servers reach this one.
     pub(super) fn advertised(&self) -> String {
         self.advertised.to_string()
     }
 
-    /// Begins to listen, if there are to be other servers.
+    /// Starts to listen, if the settings ask for a cluster.
     pub(super) async fn bind(config: &Config, connections_max: usize) -> Result<Option<Self>, StartError> {
         let Some(PeerListening { bind, advertised, secret, tls }) = &config.clustering.peers else { return Ok(None) };
         let tls = tls.clone().map(PeerTls::load).transpose().map_err(StartError::PeerTls)?.map(Arc::new);
         if let Some(Err(reason)) = tls.as_ref().map(|tls| tls.check(config.server_id.as_ref())) {
-            // It may serve its clients all the same.
+            // The server can still serve its clients.
             error!(%reason, "other servers will not talk to this one");
         }
         let peer_config = PeerConfig {
-            address: bind.to_string(),
+            address: bindable(bind),
             connections_max,
             namespace: config.namespace.clone(),
             secret: secret.as_ref().map(read_secret).transpose()?,
@@ -56,18 +57,18 @@ impl PeerListener {
         Ok(Some(Self { network, tunnels, tls, advertised }))
     }
 
-    /// The host of that address.
+    /// The host of the address at which other servers reach this one.
     pub(super) fn advertised_host(&self) -> &str {
         &self.advertised.host
     }
 
-    /// Reads its certificates again; `None` when it has none.
+    /// Reads the certificates again. `None` if the listener has none.
     pub(super) fn reload(&self, id: &BrokerId) -> Option<Result<(), StartError>> {
         self.tls.as_deref().map(|tls| tls.reload(id).map_err(StartError::PeerTls))
     }
 }
 
-/// What the broker is told about being one of several.
+/// The broker's settings for the cluster.
 pub(super) fn cluster(config: &Config, listener: Option<&PeerListener>) -> ClusterConfig {
     let alone = ClusterConfig::default();
     let clustering = &config.clustering;

@@ -1,4 +1,4 @@
-//! Why the server did not start, or stopped without being asked to. Owns the one line each reason is told in.
+//! The reasons why the server did not start, or stopped by itself. Each one is printed in one line.
 
 use std::io;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use crate::master_keys::MasterKeysError;
 
-/// The server did not start, or may not go on.
+/// The server did not start, or cannot continue.
 #[derive(Debug, Error)]
 pub(crate) enum StartError {
     #[error("cannot start threads: {0}")]

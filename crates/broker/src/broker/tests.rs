@@ -1,4 +1,4 @@
-//! The whole node over a volume in memory: what is asked of the handle and what comes of it.
+//! Tests of a whole broker through its handle, on a volume in memory.
 
 mod activity;
 mod administration;
@@ -18,23 +18,23 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::{FaultyVolume, MemoryVolume, Volume};
+use liftbridge_partition::{
+    MetadataUnavailable, Publish, PublishError, PublishOutcome, PublishReply, StartPosition, StopPosition,
+    SubscribeError, SubscriptionEnd,
+};
 use liftbridge_types::{AckPolicy, Compression, Message, Offset, PartitionId, SettingOverrides, StreamName, Subject};
 
 use super::*;
-use crate::errors::{
-    ChangeStreamError, CreateStreamError, DescribeError, MetadataUnavailable, PublishError, SubscribeError,
-    SubscriptionEnd,
-};
-use crate::publish_reply::{PublishOutcome, PublishReply};
+use crate::config::BrokerConfig;
+use crate::errors::{ChangeStreamError, CreateStreamError, DescribeError, StartError};
+use crate::publish::{SubjectRefusal, SubjectReply};
+use crate::read::Subscription;
 use crate::requests::{
-    CreateStream, DeleteStream, GroupReader, PauseStream, Publish, PublishToSubject, ReplicationFactor,
-    SetStreamReadonly, Shutdown, StartPosition, StopPosition, Subscribe,
+    CreateStream, DeleteStream, GroupReader, PauseStream, PublishToSubject, ReplicationFactor, SetStreamReadonly,
+    Shutdown, Subscribe,
 };
 
-use crate::subject_reply::{SubjectRefusal, SubjectReply};
-use crate::subscription::Subscription;
-
-/// A broker on this volume.
+/// Starts a broker on this volume.
 async fn start(volume: &(impl Volume + Clone + 'static)) -> Broker {
     try_start(volume, "a").await.unwrap()
 }
@@ -105,7 +105,7 @@ async fn publish(broker: &Broker, request: Publish) -> PublishOutcome {
     outcome.await.expect("a reply is answered even when it is dropped")
 }
 
-/// Publishes to a partition; the offset it got.
+/// Publishes to a partition and returns the message's offset.
 async fn publish_ok(broker: &Broker, stream: &str, partition: i32, value: &'static str) -> u64 {
     publish(broker, to(stream, partition, value)).await.unwrap().offset.get()
 }
@@ -118,8 +118,8 @@ async fn publish_to_subject(broker: &Broker, subject: &str, value: &'static str)
     outcome.map_err(|refusal| refusal.error)
 }
 
-/// To a subject that no stream listens to.
-fn to_nobody() -> PublishToSubject {
+/// A message to a subject on which no stream listens.
+fn to_unused_subject() -> PublishToSubject {
     PublishToSubject { subject: "bills".to_owned(), message: message("x"), ack_policy: AckPolicy::All }
 }
 
@@ -136,7 +136,7 @@ fn reading(stream: &str, partition: i32) -> Subscribe {
     }
 }
 
-/// The values of a partition from the first to the newest.
+/// The values of the messages in a partition, from the first to the newest.
 async fn values(broker: &Broker, stream: &str, partition: i32) -> Vec<String> {
     let mut subscription = match broker.subscribe(Authorized::internal(reading(stream, partition))).await {
         Ok(subscription) => subscription,

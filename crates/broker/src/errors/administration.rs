@@ -1,10 +1,12 @@
-//! Why what people who run a cluster ask is refused. Owns the reasons; the edge turns them into status codes and texts.
+//! The errors of requests from a cluster's operators. The gRPC and HTTP servers turn them into status codes and
+//! texts.
 
 use liftbridge_metadata_raft::Rejection;
+use liftbridge_partition::{MetadataUnavailable, SubscribeError};
 use liftbridge_types::{BrokerId, Offset};
 use thiserror::Error;
 
-use crate::errors::{MetadataUnavailable, MinimumAboveReplicas, SubscribeError};
+use crate::errors::MinimumAboveReplicas;
 
 /// A member was not removed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -12,13 +14,13 @@ pub enum RemoveMemberError {
     /// No such member.
     #[error("no member `{id}`")]
     NotFound {
-        /// The id asked for.
+        /// The requested id.
         id: String,
     },
-    /// The cluster decided against it.
+    /// The cluster rejected the removal.
     #[error(transparent)]
     Refused(Rejection),
-    /// The change was not agreed on.
+    /// The change was not committed, or it is not known whether it was.
     #[error("{0}")]
     Metadata(MetadataUnavailable),
 }
@@ -29,12 +31,12 @@ pub enum ExplainError {
     /// No such stream or partition.
     #[error("partition not found")]
     NotFound,
-    /// Another broker leads it.
+    /// Another broker leads the partition.
     #[error("partition is led by `{leader}`{}: ask there", at(address.as_deref()))]
     NotLeader {
-        /// Which one.
+        /// The leader.
         leader: BrokerId,
-        /// Where clients reach it, if that is known.
+        /// The address at which clients reach it, if it is known.
         address: Option<String>,
     },
 }
@@ -42,89 +44,89 @@ pub enum ExplainError {
 /// The beginning of a partition was not removed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TrimError {
-    /// The stream belongs to the server.
+    /// The stream is reserved for the server.
     #[error("stream is reserved")]
     Reserved,
     /// No such stream or partition.
     #[error("partition not found")]
     NotFound,
-    /// Nobody leads it, so nobody knows what is committed.
-    #[error("nobody leads the partition: try again when somebody does")]
+    /// The partition has no leader, so it is not known what is committed.
+    #[error("the partition has no leader: try again when it has one")]
     NoLeader,
-    /// Another broker leads it.
+    /// Another broker leads the partition.
     #[error("partition is led by `{leader}`{}: ask there", at(address.as_deref()))]
     NotLeader {
-        /// Which one.
+        /// The leader.
         leader: BrokerId,
-        /// Where clients reach it, if that is known.
+        /// The address at which clients reach it, if it is known.
         address: Option<String>,
     },
-    /// Not everything before the offset is committed.
+    /// Some records before the offset are not committed.
     #[error("offset {start} is beyond the high watermark, {high_watermark}: only what is committed can be removed")]
     NotCommitted {
-        /// The offset that was named.
+        /// The requested offset.
         start: Offset,
-        /// The end of what is committed.
+        /// The end of the committed records.
         high_watermark: Offset,
     },
     /// The time could not be turned into an offset.
     #[error("cannot find the first message of that time: {0}")]
     Lookup(SubscribeError),
-    /// The cluster could not agree on it.
+    /// The change was not committed, or it is not known whether it was.
     #[error(transparent)]
     Metadata(MetadataUnavailable),
 }
 
-/// A replica is not preferred.
+/// A replica was not made the preferred leader.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PreferLeaderError {
     /// No such stream or partition.
     #[error("partition not found")]
     NotFound,
-    /// The server cannot lead what it does not keep.
+    /// The server keeps no replica of the partition, so it cannot lead it.
     #[error("`{leader}` keeps no replica of the partition: choose one of {}", listed(replicas))]
     NoReplica {
-        /// The server that was named.
+        /// The requested server.
         leader: String,
-        /// Those that do.
+        /// The servers that keep a replica.
         replicas: Vec<BrokerId>,
     },
-    /// The cluster could not agree on it.
+    /// The change was not committed, or it is not known whether it was.
     #[error(transparent)]
     Metadata(MetadataUnavailable),
 }
 
-/// Partitions stay where they are.
+/// Replicas were not moved.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum MoveReplicasError {
     /// No such stream or partition.
     #[error("partition not found")]
     NotFound,
-    /// No such stream, all partitions of which are meant.
+    /// The stream does not exist, and the request was for all its partitions.
     #[error("no stream `{stream}`")]
     NoStream {
-        /// The name asked for.
+        /// The requested name.
         stream: String,
     },
     /// No such server.
     #[error("no server `{id}`")]
     NoServer {
-        /// The id asked for.
+        /// The requested id.
         id: String,
     },
-    /// One server cannot keep two replicas.
+    /// The request names a server twice, but one server cannot keep two replicas of a partition.
     #[error("server `{id}` is named twice")]
     NamedTwice {
-        /// Which one.
+        /// The id of that server.
         id: BrokerId,
     },
     /// The stream would refuse every message under `ALL`.
     #[error(transparent)]
     Minimum(MinimumAboveReplicas),
-    /// The cluster decided against it.
+    /// The cluster rejected the move.
     #[error(transparent)]
     Refused(Rejection),
-    /// The cluster could not agree on it.
+    /// The change was not committed, or it is not known whether it was.
     #[error(transparent)]
     Metadata(MetadataUnavailable),
 }
@@ -135,30 +137,30 @@ pub enum ElectLeaderError {
     /// No such stream or partition.
     #[error("partition not found")]
     NotFound,
-    /// Whoever leads has everything committed, and would lose it.
-    #[error("the partition has a leader: nothing has to be given up for one")]
+    /// The partition has a leader, which has every committed record. Another leader could lack some of them.
+    #[error("the partition has a leader: no election is needed")]
     HasLeader,
-    /// The server cannot lead what it does not keep.
+    /// The server keeps no replica of the partition, so it cannot lead it.
     #[error("`{leader}` keeps no replica of the partition: choose one of {}", listed(replicas))]
     NoReplica {
-        /// The server that was named.
+        /// The requested server.
         leader: String,
-        /// Those that do.
+        /// The servers that keep a replica.
         replicas: Vec<BrokerId>,
     },
-    /// The replica that was named cannot lead now.
-    #[error("`{leader}` is not heard of: start it, or choose another replica")]
+    /// The requested replica cannot lead now, because the controller does not hear from it.
+    #[error("`{leader}` is not live: start it, or choose another replica")]
     NotHeardOf {
-        /// Which one.
+        /// The id of its server.
         leader: BrokerId,
     },
-    /// No replica can lead now.
-    #[error("no replica of the partition is heard of: start one of {}", listed(replicas))]
-    NobodyHeardOf {
-        /// Those there are.
+    /// No replica can lead now, because the controller hears from none of them.
+    #[error("no replica of the partition is live: start one of {}", listed(replicas))]
+    NoLiveReplica {
+        /// The servers that keep a replica.
         replicas: Vec<BrokerId>,
     },
-    /// The cluster could not agree on it.
+    /// The change was not committed, or it is not known whether it was.
     #[error(transparent)]
     Metadata(MetadataUnavailable),
 }

@@ -1,100 +1,21 @@
-//! Asking why a partition commits or does not. Owns who can tell: its leader, any server where that one does not answer, and of
-//! files that are in trouble the servers that have them.
-
-use std::time::Duration;
+//! Asks why a partition commits or does not. The partition's leader knows most. When it does not answer, any other
+//! server can answer. About damaged or offline files, the client asks the servers that keep them.
 
 use futures_util::future::join_all;
 use liftbridge_proto::v1 as wire;
-use liftbridge_types::{Offset, PartitionId};
+use liftbridge_types::PartitionId;
 use tonic::Code;
 
-use crate::admin::{FENCED_PATIENCE, ReplicaStorage};
+use crate::admin::{ExplainedPartition, ExplainedReplica, FENCED_PATIENCE};
 use crate::client::Client;
-use crate::cluster::{Address, Read};
+use crate::cluster::{Address, AdminClient, Read};
 use crate::convert;
 use crate::error::{CallError, ExplainError, PartitionName, RouteError};
 use crate::retry::Patience;
 
-/// A partition, and why it commits or does not.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ExplainedPartition {
-    /// Its stream.
-    pub stream: String,
-    /// Its number.
-    pub partition: PartitionId,
-    /// The server that answered.
-    pub answered_by: String,
-    /// Who leads it.
-    pub leader: Option<String>,
-    /// Which leadership that is.
-    pub leader_epoch: u64,
-    /// Which version of leader and in-sync replicas is agreed on.
-    pub partition_epoch: u64,
-    /// Whether it sleeps until the next publish.
-    pub paused: bool,
-    /// Whether it refuses publishes.
-    pub readonly: bool,
-    /// How many in-sync replicas a message under `ALL` needs.
-    pub in_sync_min: u32,
-    /// Its replicas, in order of preference.
-    pub replicas: Vec<ExplainedReplica>,
-    /// Its leader's log; `None` where no leader answered.
-    pub log: Option<ExplainedLog>,
-    /// What committing waits for, in words; nothing = everything is committed.
-    pub waits_for: Vec<String>,
-    /// How the files of it are at the server that answered.
-    pub storage: ReplicaStorage,
-    /// The end of what that server itself has; `None` where it keeps nothing of it, or cannot read that.
-    pub own_log_end: Option<Offset>,
-    /// Why the leader itself did not answer, where it should have.
-    pub leader_failure: Option<CallError>,
-}
-
-/// One replica of a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ExplainedReplica {
-    /// The broker.
-    pub id: String,
-    /// Whether it has everything committed, as agreed on.
-    pub in_sync: bool,
-    /// Whether it is in an in-sync set that was asked for and is not answered.
-    pub proposed: bool,
-    /// Whether it is out of sync, and known to have everything committed: it may lead.
-    pub eligible: bool,
-    /// Whether it keeps the partition only until those that are to stay have everything.
-    pub leaving: bool,
-    /// Whether the cluster does not hear of it.
-    pub fenced: bool,
-    /// The end of what it has: on stable storage, if its leader knows; else as its own server says.
-    pub durable_end: Option<Offset>,
-    /// How long it has not had everything its leader has.
-    pub lag: Option<Duration>,
-    /// How long its leader has heard nothing from it.
-    pub silent_for: Option<Duration>,
-    /// Whether its leader has a connection to it.
-    pub linked: Option<bool>,
-    /// Whether it said that what it has is damaged.
-    pub damaged: bool,
-    /// Whether it said that its disk is full.
-    pub full: bool,
-    /// How its files are, as its server says; `None` where that was not asked because it is in sync, or did not answer.
-    pub storage: Option<ReplicaStorage>,
-}
-
-/// The log of a partition's leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ExplainedLog {
-    /// The oldest offset that is kept.
-    pub log_start: Offset,
-    /// The end of what is committed.
-    pub high_watermark: Offset,
-    /// The end of what is written.
-    pub log_end: Offset,
-}
-
 impl Client {
-    /// Why a partition commits or does not, from its leader; where that one does not answer or there is none, what any other broker
-    /// knows.
+    /// Explains why a partition commits or does not. The answer comes from the partition's leader. When there is no
+    /// leader or it does not answer, any other broker says what it knows.
     ///
     /// # Errors
     /// When there is no such partition, or no broker answers.
@@ -104,7 +25,7 @@ impl Client {
         partition: PartitionId,
     ) -> Result<ExplainedPartition, ExplainError> {
         let mut tries = self.router().limits().tries(Patience::Brief);
-        // What is remembered may be of another leader, and asking is for people, who do not do it often.
+        // The cached leader may be out of date. One more request does no harm: people call this, and not often.
         self.router().refresh(stream).await.map_err(ExplainError::Call)?;
         loop {
             let leader = match self.router().read_address(stream, partition, Read::Leader).await {
@@ -129,7 +50,7 @@ impl Client {
         }
     }
 
-    /// What others than the leader know, which failed like this if there is one.
+    /// Asks the other brokers when there is no leader, or when the `leader` failed with this error.
     async fn explain_without_leader(
         &self,
         stream: &str,
@@ -148,15 +69,16 @@ impl Client {
             }
         }
         Err(match (leader, last) {
-            // A cluster of one, whose leader is everybody there is to ask.
+            // There is no other broker to ask: the leader is the whole cluster.
             (Some((_, error)), _) => ExplainError::Call(error),
             (None, Some(error)) => error,
             (None, None) => RouteError::NoLeader(PartitionName::new(stream, partition)).into(),
         })
     }
 
-    /// The same, and how the files are of the replicas that are out of sync: those of which more is to be said may not say it to
-    /// their leader. Where no leader says anything, all are asked: somebody may have to choose one of them.
+    /// Adds the state of the files of the replicas that are out of sync, asking their own servers: a replica in
+    /// trouble may be unable to report it to its leader. Without a leader's answer the client asks all replicas,
+    /// because an administrator may have to choose one of them as leader.
     async fn with_files_of_others(&self, told: ExplainedPartition, partition: PartitionId) -> ExplainedPartition {
         let ask = async |replica: &ExplainedReplica| {
             let is_asked = !replica.in_sync || told.log.is_none();
@@ -183,9 +105,9 @@ impl Client {
         let (stream, partition_number) = (stream.to_owned(), partition.to_wire());
         let name = PartitionName::new(&stream, partition);
         let request = wire::ExplainPartitionRequest { stream, partition: partition_number, agreed_only };
-        let call = self
-            .router()
-            .reach(address, request, |mut admin, request| async move { admin.explain_partition(request).await });
+        let call = self.router().call_at(address, request, |mut admin: AdminClient, request| async move {
+            admin.explain_partition(request).await
+        });
         let response = call.await.map_err(|error| match error.code {
             Code::NotFound => ExplainError::NotFound(name),
             _ => ExplainError::Call(error),

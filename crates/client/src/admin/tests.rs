@@ -1,5 +1,6 @@
-//! Whom questions about the cluster go to, and what answers mean.
+//! Tests which servers get the requests of administrators, and what their answers mean.
 
+use liftbridge_types::Offset;
 use tonic::Status;
 
 use super::*;
@@ -10,7 +11,7 @@ fn first() -> PartitionId {
     PartitionId::default()
 }
 
-/// What this broker says of a partition, if it is asked.
+/// Sets what this broker answers about a partition.
 fn says(broker: &MockBroker, waits_for: &str) {
     let told = wire::ExplainPartitionResponse {
         stream: "foo".to_owned(),
@@ -25,7 +26,7 @@ fn refuses(broker: &MockBroker, status: Status) {
     broker.script().admin.explanations.push_back(Err(status));
 }
 
-/// For each question about a partition, whether it was only about what is agreed on.
+/// For each request about a partition, whether it asked only for what the metadata log says.
 fn asked(broker: &MockBroker) -> Vec<bool> {
     broker.script().admin.explain_asked.iter().map(|request| request.agreed_only).collect()
 }
@@ -57,7 +58,7 @@ async fn a_page_of_the_status_is_asked_for_and_read() {
     assert_eq!(status.troubled.iter().map(|partition| partition.partition.get()).collect::<Vec<_>>(), [3]);
 }
 
-/// What these brokers say of the members: who they are and where.
+/// The description of this broker as a member of the cluster: its id and address.
 fn member(broker: &MockBroker) -> wire::ClusterMember {
     wire::ClusterMember {
         id: broker.id(),
@@ -90,7 +91,7 @@ async fn every_member_is_asked_how_its_own_files_are() {
         ..wire::StorageTroubles::default()
     };
     other.script().admin.status = says(&other, Some(troubles));
-    // Whichever is asked first is asked once or, if it is this one, twice.
+    // The first server that the client asks gets one request, or two if it is this one.
     away.script().refusals.extend([Status::unavailable("away"), Status::unavailable("away")]);
 
     let survey = client.survey_cluster(TroubledPage { skipped: 1, max: 2 }).await.unwrap();
@@ -132,9 +133,9 @@ async fn a_partition_is_explained_by_its_leader() {
     assert_eq!((asked(&broker), asked(&leader)), (vec![], vec![false]));
 }
 
-/// A replica that refuses what its leader has does not say so to it.
+/// A replica that refuses the records of its leader does not tell the leader why.
 #[tokio::test]
-async fn who_is_out_of_sync_says_how_its_files_are() {
+async fn a_replica_that_is_out_of_sync_says_how_its_files_are() {
     let broker = MockBroker::start().await;
     let other = broker.start_another().await;
     broker.has_stream("foo", 1);
@@ -177,7 +178,7 @@ async fn a_leader_that_has_changed_is_looked_for() {
 }
 
 #[tokio::test]
-async fn where_the_leader_does_not_answer_others_say_what_is_agreed_on() {
+async fn when_the_leader_does_not_answer_another_broker_says_what_is_agreed_on() {
     let broker = MockBroker::start().await;
     let leader = broker.start_another().await;
     broker.has_stream_led_by("foo", 1, &leader);
@@ -189,18 +190,18 @@ async fn where_the_leader_does_not_answer_others_say_what_is_agreed_on() {
 }
 
 #[tokio::test]
-async fn a_partition_nobody_leads_is_explained_by_anybody() {
+async fn a_partition_without_a_leader_is_explained_by_any_broker() {
     let broker = MockBroker::start().await;
     broker.has_stream("foo", 1);
     broker.edit_partition("foo", 0, |partition| partition.leader = String::new());
-    says(&broker, "nobody leads it");
+    says(&broker, "no server leads it");
     let told = broker.client().await.explain_partition("foo", first()).await.unwrap();
-    assert_eq!((told.waits_for, told.leader_failure), (vec!["nobody leads it".to_owned()], None));
+    assert_eq!((told.waits_for, told.leader_failure), (vec!["no server leads it".to_owned()], None));
     assert_eq!(asked(&broker), [true]);
 }
 
 #[tokio::test]
-async fn partitions_nobody_knows_are_not_explained() {
+async fn unknown_partitions_are_not_explained() {
     let broker = MockBroker::start().await;
     broker.has_stream("foo", 1);
     let client = broker.client().await;
@@ -211,7 +212,7 @@ async fn partitions_nobody_knows_are_not_explained() {
 }
 
 #[tokio::test]
-async fn a_leader_is_chosen_through_any_broker_and_a_refusal_says_who_else_there_is() {
+async fn a_leader_is_chosen_through_any_broker_and_a_refusal_names_the_other_candidates() {
     let broker = MockBroker::start().await;
     let client = broker.client().await;
     client.prefer_leader("foo", first(), "b").await.unwrap();

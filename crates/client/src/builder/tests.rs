@@ -1,4 +1,4 @@
-//! TLS, with certificates made for the test.
+//! Tests TLS with certificates that each test creates.
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tonic::transport::{Certificate, Identity, ServerTlsConfig};
@@ -6,7 +6,7 @@ use tonic::transport::{Certificate, Identity, ServerTlsConfig};
 use super::*;
 use crate::testing::MockBroker;
 
-/// An authority, and the certificate and key it vouches for.
+/// The certificate of an authority, and a certificate from it with its key.
 fn certificates(name: &str) -> (String, String, String) {
     let mut authority = CertificateParams::new(Vec::new()).unwrap();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -1,4 +1,4 @@
-//! Where a broker is reached. Owns what may be missing in an address; never opens one.
+//! The address of a broker, and the defaults for the parts that are missing in it.
 
 use std::fmt;
 
@@ -6,9 +6,9 @@ use liftbridge_types::{HostPort, WrittenAddress, is_wildcard};
 
 use crate::error::ConnectError;
 
-/// The port of an address that names none.
+/// The port of an address without a port.
 const PORT_DEFAULT: u16 = 9292;
-/// The host of an address that names none.
+/// The host of an address without a host.
 const HOST_DEFAULT: &str = "localhost";
 
 /// A host and a port.
@@ -20,7 +20,7 @@ impl Address {
         Self(HostPort::new(host, port))
     }
 
-    /// Reads an address of which the host or the port may be missing.
+    /// Reads an address. The host or the port may be missing.
     pub(crate) fn parse(text: &str) -> Result<Self, ConnectError> {
         let invalid = || ConnectError::InvalidAddress { address: text.to_owned() };
         let WrittenAddress { host, port } = WrittenAddress::parse(text).map_err(|_| invalid())?;
@@ -28,7 +28,7 @@ impl Address {
         Ok(Self::new(host.as_deref().unwrap_or(HOST_DEFAULT), port.unwrap_or(PORT_DEFAULT)))
     }
 
-    /// This address, with `fallback`'s host where a broker advertised none that can be dialled.
+    /// This address, or `fallback`'s host with this port, if the broker advertised a host that cannot be dialled.
     pub(crate) fn or_host_of(self, fallback: &Self) -> Self {
         if is_wildcard(&self.0.host) { Self::new(&fallback.0.host, self.0.port) } else { self }
     }

@@ -1,33 +1,61 @@
-//! One connection per broker, made when first used and made again when it breaks. Owns the transport's settings; never knows
-//! which broker should be asked.
+//! One connection per broker, with the settings of the transport. A connection is made at its first use and made
+//! again when it breaks.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use liftbridge_proto::api::api_client;
-use liftbridge_proto::v1::admin_client;
+use liftbridge_proto::v1::{admin_client, batches_client};
 use parking_lot::Mutex;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::builder::{Limits, TlsOptions};
-use crate::cluster::Address;
 use crate::cluster::connector::Connector;
+use crate::cluster::{Address, TlsOptions};
 use crate::error::ConnectError;
+use crate::limits::Limits;
 
 /// The generated client over a shared connection.
 pub(crate) type ApiClient = api_client::ApiClient<Channel>;
-/// The same for the service of administrators.
+/// The same for the service for administrators.
 pub(crate) type AdminClient = admin_client::AdminClient<Channel>;
+/// The same for the service that takes and gives whole batches.
+pub(crate) type BatchesClient = batches_client::BatchesClient<Channel>;
 
-/// Connections kept for brokers that are not asked for any more, before they are dropped all at once.
+/// A service that brokers offer.
+pub(crate) trait Service {
+    /// The generated client of the service over a connection. It accepts answers of at most this many bytes.
+    fn over(channel: Channel, message_bytes_max: usize) -> Self;
+}
+
+impl Service for ApiClient {
+    fn over(channel: Channel, message_bytes_max: usize) -> Self {
+        Self::new(channel).max_decoding_message_size(message_bytes_max)
+    }
+}
+
+impl Service for AdminClient {
+    fn over(channel: Channel, message_bytes_max: usize) -> Self {
+        Self::new(channel).max_decoding_message_size(message_bytes_max)
+    }
+}
+
+impl Service for BatchesClient {
+    fn over(channel: Channel, message_bytes_max: usize) -> Self {
+        Self::new(channel).max_decoding_message_size(message_bytes_max)
+    }
+}
+
+/// How many connections are kept, also to brokers that are not in use any more. At this number the client drops all
+/// of them.
 const CONNECTIONS_MAX: usize = 1024;
-/// How much one subscription may have on its way to a slow reader, in bytes.
+/// How many bytes of one subscription may be on their way to a slow reader.
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
-/// The same for a whole connection. Much more than one stream's share, so that a slow reader does not hold up acks.
+/// The same for a whole connection. It is much more than the share of one stream, so that a slow reader does not
+/// delay acks.
 const CONNECTION_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
-/// How often an idle connection is probed. By TCP and not by HTTP/2 pings: Go servers close connections that ping more
-/// often than every five minutes.
+/// How often an idle connection is probed. TCP does this, because Go servers close connections that send HTTP/2 pings
+/// more often than every five minutes.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 
 /// The connections of one client.
@@ -52,23 +80,12 @@ impl Connections {
         })
     }
 
-    /// The client for the broker at `address`.
-    pub(crate) fn to(&self, address: &Address) -> Result<ApiClient, ConnectError> {
-        Ok(self.api(self.channel(address)?))
+    /// The client for a service of the broker at `address`. It connects at the first call, which may fail then.
+    pub(crate) fn to<S: Service>(&self, address: &Address) -> Result<S, ConnectError> {
+        Ok(S::over(self.channel(address)?, self.message_bytes_max))
     }
 
-    /// The API over a connection.
-    pub(crate) fn api(&self, channel: Channel) -> ApiClient {
-        ApiClient::new(channel).max_decoding_message_size(self.message_bytes_max)
-    }
-
-    /// The administrators' service over a connection.
-    pub(crate) fn admin(&self, channel: Channel) -> AdminClient {
-        AdminClient::new(channel).max_decoding_message_size(self.message_bytes_max)
-    }
-
-    /// The connection to the broker at `address`. Connecting happens with the first call and may fail then.
-    pub(crate) fn channel(&self, address: &Address) -> Result<Channel, ConnectError> {
+    fn channel(&self, address: &Address) -> Result<Channel, ConnectError> {
         let mut channels = self.channels.lock();
         let channel = match channels.get(address) {
             Some(channel) => channel.clone(),
@@ -91,7 +108,7 @@ impl Connections {
             .connect_timeout(self.connect_timeout)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        // Requests name the scheme that is used; for the connection itself `https` would ask tonic for TLS of its own.
+        // `https` as the connection's own scheme would make tonic add its own TLS. So only the requests name it.
         Ok(if self.is_encrypted { endpoint.origin(uri("https")?) } else { endpoint })
     }
 }

@@ -1,6 +1,6 @@
-//! Opening a connection to a broker: TCP, and TLS where it is wanted.
+//! Opens a connection to a broker: TCP, and TLS if it is configured.
 //!
-//! Owns that both ends agree on TLS, or that the error says so. It never knows what is asked over the connection.
+//! When only one of the two ends uses TLS, the error says so.
 
 use std::io;
 use std::pin::Pin;
@@ -21,18 +21,19 @@ use tokio_rustls::client::TlsStream;
 use tonic::codegen::http::Uri;
 use tower::{BoxError, Service};
 
-/// What is spoken over the connections, as TLS calls it.
+/// The name of HTTP/2 in the TLS handshake.
 pub(crate) const PROTOCOL: &[u8] = b"h2";
-/// How long the server's first words are waited for after a handshake. Most servers speak first.
+/// How long to wait for the server's first bytes after a handshake. Most servers send first.
 const FIRST_WORDS_TIME_MAX: Duration = Duration::from_millis(250);
-/// How a record begins by which a TLS server refuses what is no handshake: its kind, an alert, and the major version.
+/// The first bytes of the record with which a TLS server refuses a connection without TLS: the type "alert" and the
+/// major version.
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 
-/// How connections are encrypted.
+/// The TLS settings of all connections.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientTls {
     pub(crate) config: Arc<ClientConfig>,
-    /// The name that servers prove; `None` = the host they are reached at.
+    /// The name that the certificates of servers must have; `None` = the host that the client connects to.
     pub(crate) server_name: Option<ServerName<'static>>,
 }
 
@@ -55,8 +56,8 @@ impl ClientTls {
         if stream.get_ref().1.alpn_protocol() != Some(PROTOCOL) {
             return Err(io::Error::other("the server speaks TLS, but not HTTP/2: is this the port of its API?"));
         }
-        // In TLS 1.3 a server refuses a client's certificate, or the lack of one, only after the client's part of the handshake. What it
-        // says is left in the stream.
+        // In TLS 1.3, a server checks the client's certificate only after the client has finished the handshake. Wait
+        // for the refusal that may follow. `fill_buf` leaves other bytes in the stream.
         if let Ok(Err(error)) = tokio::time::timeout(FIRST_WORDS_TIME_MAX, stream.fill_buf()).await {
             return Err(failed(error));
         }
@@ -72,7 +73,7 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    /// Connections that are encrypted like this, or not at all.
+    /// Encrypts connections with `tls`, if there is any.
     pub(crate) fn new(tls: Option<ClientTls>, connect_timeout: Duration, keepalive: Duration) -> Self {
         let mut tcp = HttpConnector::new();
         tcp.set_nodelay(true);
@@ -110,7 +111,7 @@ impl Service<Uri> for Connector {
 pub(crate) enum BrokerStream {
     Plain {
         tcp: TcpStream,
-        /// Whether the server has said anything, which then was no TLS.
+        /// Whether the server has sent anything. If so, its first bytes were no TLS alert.
         has_spoken: bool,
     },
     Encrypted(Box<TlsStream<TcpStream>>),

@@ -1,4 +1,4 @@
-//! What the client remembers of the cluster between calls. Owns nothing that a broker could not tell again; never asks one.
+//! What the client remembers of the cluster between calls. A broker can tell all of it again.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -9,12 +9,12 @@ use parking_lot::RwLock;
 use crate::cluster::{Address, BrokerInfo, ClusterMetadata, PartitionInfo, StreamInfo};
 use crate::error::{PartitionName, RouteError};
 
-/// Streams remembered before all are forgotten; a client that uses more asks more often.
+/// How many streams are remembered. At this number the client forgets all of them and has to ask again.
 const STREAMS_MAX: usize = 10_000;
-/// Brokers remembered that are not listed any more.
+/// How many brokers are remembered that the cluster does not list any more.
 const FORMER_BROKERS_MAX: usize = 100;
 
-/// Brokers, and the streams this client has used.
+/// The brokers, and the streams that this client has used.
 #[derive(Debug)]
 pub(crate) struct MetadataCache {
     seeds: Vec<Address>,
@@ -23,10 +23,10 @@ pub(crate) struct MetadataCache {
 
 #[derive(Debug, Default)]
 struct Known {
-    /// Ordered, so that a position among the addresses keeps its meaning.
+    /// Ordered, so that a position in the list of addresses keeps its meaning.
     brokers: BTreeMap<String, Address>,
-    /// Brokers that were listed before. A broker lists only those that it can reach itself. When it is cut off from the others, this
-    /// client may still reach them.
+    /// Brokers that the cluster listed earlier. A broker lists only the brokers that it can reach itself. When it is
+    /// cut off from the others, this client may still reach them.
     former_brokers: BTreeMap<String, Address>,
     streams: HashMap<String, Arc<StreamInfo>>,
 }
@@ -51,12 +51,12 @@ impl MetadataCache {
         Self { seeds, known: RwLock::default() }
     }
 
-    /// Takes over an answer to a question about `asked`; those of them that are not in it do not exist. `source` is who
-    /// answered.
+    /// Stores the answer to a question about the streams `asked`. Streams that are missing in the answer do not
+    /// exist. `source` is the broker that answered.
     pub(crate) fn update(&self, metadata: &ClusterMetadata, asked: &[String], source: &Address) {
         let address = |broker: &BrokerInfo| Address::new(&broker.host, broker.port).or_host_of(source);
         let mut known = self.known.write();
-        // An answer without brokers would cut the client off from the cluster for good.
+        // Keep the known brokers if the answer has none. Otherwise the client could not reach the cluster any more.
         if !metadata.brokers.is_empty() {
             known.list_brokers(metadata.brokers.iter().map(|broker| (broker.id.clone(), address(broker))).collect());
         }
@@ -71,22 +71,23 @@ impl MetadataCache {
         }
     }
 
-    /// Forgets who leads what, because a broker does not answer any more.
+    /// Forgets the leaders of all partitions, because a broker does not answer any more.
     pub(crate) fn forget_streams(&self) {
         self.known.write().streams.clear();
     }
 
-    /// Forgets who leads a stream's partitions, because one of them does not.
+    /// Forgets the leaders of a stream's partitions, because one of them is out of date.
     pub(crate) fn forget_stream(&self, name: &str) {
         self.known.write().streams.remove(name);
     }
 
-    /// What is remembered of a stream.
+    /// What the client remembers of a stream; `None` when it remembers nothing.
     pub(crate) fn stream(&self, name: &str) -> Option<Arc<StreamInfo>> {
         self.known.read().streams.get(name).cloned()
     }
 
-    /// Every address that may answer: the brokers', then those the client was started with, then those of former brokers.
+    /// Every address that may answer: first the current brokers, then the addresses that the client was started with,
+    /// then the former brokers.
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let known = self.known.read();
         let mut addresses: Vec<Address> = known.brokers.values().cloned().collect();
@@ -98,22 +99,22 @@ impl MetadataCache {
         addresses
     }
 
-    /// Those the client was started with.
+    /// The addresses that the client was started with.
     pub(crate) fn seeds(&self) -> &[Address] {
         &self.seeds
     }
 
-    /// Where a broker is reached.
+    /// The address of a broker.
     pub(crate) fn broker(&self, id: &str) -> Option<Address> {
         self.known.read().broker(id).cloned()
     }
 
-    /// Where the leader of a partition is reached.
+    /// The address of a partition's leader.
     pub(crate) fn leader(&self, stream: &str, partition: PartitionId) -> Result<Address, RouteError> {
         self.address_of(stream, partition, |info| info.leader.as_slice())
     }
 
-    /// Where any in-sync replica of a partition is reached.
+    /// The address of one in-sync replica of a partition.
     pub(crate) fn in_sync_replica(&self, stream: &str, partition: PartitionId) -> Result<Address, RouteError> {
         self.address_of(stream, partition, |info| &info.isr)
     }

@@ -1,4 +1,4 @@
-//! Which broker a call goes to, and where it goes when that one does not answer. Owns the retries; never knows what a call does.
+//! Chooses the broker for each call, and another one when it does not answer. The retries are here, too.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -8,22 +8,24 @@ use std::time::Duration;
 use liftbridge_proto::{METADATA, METADATA_COMPLETE, api as wire};
 use liftbridge_types::PartitionId;
 use tonic::metadata::MetadataValue;
-use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use tracing::debug;
 
-use crate::builder::Limits;
-use crate::cluster::{Address, AdminClient, ApiClient, ClusterMetadata, Connections, MetadataCache, StreamInfo};
+use crate::cluster::{Address, ApiClient, ClusterMetadata, Connections, MetadataCache, Service, StreamInfo};
 use crate::convert;
-use crate::cursors::CURSORS;
 use crate::error::{CallError, ConnectError, RouteError};
+use crate::limits::Limits;
 use crate::retry::Patience;
 
-/// How long a call may take before its broker is asked whether it is there at all, and how long that may take.
+/// The stream that the client asks about when it only wants to know whether a broker responds. A request without a
+/// stream name returns all streams, and a cluster may have tens of thousands.
+const PROBE_STREAM: &str = "__cursors";
+/// After this time without an answer to a call, the client checks whether the broker responds at all. `SIGN_PATIENCE`
+/// is the time that this check may take.
 const CALL_PATIENCE: Duration = Duration::from_millis(500);
 const SIGN_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Who may answer a read of a partition.
+/// Which replica may answer a read of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Read {
     /// Only its leader.
@@ -38,7 +40,7 @@ pub(crate) struct Router {
     connections: Connections,
     cache: MetadataCache,
     limits: Limits,
-    /// Position, among the addresses, of the broker that answered last.
+    /// The position in the list of addresses of the broker that answered last.
     preferred: AtomicUsize,
 }
 
@@ -55,138 +57,92 @@ impl Router {
         &self.cache
     }
 
-    /// The client for the broker at `address`.
+    /// The API client for the broker at `address`.
     pub(crate) fn client(&self, address: &Address) -> Result<ApiClient, CallError> {
+        self.service(address)
+    }
+
+    /// The client for a service of the broker at `address`.
+    pub(crate) fn service<S: Service>(&self, address: &Address) -> Result<S, CallError> {
         self.connections.to(address).map_err(|error| unusable(address, &error))
     }
 
-    /// One call of the API to one broker, within the request timeout.
-    pub(crate) async fn call_at<Q, R, F>(
+    /// Makes one call to one broker, within the request timeout.
+    pub(crate) async fn call_at<S, Q, R, F>(
         &self,
         address: &Address,
         request: Q,
-        call: impl FnOnce(ApiClient, Request<Q>) -> F,
+        call: impl FnOnce(S, Request<Q>) -> F,
     ) -> Result<R, CallError>
     where
+        S: Service,
         F: Future<Output = Result<Response<R>, Status>>,
     {
         self.call_within(self.limits.request_timeout, address, request, call).await
     }
 
-    /// The same within this time.
-    pub(crate) async fn call_within<Q, R, F>(
+    /// Makes one call to one broker, within this time.
+    pub(crate) async fn call_within<S, Q, R, F>(
         &self,
         time: Duration,
         address: &Address,
         request: Q,
-        call: impl FnOnce(ApiClient, Request<Q>) -> F,
+        call: impl FnOnce(S, Request<Q>) -> F,
     ) -> Result<R, CallError>
     where
+        S: Service,
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        let call = |channel, request| call(self.connections.api(channel), request);
         self.unless_frozen(address, self.ask(time, address, request, call)).await
     }
 
-    /// One call of the administrators' service to one broker, within the request timeout.
-    pub(crate) async fn reach<Q, R, F>(
-        &self,
-        address: &Address,
-        request: Q,
-        call: impl FnOnce(AdminClient, Request<Q>) -> F,
-    ) -> Result<R, CallError>
-    where
-        F: Future<Output = Result<Response<R>, Status>>,
-    {
-        self.reach_within(self.limits.request_timeout, address, request, call).await
-    }
-
-    /// The same within this time.
-    pub(crate) async fn reach_within<Q, R, F>(
+    async fn ask<S, Q, R, F>(
         &self,
         time: Duration,
         address: &Address,
         request: Q,
-        call: impl FnOnce(AdminClient, Request<Q>) -> F,
+        call: impl FnOnce(S, Request<Q>) -> F,
     ) -> Result<R, CallError>
     where
+        S: Service,
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        let call = |channel, request| call(self.connections.admin(channel), request);
-        self.unless_frozen(address, self.ask(time, address, request, call)).await
-    }
-
-    async fn ask<Q, R, F>(
-        &self,
-        time: Duration,
-        address: &Address,
-        request: Q,
-        call: impl FnOnce(Channel, Request<Q>) -> F,
-    ) -> Result<R, CallError>
-    where
-        F: Future<Output = Result<Response<R>, Status>>,
-    {
-        let channel = self.connections.channel(address).map_err(|error| unusable(address, &error))?;
+        let service = self.connections.to(address).map_err(|error| unusable(address, &error))?;
         let mut request = Request::new(request);
         request.set_timeout(time);
-        // Only the calls about metadata look at it.
+        // Only calls about metadata read this header.
         request.metadata_mut().insert(METADATA, MetadataValue::from_static(METADATA_COMPLETE));
-        match tokio::time::timeout(time, call(channel, request)).await {
+        match tokio::time::timeout(time, call(service, request)).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(CallError::from_status(&address.to_string(), &status)),
             Err(_) => Err(CallError::timed_out(&address.to_string(), "no answer in time")),
         }
     }
 
-    /// A call of the API that any broker can answer, tried at one after the other while they are unavailable.
-    pub(crate) async fn call_any<Q, R, F>(
+    /// Makes a call that any broker can answer. While brokers are unavailable, it tries one after the other.
+    pub(crate) async fn call_any<S, Q, R, F>(
         &self,
         request: Q,
-        call: impl Fn(ApiClient, Request<Q>) -> F,
+        call: impl Fn(S, Request<Q>) -> F,
     ) -> Result<(R, Address), CallError>
     where
+        S: Service,
         Q: Clone,
         F: Future<Output = Result<Response<R>, Status>>,
     {
         self.call_any_unless_silent(request, call, std::convert::identity).await
     }
 
-    /// The same for a call that must not always be made twice. `silent` turns the error of a broker that was given the call, and answers
-    /// nothing any more, into one that says whether another broker is tried.
-    pub(crate) async fn call_any_unless_silent<Q, R, F>(
+    /// The same for a call that may not be safe to repeat. `silent` receives the error when a broker got the call and
+    /// stopped responding. The error that it returns decides whether another broker is tried.
+    pub(crate) async fn call_any_unless_silent<S, Q, R, F>(
         &self,
         request: Q,
-        call: impl Fn(ApiClient, Request<Q>) -> F,
+        call: impl Fn(S, Request<Q>) -> F,
         silent: impl Fn(CallError) -> CallError,
     ) -> Result<(R, Address), CallError>
     where
-        Q: Clone,
-        F: Future<Output = Result<Response<R>, Status>>,
-    {
-        self.ask_any(request, |channel, request| call(self.connections.api(channel), request), silent).await
-    }
-
-    /// The same for a call of the administrators' service.
-    pub(crate) async fn reach_any<Q, R, F>(
-        &self,
-        request: Q,
-        call: impl Fn(AdminClient, Request<Q>) -> F,
-    ) -> Result<(R, Address), CallError>
-    where
-        Q: Clone,
-        F: Future<Output = Result<Response<R>, Status>>,
-    {
-        let call = |channel, request| call(self.connections.admin(channel), request);
-        self.ask_any(request, call, std::convert::identity).await
-    }
-
-    async fn ask_any<Q, R, F>(
-        &self,
-        request: Q,
-        call: impl Fn(Channel, Request<Q>) -> F,
-        silent: impl Fn(CallError) -> CallError,
-    ) -> Result<(R, Address), CallError>
-    where
+        S: Service,
         Q: Clone,
         F: Future<Output = Result<Response<R>, Status>>,
     {
@@ -213,18 +169,19 @@ impl Router {
                 }
                 Err(error) => {
                     if error.code == Code::DeadlineExceeded {
-                        // Whatever is asked next is asked elsewhere.
+                        // Start the next call at another broker.
                         self.preferred.store(position + 1, Ordering::Relaxed);
                     }
-                    // That the last one could not be reached says less than what another one has said.
+                    // The refusal of an earlier broker explains more than a failure to reach the last one.
                     return Err(said.filter(|_| error.never_sent).unwrap_or(error));
                 }
             }
         }
     }
 
-    /// The answer of the broker at `address`, unless it answers nothing at all though there are others to ask: it is frozen, or its
-    /// machine is gone, and the connection does not show that.
+    /// Waits for the answer of the broker at `address`. Gives up early if the broker does not respond to any call and
+    /// there are other brokers to ask. Such a broker hangs or its machine is gone, and the connection does not show
+    /// it.
     pub(crate) async fn unless_frozen<T>(
         &self,
         address: &Address,
@@ -252,23 +209,24 @@ impl Router {
     }
 
     async fn ask_for_sign(&self, address: &Address, time: Duration) -> Result<(), CallError> {
-        let request = wire::FetchMetadataRequest { streams: vec![CURSORS.to_owned()], groups: Vec::new() };
-        let call = |channel, request| async move { self.connections.api(channel).fetch_metadata(request).await };
+        let request = wire::FetchMetadataRequest { streams: vec![PROBE_STREAM.to_owned()], groups: Vec::new() };
+        let call = |mut client: ApiClient, request| async move { client.fetch_metadata(request).await };
         self.ask(time, address, request, call).await.map(|_| ())
     }
 
-    /// Whether the broker at `address` is there. It has more time after each one of so many `failures`: for the first connection to a
-    /// broker that is far away, a second may not be enough.
+    /// Checks whether the broker at `address` responds. Each of the earlier `failures` gives it more time: a second
+    /// may not be enough for the first connection to a broker that is far away.
     pub(crate) async fn sign_of_life(&self, address: &Address, failures: u32) -> Result<(), CallError> {
         let time = SIGN_PATIENCE.saturating_mul(failures.saturating_add(1)).min(self.limits.connect_timeout);
         match self.ask_for_sign(address, time).await {
             Err(error) if error.retryable() => Err(error),
-            // Whatever it says, it is there.
+            // Any answer, also a refusal, shows that the broker is up.
             Ok(()) | Err(_) => Ok(()),
         }
     }
 
-    /// A call of the API that only a partition's leader answers, tried again while leadership moves or brokers are away.
+    /// Makes an API call that only the partition's leader answers. Repeats it while the leadership moves or brokers
+    /// are unavailable.
     pub(crate) async fn call_leader<Q, R, F>(
         &self,
         (stream, partition): (&str, PartitionId),
@@ -282,7 +240,8 @@ impl Router {
     {
         let mut tries = self.limits.tries(patience);
         loop {
-            // While none is known, any broker says that it does not lead, or does by now.
+            // Without a known leader, ask any broker. It refuses if it does not lead the partition, but it may have
+            // become the leader.
             let leader = self.read_address(stream, partition, Read::Leader).await;
             let address = leader.unwrap_or_else(|_| self.any_address(tries.number()).0);
             let error = match self.call_within(tries.time_left(), &address, request.clone(), &call).await {
@@ -292,7 +251,8 @@ impl Router {
             if !(error.retryable() || error.is_elsewhere()) {
                 return Err(error);
             }
-            // First, so that neither a caller that is cancelled during the pause nor the next call begins with the same mistake.
+            // Do this before the pause. A caller may cancel the call during the pause, and the next call must not
+            // start with the same broker.
             self.turn_away_from(&address);
             if !tries.go_on() {
                 return Err(error);
@@ -309,8 +269,9 @@ impl Router {
         (addresses[position].clone(), position)
     }
 
-    /// The broker at `address` does not answer, or does not lead what it was said to lead: what is known of leaders is out of
-    /// date, and another broker is asked first. This one may be cut off from the others and not know it.
+    /// Called when the broker at `address` does not answer, or does not lead a partition that it was expected to
+    /// lead. The client forgets the known leaders and asks another broker first, because this one may be cut off from
+    /// the cluster without knowing it.
     pub(crate) fn turn_away_from(&self, address: &Address) {
         self.cache.forget_streams();
         let addresses = self.cache.addresses();
@@ -320,29 +281,32 @@ impl Router {
         }
     }
 
-    /// Whether the broker at `address` answers; what it says is remembered.
-    pub(crate) async fn probe(&self, address: &Address, stream: &str) -> Result<(), CallError> {
-        let asked = vec![stream.to_owned()];
+    /// Checks whether the broker at `address` answers, and remembers what it says.
+    pub(crate) async fn probe(&self, address: &Address) -> Result<(), CallError> {
+        let asked = vec![PROBE_STREAM.to_owned()];
         let request = wire::FetchMetadataRequest { streams: asked.clone(), groups: Vec::new() };
-        let response = self
-            .call_at(address, request, |mut client, request| async move { client.fetch_metadata(request).await })
+        let response =
+            self.call_at(address, request, |mut client: ApiClient, request| async move {
+                client.fetch_metadata(request).await
+            })
             .await?;
         self.cache.update(&convert::cluster_metadata(response), &asked, address);
         Ok(())
     }
 
-    /// Asks for `streams` (none listed: all) and remembers the answer.
+    /// Asks for `streams` (an empty list means all) and remembers the answer.
     pub(crate) async fn fetch_metadata(&self, streams: Vec<String>) -> Result<ClusterMetadata, CallError> {
         let request = wire::FetchMetadataRequest { streams: streams.clone(), groups: Vec::new() };
-        let (response, source) =
-            self.call_any(request, |mut client, request| async move { client.fetch_metadata(request).await }).await?;
+        let (response, source) = self
+            .call_any(request, |mut client: ApiClient, request| async move { client.fetch_metadata(request).await })
+            .await?;
         let metadata = convert::cluster_metadata(response);
         self.cache.update(&metadata, &streams, &source);
         Ok(metadata)
     }
 
-    /// Who coordinates a consumer group, and its epoch; `None` when there is no such group. `asked` is what is asked about besides:
-    /// naming no stream would mean all of them.
+    /// The coordinator of a consumer group and its epoch; `None` when there is no such group. The request also names
+    /// the stream `asked`, because a request without a stream name returns all streams.
     pub(crate) async fn fetch_group(
         &self,
         group: &str,
@@ -350,8 +314,9 @@ impl Router {
     ) -> Result<Option<wire::ConsumerGroupMetadata>, CallError> {
         let asked = vec![asked.to_owned()];
         let request = wire::FetchMetadataRequest { streams: asked.clone(), groups: vec![group.to_owned()] };
-        let (mut response, source) =
-            self.call_any(request, |mut client, request| async move { client.fetch_metadata(request).await }).await?;
+        let (mut response, source) = self
+            .call_any(request, |mut client: ApiClient, request| async move { client.fetch_metadata(request).await })
+            .await?;
         let told = response.group_metadata.pop();
         self.cache.update(&convert::cluster_metadata(response), &asked, &source);
         Ok(told.filter(|told| told.error() == wire::consumer_group_metadata::Error::Ok))
@@ -362,7 +327,7 @@ impl Router {
         self.fetch_metadata(vec![stream.to_owned()]).await.map(|_| ())
     }
 
-    /// What is known of a stream, asking when nothing is; `None` when it does not exist.
+    /// A stream as the client remembers it, or else as a broker describes it; `None` when it does not exist.
     pub(crate) async fn stream(&self, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
         if let Some(stream) = self.cache.stream(name) {
             return Ok(Some(stream));
@@ -371,7 +336,7 @@ impl Router {
         Ok(self.cache.stream(name))
     }
 
-    /// Who reads of a partition go to.
+    /// The broker that answers reads of a partition.
     pub(crate) async fn read_address(
         &self,
         stream: &str,
@@ -385,13 +350,19 @@ impl Router {
         }
     }
 
-    /// Who publishes to a partition go to: its leader or, while none is known, any broker, which passes them on.
+    /// The broker that takes messages for a partition: its leader or, while none is known, any broker, which forwards
+    /// them.
     pub(crate) async fn publish_address(&self, stream: &str, partition: PartitionId) -> Result<Address, CallError> {
         self.stream(stream).await?;
-        Ok(self.cache.leader(stream, partition).unwrap_or_else(|_| self.any_address(0).0))
+        if let Ok(leader) = self.cache.leader(stream, partition) {
+            return Ok(leader);
+        }
+        // Forget the stream, so that the next message asks again. There may be a leader by then.
+        self.cache.forget_stream(stream);
+        Ok(self.any_address(0).0)
     }
 
-    /// The same after the broker at `left` has said that it stops, which not every broker may have heard yet.
+    /// The same after the broker at `left` has announced that it stops. Other brokers may not know that yet.
     pub(crate) async fn publish_address_after(
         &self,
         left: &Address,
@@ -407,8 +378,8 @@ impl Router {
     }
 }
 
-/// Whether another broker, or the same a little later, may do what this one could not. A deadline is not: it was waited for
-/// in full, and what was asked may have been done.
+/// Whether another broker, or the same one a little later, may succeed with this call. After a missed deadline the
+/// answer is no: the full time was spent, and the broker may have carried out the call.
 fn worth_another_broker(error: &CallError) -> bool {
     error.retryable() && error.code != Code::DeadlineExceeded
 }

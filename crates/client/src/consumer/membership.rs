@@ -1,5 +1,5 @@
-//! Being a member of a group: joining, giving signs of life, hearing what to read, leaving. Owns whom the coordinator is taken to be,
-//! and what is done when it does not answer; never what is read.
+//! Membership in a consumer group: joining, heartbeats, fetching the assignment, and leaving. This module also finds
+//! the group's coordinator again when it does not answer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,40 +10,43 @@ use liftbridge_types::PartitionId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Code;
+use tracing::{debug, info, warn};
 
 use super::options::ConsumerOptions;
 use super::readers::PartitionKey;
 use crate::client::Client;
+use crate::cluster::ApiClient;
 use crate::cursors::CURSORS;
 use crate::error::CallError;
 use crate::retry::Patience;
 
-/// Signs of life in one timeout of the coordinator's, rounded up.
+/// Heartbeats within the time after which the coordinator gives up a silent member.
 const PER_TIMEOUT: u32 = 3;
-/// The first and the longest pause before a coordinator that had nothing to say is asked again; it doubles.
+/// The first and the longest pause before the member asks again after a failed request. Each pause is twice as long
+/// as the one before.
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// What a member reads.
+/// The partitions that a member is to read.
 #[derive(Debug, Default)]
 pub(super) struct Assigned {
-    /// Another one each time the coordinator has answered.
+    /// Grows with every change and with every answer of the coordinator.
     pub(super) number: u64,
     /// The group's epoch.
     pub(super) epoch: u64,
-    /// The epoch of the group since which this consumer has been a member without a break.
+    /// The epoch of the group at which this consumer joined. It has been a member without a break since then.
     pub(super) joined: u64,
     pub(super) partitions: BTreeSet<PartitionKey>,
 }
 
 impl Assigned {
-    /// Nothing, as whoever has just joined knows it.
+    /// No partitions: the state of a consumer that has just joined.
     pub(super) fn begun(joined: &Joined) -> Self {
         Self { number: 0, epoch: joined.epoch, joined: joined.since, partitions: BTreeSet::new() }
     }
 }
 
-/// Who a member is. Cheap to clone.
+/// The identity of a member. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Membership {
     client: Client,
@@ -57,12 +60,12 @@ struct Member {
     streams: Vec<String>,
 }
 
-/// What a member knows of its coordinator.
+/// What a member knows of its group and coordinator.
 #[derive(Clone, Debug)]
 pub(super) struct Joined {
     coordinator: String,
     epoch: u64,
-    /// The epoch it joined at.
+    /// The epoch of the group at which it joined.
     since: u64,
     interval: Duration,
     coordinator_timeout: Duration,
@@ -81,14 +84,14 @@ impl Membership {
         let mut tries = client.router().limits().tries(Patience::Full);
         loop {
             match membership.ask_to_join(true).await {
-                // Whether it has joined is not known, and does not matter: it would take its own place.
+                // The consumer may have joined already. Joining again is safe, because it then replaces itself.
                 Err(error) if error.code == Code::Internal && tries.go_on() => tries.pause().await,
                 joined => return joined.map(|joined| (membership, joined)),
             }
         }
     }
 
-    /// That of somebody who has asked nobody.
+    /// A membership that no server knows of.
     #[cfg(test)]
     pub(super) fn unheard_of(client: &Client) -> Self {
         let member = Member { group: "g".to_owned(), consumer: "c".to_owned(), streams: Vec::new() };
@@ -103,29 +106,28 @@ impl Membership {
         &self.member.group
     }
 
-    /// As whom partitions are read.
+    /// The identity with which the consumer reads partitions.
     pub(super) fn reader(&self, epoch: u64) -> wire::Consumer {
         let Member { group, consumer, .. } = &*self.member;
         wire::Consumer { group_id: group.clone(), group_epoch: epoch, consumer_id: consumer.clone() }
     }
 
-    /// Ends the stay in the group that began with the epoch `joined_at`.
+    /// Leaves the group. `joined_at` is the epoch at which this consumer joined.
     pub(super) async fn leave(&self, joined_at: u64) -> Result<(), CallError> {
         let Member { group, consumer, .. } = &*self.member;
         let (group_id, consumer_id) = (group.clone(), consumer.clone());
         let request = wire::LeaveConsumerGroupRequest { group_id, consumer_id, joined_at };
-        let call = self
-            .client
-            .router()
-            .call_any(request, |mut client, request| async move { client.leave_consumer_group(request).await });
+        let call = self.client.router().call_any(request, |mut client: ApiClient, request| async move {
+            client.leave_consumer_group(request).await
+        });
         match call.await {
-            // Another one has its place, or had it and has left.
+            // The group does not know this consumer any more, or another consumer has taken its id.
             Err(error) if error.not_in_group || error.code == Code::NotFound => Ok(()),
             left => left.map(|_| ()),
         }
     }
 
-    /// Stays a member and tells `assigned` what to read, until it is aborted.
+    /// Keeps the consumer in the group and sends its assignments to `assigned`, until the task is aborted.
     pub(super) async fn keep_up(self, mut joined: Joined, assigned: watch::Sender<Arc<Assigned>>) {
         let mut heard_at = Instant::now();
         let mut pause = PAUSE_FIRST;
@@ -143,7 +145,7 @@ impl Membership {
                     tokio::time::sleep(joined.interval).await;
                 }
                 Err(error) => {
-                    tracing::debug!(coordinator = joined.coordinator, %error, "the coordinator does not say what to read");
+                    debug!(coordinator = joined.coordinator, %error, "the coordinator does not say what to read");
                     match self.find_out(&joined, &error).await {
                         Ok(news) if (&news.coordinator, news.epoch) != (&joined.coordinator, joined.epoch) => {
                             if news.since != joined.since {
@@ -156,13 +158,14 @@ impl Membership {
                         Ok(_) => {}
                         Err(error) if error.is_elsewhere() && !std::mem::replace(&mut is_replaced, true) => {
                             let Member { group, consumer, .. } = &*self.member;
-                            tracing::warn!(%group, %consumer, %error,
+                            warn!(%group, %consumer, %error,
                                 "this consumer reads nothing while another one of its id is in the group");
                             give_up(&assigned, &joined);
                         }
-                        Err(error) => tracing::debug!(%error, "nobody says who the coordinator is"),
+                        Err(error) => debug!(%error, "no broker says which one coordinates the group"),
                     }
-                    // Who has its place keeps it until it is not heard of for a while.
+                    // Another consumer has this id. It keeps its place until the group has not heard from it for a
+                    // while.
                     tokio::time::sleep(if is_replaced { pause.max(joined.interval) } else { pause }).await;
                     pause = (pause * 2).min(PAUSE_MAX);
                 }
@@ -170,7 +173,8 @@ impl Membership {
         }
     }
 
-    /// Once it was put out. Somebody who has taken its place keeps it.
+    /// Joins again after the group has removed this consumer. A consumer that has joined with the same id since then
+    /// keeps its place.
     async fn join_again(&self) -> Result<Joined, CallError> {
         self.ask_to_join(false).await
     }
@@ -179,10 +183,9 @@ impl Membership {
         let Member { group, consumer, streams } = &*self.member;
         let (group_id, consumer_id) = (group.clone(), consumer.clone());
         let request = wire::JoinConsumerGroupRequest { group_id, consumer_id, streams: streams.clone(), replaces };
-        let call = self
-            .client
-            .router()
-            .call_any(request, |mut client, request| async move { client.join_consumer_group(request).await });
+        let call = self.client.router().call_any(request, |mut client: ApiClient, request| async move {
+            client.join_consumer_group(request).await
+        });
         let (joined, _) = call.await?;
         let timeout = |nanos: i64| Duration::from_nanos(u64::try_from(nanos).unwrap_or(0));
         Ok(Joined {
@@ -208,23 +211,23 @@ impl Membership {
             epoch: joined.epoch,
             joined_at: joined.since,
         };
-        let call = router.call_at(&address, request, |mut client, request| async move {
+        let call = router.call_at(&address, request, |mut client: ApiClient, request| async move {
             client.fetch_consumer_group_assignments(request).await
         });
         call.await
     }
 
-    /// Who coordinates the group by now, after `error` of the one before. A member that was put out, because it was not heard of, joins
-    /// again.
+    /// Finds the group's coordinator after a request to the last known one failed with `error`. If the group has
+    /// removed this member because it was silent, the member joins again.
     async fn find_out(&self, joined: &Joined, error: &CallError) -> Result<Joined, CallError> {
         if error.code == Code::NotFound || error.not_in_group {
-            tracing::info!(group = self.member.group, "this consumer was put out of its group and joins again");
+            info!(group = self.member.group, "this consumer was put out of its group and joins again");
             return self.join_again().await;
         }
         let told = self.client.router().fetch_group(&self.member.group, CURSORS).await?;
         Ok(match told {
             Some(told) => Joined { coordinator: told.coordinator, epoch: told.epoch, ..joined.clone() },
-            // All of its members were put out.
+            // The group is gone, because all of its members were removed.
             None => self.join_again().await?,
         })
     }
@@ -237,16 +240,16 @@ impl Membership {
             coordinator: joined.coordinator.clone(),
             epoch: joined.epoch,
         };
-        let call = self.client.router().call_any(request, |mut client, request| async move {
+        let call = self.client.router().call_any(request, |mut client: ApiClient, request| async move {
             client.report_consumer_group_coordinator(request).await
         });
         if let Err(error) = call.await {
-            tracing::debug!(%error, "the coordinator was reported in vain");
+            debug!(%error, "the coordinator was reported in vain");
         }
     }
 }
 
-/// Has everything given up that was read before.
+/// Makes the consumer give up all partitions.
 fn give_up(assigned: &watch::Sender<Arc<Assigned>>, joined: &Joined) {
     assigned.send_modify(|assigned| {
         *assigned = Arc::new(Assigned { number: assigned.number + 1, ..Assigned::begun(joined) });

@@ -1,5 +1,5 @@
-//! The partitions a consumer reads, each with how far it has come. Owns the subscriptions and positions; never when partitions are
-//! gained or lost.
+//! The partitions that a consumer reads, with a subscription and a position for each. `Consumer` decides when a
+//! partition is added or given up.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -20,7 +20,7 @@ use crate::groups::GroupPosition;
 use crate::retry::Patience;
 use crate::subscribe::{ReceivedMessage, Start, Subscribe, Subscription};
 
-/// Partitions that are begun, or whose positions are committed, at the same time.
+/// How many partitions are subscribed to, or committed, at the same time.
 const AT_ONCE: usize = 16;
 
 /// A stream's name and a partition of it.
@@ -33,45 +33,48 @@ impl PartitionKey {
     }
 }
 
-/// What is read of one partition.
+/// The state of reading one partition.
 #[derive(Debug, Default)]
 struct Reader {
-    /// `None` while it could not be begun, or has ended: it is begun again when the coordinator is heard of next.
+    /// `None` while the partition could not be subscribed to, or after the subscription ended. The consumer
+    /// subscribes again after the next answer of the coordinator.
     subscription: Option<Subscription>,
-    /// The end of what was processed, and of what of it is committed.
+    /// The offset after the last processed message, and the offset up to which this is committed.
     processed: Option<Offset>,
     committed: Option<Offset>,
-    /// Where reading goes on behind messages that are damaged.
+    /// Where to continue after damaged messages.
     behind_damage: Option<Offset>,
-    /// Which of the streams that have had the name all this is about; 0 = not known.
+    /// The id of the stream that these positions belong to, because a deleted stream may be created again under its
+    /// name; 0 = not known.
     stream_id: u64,
-    /// The group's epoch as it was when this was begun last. What is committed counts while the consumer has been a member since.
+    /// The group's epoch when this partition was subscribed to last. Commits with this epoch are valid as long as the
+    /// consumer has been a member since then.
     epoch: u64,
 }
 
 impl Reader {
-    /// Forgets how far it was where the partition does not go that far any more. The cluster has forgotten it already.
+    /// Resets the position if the partition now ends before it. The cluster has reset the group's position already.
     fn follow_correction(&mut self) {
         let Some(from) = self.subscription.as_mut().and_then(Subscription::take_moved_to) else { return };
         (self.processed, self.committed, self.behind_damage) = (None, Some(from), None);
     }
 }
 
-/// A partition that is read from now on.
+/// A partition that the consumer has just subscribed to.
 struct Begun {
     subscription: Subscription,
     committed: Option<Offset>,
     stream_id: u64,
 }
 
-/// Partitions that are being begun. Kept here and not in the future that waits for them: whoever asks for the next message with little
-/// patience would begin anew each time, and never come to an end.
+/// Partitions that are being subscribed to. They are kept here and not in the future that waits for them. Otherwise
+/// an application that asks for messages with a short timeout would start again each time and never finish.
 struct Beginning {
-    /// The group's epoch that this is about.
+    /// The group's epoch of this assignment.
     epoch: u64,
-    /// Never locked: it lets other threads see a consumer.
+    /// Never locked. The mutex only makes the consumer `Sync`.
     subscribing: Mutex<BoxStream<'static, (PartitionKey, Result<Begun, ConsumerError>)>>,
-    /// Those that are new.
+    /// The partitions that the consumer did not read before.
     gained: Vec<PartitionKey>,
 }
 
@@ -81,7 +84,7 @@ impl std::fmt::Debug for Beginning {
     }
 }
 
-/// Everything a consumer reads.
+/// All partitions that a consumer reads.
 #[derive(Debug)]
 pub(super) struct Readers {
     client: Client,
@@ -89,38 +92,39 @@ pub(super) struct Readers {
     start: Start,
     readers: BTreeMap<PartitionKey, Reader>,
     beginning: Option<Beginning>,
-    /// Who had a message last; the next one is looked for behind it.
+    /// The partition that returned the last message. The search for the next message starts after it.
     last: Option<PartitionKey>,
-    /// Why a partition cannot be read, for as long as nobody was told.
+    /// Why a partition cannot be read. Kept until the application gets the error.
     failure: Option<ConsumerError>,
 }
 
 impl Readers {
-    /// Nothing is read yet.
+    /// Starts without any partition.
     pub(super) fn new(client: Client, membership: Membership, start: Start) -> Self {
         Self { client, membership, start, readers: BTreeMap::new(), beginning: None, last: None, failure: None }
     }
 
-    /// Which of the partitions are not to be read any more, or not from here: who was put out of the group and has joined again goes on
-    /// where the group is by now.
+    /// The partitions that the consumer has to give up. A consumer that the group removed and that has joined again
+    /// gives up all of them, because it must continue at the group's current positions.
     pub(super) fn lost(&self, assigned: &Assigned) -> Vec<PartitionKey> {
         let is_lost =
             |key: &PartitionKey, reader: &Reader| !assigned.partitions.contains(key) || reader.epoch < assigned.joined;
         self.readers.iter().filter(|(key, reader)| is_lost(key, reader)).map(|(key, _)| key.clone()).collect()
     }
 
-    /// Stops reading these.
+    /// Stops reading these partitions.
     pub(super) fn give_up(&mut self, lost: &[PartitionKey]) {
         self.readers.retain(|key, _| !lost.contains(key));
     }
 
-    /// Stops reading anything.
+    /// Stops reading all partitions.
     pub(super) fn give_up_all(&mut self) {
         self.beginning = None;
         self.readers.clear();
     }
 
-    /// Begins to read what is assigned and not read already; [`Readers::finish_beginning`] goes on with it.
+    /// Starts to subscribe to the assigned partitions that are not being read. [`Readers::finish_beginning`] waits
+    /// for the result.
     pub(super) fn begin(&mut self, assigned: &Assigned) {
         let is_read = |key: &&PartitionKey| self.readers.get(*key).is_some_and(|reader| reader.subscription.is_some());
         let wanted: Vec<PartitionKey> = assigned.partitions.iter().filter(|key| !is_read(key)).cloned().collect();
@@ -134,12 +138,12 @@ impl Readers {
         self.beginning = Some(Beginning { epoch: assigned.epoch, subscribing, gained: Vec::new() });
     }
 
-    /// Whether partitions are being begun.
+    /// Whether subscriptions are being set up.
     pub(super) fn is_beginning(&self) -> bool {
         self.beginning.is_some()
     }
 
-    /// Waits until everything is begun that can be; which of it is new. Cancel safe.
+    /// Waits until all subscriptions are set up or have failed. Returns the partitions that are new. Cancel safe.
     pub(super) async fn finish_beginning(&mut self) -> Vec<PartitionKey> {
         while let Some(beginning) = &mut self.beginning
             && let Some((key, subscribed)) = beginning.subscribing.get_mut().next().await
@@ -165,7 +169,7 @@ impl Readers {
                 reader.subscription = Some(subscription);
                 reader.follow_correction();
             }
-            // A read-only partition that was read to its end may become writable again.
+            // The consumer has read a read-only partition to its end. The partition may become writable again.
             Err(ConsumerError::Read { error: SubscribeError::NothingToRead { .. }, .. }) => {}
             Err(error) if error.retryable() || error.was_put_out() => {
                 tracing::debug!(%error, "a partition is not read yet")
@@ -174,7 +178,8 @@ impl Readers {
         }
     }
 
-    /// The next message of any partition, or why one cannot be read. Waits while there is none. Cancel safe.
+    /// The next message of any partition, or the reason why one cannot be read. Waits while there is no message.
+    /// Cancel safe.
     pub(super) async fn next(&mut self) -> Result<(PartitionKey, ReceivedMessage), ConsumerError> {
         poll_fn(|context| self.poll_next(context)).await
     }
@@ -185,7 +190,8 @@ impl Readers {
         }
         let last = self.last.take();
         let is_behind = |key: &PartitionKey| last.as_ref().is_none_or(|last| key > last);
-        // Each has its turn, so that a busy partition does not keep the others waiting.
+        // Start after the partition that returned the last message, so that a busy partition does not starve the
+        // others.
         for turn in [true, false] {
             for (key, reader) in self.readers.iter_mut().filter(|(key, _)| is_behind(key) == turn) {
                 let Some(subscription) = &mut reader.subscription else { continue };
@@ -197,7 +203,7 @@ impl Readers {
                         self.last = Some(key.clone());
                         return Poll::Ready(Ok((key.clone(), message)));
                     }
-                    // Another member has taken over, or a read-only partition has ended.
+                    // Another member has taken over the partition, or it is read-only and was read to its end.
                     Poll::Ready(None) => {
                         reader.subscription = None;
                         continue;
@@ -206,13 +212,13 @@ impl Readers {
                 };
                 reader.subscription = None;
                 match &error {
-                    // It goes on where it was, as soon as the coordinator is heard of.
+                    // Reading continues at the same position after the next answer of the coordinator.
                     error if error.retryable() => {
                         tracing::info!(partition = %key.name(), %error, "a partition is not read for a moment");
                         continue;
                     }
                     SubscribeError::DataLoss { go_on, .. } => reader.behind_damage = *go_on,
-                    // Positions in it mean nothing in the next one of that name.
+                    // The positions mean nothing in a new stream of the same name.
                     SubscribeError::StreamDeleted { .. } => {
                         *reader = Reader { epoch: reader.epoch, ..Reader::default() }
                     }
@@ -226,7 +232,7 @@ impl Readers {
         Poll::Pending
     }
 
-    /// A message was processed.
+    /// Marks a message as processed.
     pub(super) fn finish(&mut self, key: &PartitionKey, offset: Offset) {
         if let Some(reader) = self.readers.get_mut(key) {
             reader.processed = reader.processed.max(Some(offset.next()));
@@ -238,7 +244,7 @@ impl Readers {
         self.readers.keys().cloned().collect()
     }
 
-    /// Begins to commit how far these partitions were processed. Those whose position has not changed are left out.
+    /// Starts to commit the positions of these partitions. Leaves out positions that have not changed.
     pub(super) fn begin_commit(&self, keys: &[PartitionKey], patience: Patience) -> Commit {
         let news = keys.iter().filter_map(|key| {
             let reader = self.readers.get(key)?;
@@ -250,13 +256,13 @@ impl Readers {
         Commit(tokio::spawn(futures_util::stream::iter(commits).buffer_unordered(AT_ONCE).collect()))
     }
 
-    /// Notes what was committed.
+    /// Records the results of a commit.
     pub(super) fn finish_commit(&mut self, committed: Vec<Committed>) -> Result<(), ConsumerError> {
         let mut failure = None;
         for (key, processed, committed) in committed {
             match committed {
                 Ok(()) => {
-                    // Its position may have been corrected meanwhile.
+                    // The position may have been reset during the commit.
                     if let Some(reader) =
                         self.readers.get_mut(&key).filter(|reader| reader.processed >= Some(processed))
                     {
@@ -270,18 +276,19 @@ impl Readers {
     }
 }
 
-/// A partition, how far it was processed, and whether that is committed.
+/// A partition, the position that was to be committed, and the result.
 pub(super) type Committed = (PartitionKey, Offset, Result<(), CursorError>);
 
-/// Positions on their way. They are committed by a task, because a caller that asks for messages with little patience would begin anew
-/// each time, and never come to an end.
+/// A commit that is running. It runs in a task. Otherwise an application that asks for messages with a short timeout
+/// would start it again each time, and it would never finish.
 #[derive(Debug)]
 pub(super) struct Commit(JoinHandle<Vec<Committed>>);
 
 impl Commit {
-    /// Waits for the end. Safe to cancel and to call again until it has returned.
+    /// Waits for the results. It is safe to cancel this, and to call it again until it has returned.
     pub(super) async fn ended(&mut self) -> Vec<Committed> {
-        // The task neither panics nor is it aborted. If it were, the same would be committed again.
+        // The task does not panic and is never aborted. Without results the next commit would store the same
+        // positions.
         (&mut self.0).await.unwrap_or_default()
     }
 }
@@ -299,7 +306,8 @@ async fn commit(
     (key, processed, committed)
 }
 
-/// Subscribes to a partition where its group is, or behind what is `known` here of the stream that has the name.
+/// Subscribes to a partition at the group's position. If this consumer is further ahead in the same stream, as
+/// `known` says, it continues there.
 async fn subscribe(
     client: Client,
     membership: Membership,
@@ -311,14 +319,15 @@ async fn subscribe(
     let begun = async {
         let PartitionKey(stream, partition) = &key;
         let reader = membership.reader(epoch);
-        // The partitions that can be read wait for this one, which is begun again when the coordinator is heard of next.
+        // Do not retry for long, because the other partitions wait for this one. The consumer tries again after the
+        // next answer of the coordinator.
         let (place, patience) = ((stream.as_str(), *partition), Patience::Brief);
         let found = client.find_group_position(membership.group(), place, Some(reader.clone()), patience).await;
         let GroupPosition { next: committed, stream_id } =
             found.map_err(|error| ConsumerError::Commit { partition: key.name(), error })?;
-        // What was read of an earlier stream says nothing of this one.
+        // A position in an earlier stream of the same name means nothing here.
         let known = known.filter(|(known_id, _)| *known_id == stream_id).and_then(|(_, from)| from);
-        // Where nothing is committed the servers write down where the group begins.
+        // If the group has no position, the servers store where it starts.
         let start = known.max(committed).map_or(start, Start::Offset);
         let mut subscribe = Subscribe::new(stream.clone()).partition(*partition).start(start);
         subscribe.group = Some(reader);

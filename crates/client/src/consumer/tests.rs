@@ -1,4 +1,4 @@
-//! What a member is told when the group decides faster than it listens.
+//! Tests what a consumer is told when the group decides faster than the consumer asks.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ fn assigned(number: u64, partitions: &[u32]) -> Arc<Assigned> {
     Arc::new(Assigned { number, epoch: number, joined: 0, partitions: partitions.iter().map(key).collect() })
 }
 
-/// The next event, as `+0 1` or `-0 1`.
+/// The next event, written as `+0 1` or `-0 1`.
 async fn told(consumer: &mut Consumer) -> String {
     let (sign, partitions) = match consumer.next_event().await.unwrap() {
         ConsumerEvent::Assigned(gained) => ('+', gained),
@@ -26,7 +26,7 @@ async fn told(consumer: &mut Consumer) -> String {
     format!("{sign}{}", numbers.join(" "))
 }
 
-/// A consumer that has been assigned partitions 0 and 1, and where it hears of others.
+/// A consumer with partitions 0 and 1, and the sender for its next assignments.
 async fn consumer() -> (watch::Sender<Arc<Assigned>>, Consumer) {
     let client = MockBroker::start().await.client().await;
     let membership = Membership::unheard_of(&client);
@@ -48,9 +48,9 @@ async fn consumer() -> (watch::Sender<Arc<Assigned>>, Consumer) {
     (decisions, consumer)
 }
 
-/// Each time it is asked it has less time than a server needs for an answer.
+/// Each call of the consumer has less time than a server needs for an answer.
 #[tokio::test]
-async fn who_asks_with_little_patience_is_assigned_partitions_all_the_same() {
+async fn a_caller_with_little_patience_is_assigned_partitions_all_the_same() {
     let (_decisions, mut consumer) = consumer().await;
     let told = async {
         loop {
@@ -70,13 +70,13 @@ async fn exactly_what_was_named_is_given_up_whatever_is_decided_meanwhile() {
     decisions.send_replace(assigned(2, &[0]));
     assert_eq!(told(&mut consumer).await, "-1");
     decisions.send_replace(assigned(3, &[1]));
-    assert_eq!(told(&mut consumer).await, "-0", "nobody had said so");
+    assert_eq!(told(&mut consumer).await, "-0", "no event had said so before");
     decisions.send_replace(assigned(4, &[0, 1]));
     assert_eq!(told(&mut consumer).await, "+0 1", "it was given up, and comes anew");
 }
 
 #[tokio::test(start_paused = true)]
-async fn commits_nobody_asked_for_may_fail_for_a_while() {
+async fn automatic_commits_may_fail_for_a_while() {
     let (_decisions, mut consumer) = consumer().await;
     let failure = |code| {
         let address = "a:1".to_owned();
@@ -87,7 +87,7 @@ async fn commits_nobody_asked_for_may_fail_for_a_while() {
     let moved = || failure(Code::FailedPrecondition);
     consumer.judge_commit(moved()).unwrap();
     tokio::time::advance(COMMIT_PATIENCE).await;
-    assert!(consumer.judge_commit(moved()).is_err(), "somebody has to look into it");
+    assert!(consumer.judge_commit(moved()).is_err(), "the application has to look into it");
     consumer.judge_commit(moved()).unwrap();
     consumer.judge_commit(Ok(())).unwrap();
     tokio::time::advance(COMMIT_PATIENCE).await;

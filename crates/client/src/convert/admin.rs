@@ -1,4 +1,4 @@
-//! What is told about a cluster and its partitions, off the wire. Owns the meaning of empty names and missing numbers.
+//! Translates what servers report about a cluster and its partitions: the meaning of empty names and missing numbers.
 
 use std::time::Duration;
 

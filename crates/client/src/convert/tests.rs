@@ -1,4 +1,4 @@
-//! Numbers on the wire that mean something else than they say.
+//! Tests numbers on the wire that have a special meaning.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What people who run a cluster asked for was not done or not told.
+//! Errors of the requests of administrators.
 
 use thiserror::Error;
 
@@ -7,21 +7,21 @@ use crate::error::{CallError, PartitionName, RouteError};
 /// A member was not removed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RemoveMemberError {
-    /// No such member.
+    /// There is no such member.
     #[error("the cluster has no member `{id}`")]
     NotFound {
         /// Its id.
         id: String,
     },
-    /// It runs, or only it has what others would need.
+    /// The member still runs, or only it has data that the cluster needs.
     #[error("cannot remove `{id}`: {reason}")]
     Refused {
         /// Its id.
         id: String,
-        /// Why, and what to do, in the server's words.
+        /// The reason and what to do about it, as the server says it.
         reason: String,
     },
-    /// The cluster refused or could not be asked.
+    /// The cluster refused, or no broker could be asked.
     #[error(transparent)]
     Call(CallError),
 }
@@ -33,21 +33,21 @@ impl RemoveMemberError {
     }
 }
 
-/// A server is not going to lead a partition.
+/// A server was not made the preferred leader of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PreferLeaderError {
-    /// No such stream or partition.
+    /// There is no such stream or partition.
     #[error("there is no {0}")]
     NotFound(PartitionName),
-    /// It keeps no replica.
-    #[error("cannot have it lead {partition}: {reason}")]
+    /// The server keeps no replica of the partition.
+    #[error("cannot set the preferred leader of {partition}: {reason}")]
     Refused {
-        /// Which partition.
+        /// The partition.
         partition: PartitionName,
-        /// Why, in the server's words.
+        /// The reason, as the server says it.
         reason: String,
     },
-    /// The cluster refused or could not be asked.
+    /// The cluster refused, or no broker could be asked.
     #[error(transparent)]
     Call(CallError),
 }
@@ -59,35 +59,35 @@ impl PreferLeaderError {
     }
 }
 
-/// Partitions stay where they are.
+/// No partition was moved.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum MoveReplicasError {
-    /// There is no such thing, or it cannot be.
+    /// There is no such stream, partition or server, or the change is impossible.
     #[error("cannot move replicas: {reason}")]
     Refused {
-        /// Why, in the server's words.
+        /// The reason, as the server says it.
         reason: String,
     },
-    /// The cluster refused or could not be asked.
+    /// The cluster refused, or no broker could be asked.
     #[error(transparent)]
     Call(CallError),
 }
 
-/// Nobody was elected to lead a partition.
+/// A partition got no new leader.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ElectLeaderError {
-    /// No such stream or partition.
+    /// There is no such stream or partition.
     #[error("there is no {0}")]
     NotFound(PartitionName),
-    /// Somebody leads it, or the replica that was meant cannot.
+    /// The partition has a leader, or the chosen replica cannot lead it.
     #[error("cannot elect a leader of {partition}: {reason}")]
     Refused {
-        /// Which partition.
+        /// The partition.
         partition: PartitionName,
-        /// Why, in the server's words.
+        /// The reason, as the server says it.
         reason: String,
     },
-    /// The cluster refused or could not be asked.
+    /// The cluster refused, or no broker could be asked.
     #[error(transparent)]
     Call(CallError),
 }
@@ -106,22 +106,22 @@ impl ElectLeaderError {
     }
 }
 
-/// Nobody could tell about a partition.
+/// No server could explain the state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ExplainError {
-    /// There is no such stream or partition, or the cluster could not be asked.
+    /// There is no such stream or partition, or no broker could be asked.
     #[error(transparent)]
     Route(#[from] RouteError),
-    /// No such stream or partition.
+    /// There is no such stream or partition.
     #[error("there is no {0}")]
     NotFound(PartitionName),
-    /// The answer makes no sense.
+    /// The answer is invalid.
     #[error("broker `{address}` sent an answer about no partition")]
     Malformed {
-        /// Which broker.
+        /// The broker that sent it.
         address: String,
     },
-    /// No broker answered, or the one that did refused.
+    /// No broker answered, or the broker that answered refused.
     #[error(transparent)]
     Call(CallError),
 }

@@ -1,4 +1,4 @@
-//! One call to one broker that did not succeed.
+//! The failure of one call to one broker.
 
 use std::error::Error;
 
@@ -6,31 +6,33 @@ use liftbridge_proto::{DETAIL, NOT_IN_GROUP, REASON};
 use thiserror::Error;
 use tonic::{Code, Status};
 
-/// What servers answer with [`Code::Internal`] while no controller is known.
+/// The start of a server's answer with [`Code::Internal`] while it knows of no controller.
 const NO_CONTROLLER: &str = "no known metadata leader";
 
-/// A broker refused a call, or could not be asked.
+/// A broker refused a call, or could not be reached.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{}", told(.address, *.code, .message, *.never_sent))]
 pub struct CallError {
-    /// Which broker.
+    /// The address of the broker.
     pub address: String,
     /// The kind of refusal.
     pub code: Code,
-    /// The reason for a person to read.
+    /// The reason, for people.
     pub message: String,
-    /// Whether the request certainly never left this process, because no connection came about.
+    /// Whether the request certainly never left this process, because there was no connection.
     pub never_sent: bool,
-    /// Whether a consumer is refused because it is not in its group, or not any more. It can join again.
+    /// Whether the broker refused a consumer because it is not a member of its group (any more). The consumer can
+    /// join again.
     pub not_in_group: bool,
 }
 
 impl CallError {
     pub(crate) fn from_status(address: &str, status: &Status) -> Self {
         let code = match status.source() {
-            // A broker said so.
+            // The status comes from a broker.
             None => status.code(),
-            // Nobody did: tonic made it up from what became of the connection, under codes that elsewhere mean other things.
+            // The status comes from tonic, which describes a failure of the connection. Its codes do not have the
+            // meaning that brokers give them.
             Some(_) if has_source::<tonic::TimeoutExpired>(status) => Code::DeadlineExceeded,
             Some(_) => Code::Unavailable,
         };
@@ -58,12 +60,12 @@ impl CallError {
         }
     }
 
-    /// Whether another server than the one that was asked leads what this is about, or will in a moment.
+    /// Whether another broker leads the partition or coordinates the group of this call, or will do so in a moment.
     pub(crate) fn is_elsewhere(&self) -> bool {
         self.code == Code::FailedPrecondition && !self.not_in_group
     }
 
-    /// Whether the request itself has to change before it can succeed.
+    /// Whether the request can never succeed unless the caller changes it.
     pub fn is_callers_fault(&self) -> bool {
         matches!(
             self.code,
@@ -78,7 +80,8 @@ impl CallError {
     }
 }
 
-/// A code that this process made up, because there was no answer, is not told as one.
+/// The text of the error. When there was no answer, the code comes from this process, so the text does not name it as
+/// an answer.
 fn told(address: &str, code: Code, message: &str, never_sent: bool) -> String {
     match code {
         _ if never_sent => format!("cannot reach broker `{address}`: {message}"),
@@ -87,7 +90,8 @@ fn told(address: &str, code: Code, message: &str, never_sent: bool) -> String {
     }
 }
 
-/// The status text and, for a failure of the connection, the innermost reason: "transport error" alone helps nobody.
+/// The status text. For a failure of the connection it includes the innermost reason, because "transport error" alone
+/// does not help.
 fn describe(status: &Status) -> String {
     let mut innermost: Option<&(dyn Error + 'static)> = None;
     let mut source = status.source();
@@ -101,7 +105,7 @@ fn describe(status: &Status) -> String {
     }
 }
 
-/// Whether the status was made up from such an error.
+/// Whether an error of this type caused the status.
 pub(crate) fn has_source<E: Error + 'static>(status: &Status) -> bool {
     let mut source = status.source();
     while let Some(error) = source {

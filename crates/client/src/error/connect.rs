@@ -1,4 +1,4 @@
-//! No connection to a cluster came about.
+//! The client could not connect to a cluster.
 
 use thiserror::Error;
 
@@ -7,32 +7,32 @@ use crate::error::CallError;
 /// The client could not be set up.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConnectError {
-    /// Nobody to ask.
+    /// The list of addresses is empty.
     #[error("no broker address was given")]
     NoAddresses,
-    /// A text that is no address.
+    /// The text is not an address.
     #[error("`{address}` is no broker address, give `host:port`, and an IPv6 address in brackets")]
     InvalidAddress {
         /// The text.
         address: String,
     },
-    /// Certificates or keys that cannot be used.
+    /// The certificates or keys cannot be used.
     #[error("TLS settings cannot be used: {reason}")]
     Tls {
         /// What is wrong with them.
         reason: String,
     },
-    /// Every address was tried.
+    /// No address worked.
     #[error("{}{last}", others(*.tried))]
     Unreachable {
-        /// How many there are.
+        /// How many addresses were tried.
         tried: usize,
-        /// What the last one said.
+        /// The error of the last one.
         last: CallError,
     },
 }
 
-/// What there is to tell of the addresses before the last one.
+/// The start of the text when more than one address was tried.
 fn others(tried: usize) -> String {
     if tried > 1 { format!("none of {tried} broker addresses can be used, the last one: ") } else { String::new() }
 }

@@ -1,44 +1,45 @@
-//! A member of a consumer group cannot go on.
+//! Errors of a member of a consumer group.
 
 use thiserror::Error;
 
 use crate::error::{CallError, CursorError, PartitionName, SubscribeError};
 
-/// A consumer could not join its group, or not read or commit.
+/// A consumer could not join or leave its group, or could not read or commit.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConsumerError {
-    /// It was not let into the group.
+    /// It could not join the group.
     #[error("cannot join the consumer group: {0}")]
     Join(CallError),
-    /// It did not leave the group, which it will by falling silent.
+    /// It could not leave the group. The group removes it after it has been silent for a while.
     #[error("cannot leave the consumer group: {0}")]
     Leave(CallError),
-    /// Messages of a partition cannot be read. The others go on, and this one is tried again.
+    /// Messages of a partition cannot be read. The consumer goes on with the other partitions and retries this one.
     #[error("cannot read {partition}: {error}")]
     Read {
-        /// Which one.
+        /// The partition.
         partition: PartitionName,
-        /// Why not.
+        /// The reason.
         error: SubscribeError,
     },
-    /// How far it has come was not stored; what was not is committed with the next try.
+    /// The position in a partition was not stored. The next commit includes it.
     #[error("cannot commit the position in {partition}: {error}")]
     Commit {
-        /// In which partition.
+        /// The partition.
         partition: PartitionName,
-        /// Why not.
+        /// The reason.
         error: CursorError,
     },
 }
 
 impl ConsumerError {
-    /// Whether nothing was committed because this consumer was put out of its group, having been silent for too long. It joins again by
-    /// itself, and goes on where the group is: others may have what it has read.
+    /// Whether the commit failed because the group has removed this consumer, which was silent for too long. The
+    /// consumer joins again by itself and continues at the group's position. Other members may process messages again
+    /// that this consumer has read.
     pub fn was_put_out(&self) -> bool {
         matches!(self, Self::Commit { error: CursorError::Call(error), .. } if error.not_in_group)
     }
 
-    /// Whether the same may succeed a little later.
+    /// Whether the same operation may succeed a little later.
     pub fn retryable(&self) -> bool {
         match self {
             Self::Join(error) | Self::Leave(error) => error.retryable(),

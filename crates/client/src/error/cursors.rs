@@ -1,19 +1,19 @@
-//! A cursor was not set or not found.
+//! Errors of cursors.
 
 use thiserror::Error;
 
 use crate::error::{CallError, RouteError};
 
-/// A cursor was not set or not found.
+/// A cursor could not be stored or read.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CursorError {
     /// The cluster keeps no cursors: its servers are configured with `cursors.stream.partitions: 0`.
     #[error("the cluster keeps no cursors")]
     NotKept,
-    /// It is not known whom to ask.
+    /// The client does not know which broker to ask.
     #[error(transparent)]
     Route(#[from] RouteError),
-    /// The broker refused or could not be asked.
+    /// The broker refused, or could not be reached.
     #[error(transparent)]
     Call(#[from] CallError),
 }

@@ -1,4 +1,4 @@
-//! Which partition an error is about.
+//! The name of a partition in errors.
 
 use std::fmt;
 

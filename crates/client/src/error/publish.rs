@@ -1,4 +1,4 @@
-//! A message was not acknowledged.
+//! Errors of publishing.
 
 use std::time::Duration;
 
@@ -8,68 +8,70 @@ use tracing::debug;
 use crate::error::CallError;
 use crate::publish::may_be_stored;
 
-/// What servers answer to a message for a partition that another one leads, or nobody; the reason may follow.
+/// The start of a server's answer when another server leads the partition, or none. A reason may follow.
 const NOT_LEADER: &str = "Server not partition leader";
+/// The answer of a server that is shutting down. Another server takes over its partitions in a moment.
+const STOPPING: &str = "server is shutting down";
 
-/// A message was not stored, or its outcome is unknown.
+/// A message was not stored, or it is unknown whether it was.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PublishError {
-    /// No ack came in time. The message may have been stored or may still be.
+    /// No ack came in time. The message may have been stored, or may still be stored later.
     #[error("no ack within {after:?}, the message may have been stored")]
     AckTimeout {
         /// How long the client waited.
         after: Duration,
     },
-    /// The connection broke while the ack was outstanding, or a message before this one got no ack in time. The message may
-    /// have been stored.
+    /// The connection broke while the client waited for the ack, or an earlier message got no ack in time. The
+    /// message may have been stored.
     #[error("no ack came, the message may have been stored: {cause}")]
     OutcomeUnknown {
-        /// What happened to the connection.
+        /// The failure of the connection.
         cause: CallError,
     },
-    /// No connection came about; the message was certainly not stored.
+    /// There was no connection. The message was certainly not stored.
     #[error("message was not sent: {cause}")]
     NotSent {
-        /// Why not.
+        /// The reason.
         cause: CallError,
     },
-    /// No such stream or partition.
+    /// There is no such stream or partition.
     #[error("{message}")]
     NotFound {
-        /// Which of the two, in the server's words.
+        /// The reason, as the server says it.
         message: String,
     },
     /// The partition refuses publishes.
     #[error("{message}")]
     Readonly {
-        /// The server's words.
+        /// The reason, as the server says it.
         message: String,
     },
-    /// The message would not have got the expected offset.
+    /// The message would not have got the offset that the publisher expects.
     #[error("incorrect expected offset")]
     IncorrectOffset,
-    /// The message can never be stored like this, for example because it is too large.
+    /// The server can never store this message, for example because it is too large.
     #[error("{message}")]
     BadRequest {
-        /// The server's words.
+        /// The reason, as the server says it.
         message: String,
     },
-    /// The publisher may not publish here.
+    /// The publisher is not allowed to publish here.
     #[error("{message}")]
     PermissionDenied {
-        /// The server's words.
+        /// The reason, as the server says it.
         message: String,
     },
     /// The server could not encrypt the message.
     #[error("{message}")]
     EncryptionFailed {
-        /// The server's words.
+        /// The reason, as the server says it.
         message: String,
     },
-    /// The server failed to store it.
+    /// The server failed to store the message.
     #[error("{message}")]
     Internal {
-        /// The server's words.
+        /// The reason, as the server says it.
         message: String,
     },
     /// The broker refused the call as a whole.
@@ -81,7 +83,13 @@ pub enum PublishError {
 }
 
 impl PublishError {
-    /// Whether publishing the same message again may succeed. Where [`PublishError::outcome_unknown`], it may also be stored twice.
+    /// The error of a message that was not sent to any broker.
+    pub(crate) fn unsent(cause: CallError) -> Self {
+        if cause.retryable() { Self::NotSent { cause } } else { Self::Refused(cause) }
+    }
+
+    /// Whether publishing the same message again may succeed. If [`PublishError::outcome_unknown`] is true as well,
+    /// the message may then be stored twice.
     pub fn retryable(&self) -> bool {
         match self {
             Self::AckTimeout { .. } | Self::OutcomeUnknown { .. } | Self::NotSent { .. } | Self::Internal { .. } => {
@@ -98,13 +106,14 @@ impl PublishError {
         }
     }
 
-    /// Whether the broker refused it because another one leads the partition; it was certainly not stored.
+    /// Whether the broker refused the message because another broker leads the partition, or will lead it soon. The
+    /// message was certainly not stored.
     pub(crate) fn is_of_another_leader(&self) -> bool {
-        matches!(self, Self::Internal { message } if message.starts_with(NOT_LEADER))
+        matches!(self, Self::Internal { message } if message.starts_with(NOT_LEADER) || message == STOPPING)
     }
 
-    /// The error of a message that was sent more than once. A refusal is about its last copy only. `doubt` is the error after which an
-    /// earlier copy may have been stored, if there is one.
+    /// The final error of a message that was sent more than once. A refusal only concerns the last attempt. `doubt`
+    /// is the error of an earlier attempt that may have stored the message, if there is one.
     pub(crate) fn or_doubt(self, doubt: Option<Self>) -> Self {
         match doubt {
             Some(doubt) if !self.outcome_unknown() => {
@@ -115,7 +124,7 @@ impl PublishError {
         }
     }
 
-    /// Whether the message may have been stored all the same.
+    /// Whether the message may have been stored although there was an error.
     pub fn outcome_unknown(&self) -> bool {
         match self {
             Self::AckTimeout { .. } | Self::OutcomeUnknown { .. } => true,

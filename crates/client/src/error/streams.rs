@@ -1,4 +1,4 @@
-//! Streams could not be created, changed or described.
+//! Errors of creating, changing and describing streams.
 
 use thiserror::Error;
 
@@ -7,13 +7,13 @@ use crate::error::{CallError, PartitionName};
 /// A stream was not created.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CreateStreamError {
-    /// The name is taken.
+    /// A stream with this name exists.
     #[error("stream `{name}` already exists")]
     Exists {
         /// The name.
         name: String,
     },
-    /// The cluster refused or could not be asked.
+    /// The cluster refused, or no broker could be asked.
     #[error(transparent)]
     Call(#[from] CallError),
 }
@@ -25,24 +25,24 @@ impl CreateStreamError {
     }
 }
 
-/// An existing stream was not deleted, paused or switched between read-only and writable.
+/// An existing stream could not be deleted, paused or switched between read-only and writable.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ChangeStreamError {
-    /// No such stream.
+    /// There is no such stream.
     #[error("stream `{name}` does not exist")]
     StreamNotFound {
         /// Its name.
         name: String,
     },
-    /// No such stream, or not all of the partitions that were named.
+    /// There is no such stream, or it lacks one of the given partitions.
     #[error("cannot change stream `{name}`: {reason}")]
     NotFound {
         /// The stream's name.
         name: String,
-        /// Which of the two, in the server's words.
+        /// The reason, as the server says it.
         reason: String,
     },
-    /// The cluster refused or could not be asked.
+    /// The cluster refused, or no broker could be asked.
     #[error(transparent)]
     Call(#[from] CallError),
 }
@@ -54,22 +54,22 @@ impl ChangeStreamError {
     }
 }
 
-/// It is not known which broker to ask.
+/// The client does not know which broker to ask.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RouteError {
-    /// The cluster has no stream of that name.
+    /// The cluster has no stream with this name.
     #[error("no known stream `{stream}`")]
     UnknownStream {
         /// The name.
         stream: String,
     },
-    /// The stream has fewer partitions.
+    /// The stream has no partition with this number.
     #[error("no known {0}")]
     UnknownPartition(PartitionName),
-    /// Nobody leads the partition at the moment, or its leader's address is not known.
+    /// The partition has no leader at the moment, or the address of its leader is not known.
     #[error("no known leader for {0}")]
     NoLeader(PartitionName),
-    /// The cluster could not be asked.
+    /// No broker could be asked.
     #[error(transparent)]
     Call(#[from] CallError),
 }
@@ -85,25 +85,25 @@ impl RouteError {
     }
 }
 
-/// A partition's leader could not tell about it.
+/// The leader of a partition did not describe it.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PartitionInfoError {
-    /// It is not known whom to ask.
+    /// The client does not know which broker to ask.
     #[error(transparent)]
     Route(#[from] RouteError),
-    /// No such stream or partition.
+    /// There is no such stream or partition.
     #[error("there is no {0}")]
     NotFound(PartitionName),
-    /// Whoever was asked does not lead it (any more, or because it is paused).
+    /// The broker that was asked does not lead the partition. Another broker may lead it now, or it is paused.
     #[error("{0} is not being led, it may be paused")]
     NotLeader(PartitionName),
-    /// The answer makes no sense.
+    /// The answer is invalid.
     #[error("broker `{address}` sent an answer without partition metadata")]
     Malformed {
-        /// Which broker.
+        /// The broker that sent it.
         address: String,
     },
-    /// The broker refused or could not be asked.
+    /// The broker refused, or could not be reached.
     #[error(transparent)]
     Call(CallError),
 }

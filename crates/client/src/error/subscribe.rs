@@ -1,44 +1,44 @@
-//! A subscription did not begin, or broke off.
+//! Errors of subscriptions.
 
 use liftbridge_types::Offset;
 use thiserror::Error;
 
 use crate::error::{CallError, PartitionName, RouteError};
 
-/// A subscription did not begin, or ended other than at its stop position.
+/// A subscription did not start, or ended before its stop position.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SubscribeError {
-    /// It is not known whom to ask.
+    /// The client does not know which broker to ask.
     #[error(transparent)]
     Route(#[from] RouteError),
-    /// No such stream or partition.
+    /// There is no such stream or partition.
     #[error("there is no {0}")]
     NotFound(PartitionName),
-    /// The stream was deleted while it was being read.
+    /// The stream was deleted during the subscription.
     #[error("stream `{stream}` was deleted")]
     StreamDeleted {
         /// The stream's name.
         stream: String,
     },
-    /// The partition is paused. A publish wakes it, as does [`crate::Subscribe::resume`].
+    /// The partition is paused. A publish resumes it, and so does [`crate::Subscribe::resume`].
     #[error("{0} is paused")]
     Paused(PartitionName),
-    /// There is nothing between the start and the stop position, for example because the partition is empty.
+    /// There is no message between the start and the stop position, for example because the partition is empty.
     #[error("nothing to read: {message}")]
     NothingToRead {
-        /// The server's words.
+        /// The reason, as the server says it.
         message: String,
     },
-    /// Stored bytes do not match their checksum. The text names the damaged offsets.
+    /// Stored messages do not match their checksum. The text names the damaged offsets.
     #[error("{message}")]
     DataLoss {
-        /// The server's words.
+        /// The reason, as the server says it.
         message: String,
-        /// From where to subscribe again, in the same direction, to go on behind them; `None` when nothing is left there, or the
-        /// server does not say.
+        /// The offset for a new subscription in the same direction that skips the damage; `None` when no message is
+        /// left there, or the server does not say.
         go_on: Option<Offset>,
     },
-    /// A message that no server would send.
+    /// The broker sent an invalid message.
     #[error("broker sent a malformed message: {what}")]
     Malformed {
         /// What is wrong with it.
@@ -55,7 +55,7 @@ impl SubscribeError {
         match self {
             Self::Route(error) => error.retryable(),
             Self::Paused(_) => true,
-            // Another broker answered that it does not lead the partition: leadership is moving.
+            // The broker does not lead the partition: the leadership is moving.
             Self::Call(error) => error.retryable() || error.code == tonic::Code::FailedPrecondition,
             Self::NotFound(_)
             | Self::StreamDeleted { .. }

@@ -1,30 +1,30 @@
-//! The beginning of a partition was not removed.
+//! Errors of removing the oldest messages of a partition.
 
 use thiserror::Error;
 
 use crate::error::{CallError, PartitionName, RouteError};
 
-/// The beginning of a partition was not removed.
+/// The oldest messages of a partition were not removed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TrimError {
-    /// It is not known whom to ask.
+    /// The client does not know which broker to ask.
     #[error(transparent)]
     Route(#[from] RouteError),
-    /// No such stream or partition.
+    /// There is no such stream or partition.
     #[error("there is no {0}")]
     NotFound(PartitionName),
-    /// Whoever was asked does not lead it any more.
+    /// The broker that was asked does not lead the partition any more.
     #[error("{0} is led by another broker by now")]
     NotLeader(PartitionName),
-    /// Not everything before the offset is committed, or the stream belongs to the servers.
+    /// Not all messages before the offset are committed, or the stream is one that the servers use themselves.
     #[error("cannot truncate {partition}: {reason}")]
     Refused {
-        /// Which partition.
+        /// The partition.
         partition: PartitionName,
-        /// Which of the two, in the server's words.
+        /// The reason, as the server says it.
         reason: String,
     },
-    /// The broker refused or could not be asked.
+    /// The broker refused, or could not be reached.
     #[error(transparent)]
     Call(CallError),
 }

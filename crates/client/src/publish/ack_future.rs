@@ -1,4 +1,4 @@
-//! The outcome of a publish that is still on its way. Owns the waiting end; never decides the outcome.
+//! The future of an outstanding publish: the publisher waits for the ack with it.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 use crate::error::PublishError;
 use crate::publish::Ack;
 
-/// Resolves to the message's ack, `None` with [`crate::AckPolicy::None`]. It resolves within the ack timeout, polled or not, and may
-/// be dropped by those who do not want to know.
+/// Resolves to the message's ack, or to `None` with [`crate::AckPolicy::None`]. The outcome is known within the ack
+/// timeout, whether or not the future is polled. A publisher that does not need the outcome can drop it.
 #[derive(Debug)]
 #[must_use = "the outcome of a publish is only known from its ack"]
 pub struct AckFuture {

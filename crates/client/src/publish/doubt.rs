@@ -1,5 +1,5 @@
-//! Whether a message may have been stored though its publish failed. Servers say so at the end of their text: the API has no code for it,
-//! and the codes they use have changed.
+//! Whether a message may have been stored although its publish failed. Servers say so at the end of the error text,
+//! because the API has no code for it and the codes that they use have changed.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,12 +9,12 @@ use tonic::{Code, Status};
 
 use crate::error::{CallError, has_source};
 
-/// Whether a server that says this may have stored the message.
+/// Whether an error with this text means that the server may have stored the message.
 pub(crate) fn may_be_stored(text: &str) -> bool {
     text.contains(MAY_BE_STORED)
 }
 
-/// Whether a message may have been stored by one of the brokers at which it was tried, one after the other.
+/// Remembers, while brokers are tried one after the other, whether one of them may have stored the message.
 #[derive(Debug)]
 pub(super) struct Doubt {
     /// Whether the message is sent again although it may have been stored.
@@ -27,13 +27,13 @@ impl Doubt {
         Self { repeats, arose: AtomicBool::new(false) }
     }
 
-    /// Whether a broker may have stored the message and did not acknowledge it.
+    /// Whether a broker may have stored the message without acknowledging it.
     pub(super) fn arose(&self) -> bool {
         self.arose.load(Ordering::Relaxed)
     }
 
-    /// A broker has answered with `status`, or the connection to it broke. Returns a status after which the router tries another broker
-    /// only if the message may be sent again.
+    /// Handles the failure `status` of a broker or of the connection to it. Returns the status for the router, which
+    /// tries another broker only if the message may be sent again.
     pub(super) fn after_status(&self, status: Status) -> Status {
         if !(is_broken_off(&status) || may_be_stored(status.message())) {
             return status;
@@ -45,7 +45,7 @@ impl Doubt {
         }
     }
 
-    /// The same for a broker that was given the message and does not answer any call.
+    /// The same for a broker that got the message and does not respond to any call.
     pub(super) fn after_silence(&self, error: CallError) -> CallError {
         self.arose.store(true, Ordering::Relaxed);
         match self.repeats {
@@ -55,7 +55,7 @@ impl Doubt {
     }
 }
 
-/// Whether the connection broke after the request was sent. A request whose time is over is no such case.
+/// Whether the connection broke after the request was sent. A timeout does not count.
 fn is_broken_off(status: &Status) -> bool {
     status.source().is_some()
         && !has_source::<tonic::ConnectError>(status)

@@ -1,10 +1,10 @@
-//! Messages on their way into the calls of one publish stream, one call after the other. It knows which of them a call was given, so
-//! that the others can go to the next call; it does not know who waits for them.
+//! The messages of a publish stream on their way into its calls, one call after the other. The outbox knows which
+//! messages it gave to a call, so that the others can go into the next call. `pending` knows the publishers.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use futures_util::Stream;
 use liftbridge_proto::api as wire;
@@ -12,19 +12,22 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// Places in the order of ids that are remembered for one call. Older ones are about messages that were answered long ago.
+/// How many jumps in the order of ids are remembered for one call. Older ones concern messages that were answered
+/// long ago.
 const JUMPS_MAX: usize = 4096;
 
-/// A message and the id by which its answer is recognised. Ids ascend in the order of the messages, from 1 and without gaps.
+/// A message and the id that identifies its answer. Ids start at 1 and ascend without gaps in the order of the
+/// messages.
 #[derive(Clone, Debug)]
 pub(crate) struct Numbered {
     pub(crate) id: u64,
     pub(crate) request: wire::PublishRequest,
-    /// From then on it is not given to any call: its publisher is told that it was not sent. Deadlines ascend with the ids.
+    /// After this time the message is not given to any call, and its publisher is told that it was not sent.
+    /// Deadlines ascend with the ids.
     pub(crate) deadline: Instant,
 }
 
-/// What the publishers have handed over and no call has taken in.
+/// The messages that the publishers have handed over and that no call has taken yet.
 #[derive(Debug)]
 pub(crate) struct Outbox {
     state: Mutex<State>,
@@ -33,27 +36,44 @@ pub(crate) struct Outbox {
 #[derive(Debug)]
 struct State {
     queue: mpsc::Receiver<Numbered>,
-    /// The first message of the queue, if it was taken out to look at it.
+    /// The first message of the queue, if it was taken out to check its deadline.
     front: Option<Numbered>,
     /// The id of the last message that has left the queue.
     left_queue: u64,
-    /// Which call is served; those before it get nothing more.
+    /// The number of the current call. Earlier calls get no more messages.
     call: u64,
-    /// What the call is given first, because a call before it did not take it in.
+    /// The messages that the current call gets first. Earlier calls did not take them, or a broker refused them.
     again: VecDeque<Numbered>,
     given: Given,
-    /// Ids of messages that were given to no call because their time was over. Their publishers will be told.
+    /// Ids of messages that no call gets, because their deadline has passed. Their publishers will be told.
     overdue: Vec<u64>,
-    /// The id of the last message whose publisher was told that its time is over.
+    /// The id of the last message whose publisher was told that the deadline has passed.
     last_expired: u64,
+    /// Whether the queue is closed to new messages.
+    is_retired: bool,
+    end: End,
+    /// The waker of the call that waits for more messages or for its end.
+    waker: Option<Waker>,
 }
 
-/// Which messages a call was given.
+/// When the client ends the call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    /// When there are no more publishers.
+    Open,
+    /// After the messages in the queue.
+    AfterQueue,
+    /// At once. The next call gets the queue.
+    Now,
+}
+
+/// The messages that a call was given.
 #[derive(Debug, Default)]
 struct Given {
     count: u64,
     last_id: u64,
-    /// Each message whose id does not follow the one before: how many were given before it, and its id.
+    /// The messages whose id does not follow the id of the message before. For each: the number of messages given
+    /// before it, and its id.
     jumps: VecDeque<(u64, u64)>,
 }
 
@@ -68,14 +88,30 @@ impl Given {
         (self.count, self.last_id) = (self.count + 1, id);
     }
 
-    /// The id of the last of the first `count` messages; 0 of none.
+    /// The largest id among the first `count` messages, or 0 if there are none.
     fn last_of(&self, count: u64) -> u64 {
-        // A server cannot take in more than it was given.
-        let Some(position) = count.min(self.count).checked_sub(1) else { return 0 };
-        match self.jumps.iter().rev().find(|(before, _)| *before <= position) {
-            Some((before, id)) => id + (position - before),
-            None => self.jumps.front().map_or(0, |(_, id)| id - 1),
+        // A server cannot take more messages than it was given.
+        let count = count.min(self.count);
+        let Some((forgotten, first_id)) = self.jumps.front().filter(|_| count > 0) else { return 0 };
+        if count <= *forgotten {
+            return first_id - 1;
         }
+        // Repeated messages have smaller ids than the messages before them, so look at all runs.
+        let ends = self.jumps.iter().skip(1).map(|(before, _)| *before).chain([self.count]);
+        let runs = self.jumps.iter().zip(ends).take_while(|((before, _), _)| *before < count);
+        runs.map(|((before, id), end)| id + (end.min(count) - before) - 1).max().unwrap_or(0)
+    }
+
+    /// The ids of the messages that were given after the first `count` messages, but are not larger than all of their
+    /// ids. These messages were given again.
+    fn given_again_after(&self, count: u64) -> impl Iterator<Item = u64> {
+        let last = self.last_of(count);
+        let ends = self.jumps.iter().skip(1).map(|(before, _)| *before).chain([self.count]);
+        let runs = self.jumps.iter().zip(ends).filter(move |(_, end)| *end > count);
+        runs.flat_map(move |((before, id), end)| {
+            let first = id + count.saturating_sub(*before);
+            first..(id + (end - before)).min(last + 1)
+        })
     }
 }
 
@@ -92,31 +128,74 @@ impl Outbox {
                 given,
                 overdue,
                 last_expired: 0,
+                is_retired: false,
+                end: End::Open,
+                waker: None,
             }),
         })
     }
 
-    /// The messages of the next call: first those that were put back, then what is in the queue.
+    /// Starts the next call and returns its messages: first those that were put back, then the queue.
     pub(crate) fn begin_call(self: &Arc<Self>) -> Requests {
         let mut state = self.state.lock();
         state.call += 1;
         state.given = Given::default();
+        state.end = End::Open;
         Requests { outbox: Arc::clone(self), call: state.call }
     }
 
-    /// The call gets no more messages. Returns how many it was given.
+    /// Stops giving messages to the current call. Returns how many it was given.
     pub(crate) fn end_call(&self) -> u64 {
         let mut state = self.state.lock();
         state.call += 1;
         state.given.count
     }
 
-    /// Keeps the messages that the last call did not take in for the next one. Until then no broker has them.
+    /// Ends the call from the client's side. The caller makes sure that the broker has answered all messages of the
+    /// call, because some servers forget unanswered messages when a client ends a call. A retired queue is emptied
+    /// first. Any other queue is left for the next call.
+    pub(crate) fn leave_call(&self) {
+        let mut state = self.state.lock();
+        state.end = if state.is_retired { End::AfterQueue } else { End::Now };
+        state.wake();
+    }
+
+    /// Whether the client has ended the last call with [`Outbox::leave_call`].
+    pub(crate) fn was_left(&self) -> bool {
+        self.state.lock().end != End::Open
+    }
+
+    /// Closes the queue to new messages. The call gets the rest of the queue, and goes on until
+    /// [`Outbox::leave_call`].
+    pub(crate) fn retire(&self) {
+        let mut state = self.state.lock();
+        state.is_retired = true;
+        state.queue.close();
+        state.wake();
+    }
+
+    /// Gives the call messages again that its broker has refused. `refused` chooses them. It gets the id of the last
+    /// message that has left the queue, and no message leaves the queue before the chosen ones.
+    pub(crate) fn give_again(&self, refused: impl FnOnce(u64) -> Vec<Numbered>) {
+        let mut state = self.state.lock();
+        let refused = refused(state.left_queue);
+        state.again.extend(refused);
+        state.wake();
+    }
+
+    /// The ids of messages that were put back or refused, and that the broker of the last call did not take after
+    /// that. It took the first `taken_count` messages of the call.
+    pub(crate) fn not_taken_again(&self, taken_count: u64) -> HashSet<u64> {
+        let state = self.state.lock();
+        state.again.iter().map(|message| message.id).chain(state.given.given_again_after(taken_count)).collect()
+    }
+
+    /// Keeps the messages that the last call did not take for the next call. Until then no broker has them.
     pub(crate) fn put_back(&self, again: Vec<Numbered>) {
         self.state.lock().again = again.into();
     }
 
-    /// The id of the last message that was taken in, if the last call took in so many; 0 before the first one.
+    /// The largest id among the first `taken_count` messages of the last call, or 0 if there are none.
     pub(crate) fn last_taken(&self, taken_count: u64) -> u64 {
         self.state.lock().given.last_of(taken_count)
     }
@@ -126,8 +205,8 @@ impl Outbox {
         self.state.lock().left_queue
     }
 
-    /// The time of a message is over, and no further call is given it. Returns whether a broker may have got it. The ids ascend from one
-    /// question to the next.
+    /// Called when the deadline of a message has passed. No later call gets it. Returns whether a broker may have got
+    /// it. The ids must ascend from call to call.
     pub(crate) fn expire(&self, id: u64) -> bool {
         let mut state = self.state.lock();
         state.last_expired = id;
@@ -140,8 +219,8 @@ impl Outbox {
         id <= state.left_queue && !was_passed_over
     }
 
-    /// Whether the queue is empty. Messages whose time is over are dropped from it first, or they would keep their places while no
-    /// broker can be reached.
+    /// Whether the queue is empty. First drops messages whose deadline has passed. Otherwise they would take up room
+    /// in the queue while no broker can be reached.
     pub(crate) fn is_empty(&self) -> bool {
         let mut state = self.state.lock();
         let now = Instant::now();
@@ -160,6 +239,27 @@ impl Outbox {
 }
 
 impl State {
+    fn wake(&mut self) {
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+
+    /// The next message of the call, or `None` when the call should end.
+    fn poll_call(&mut self, context: &mut Context<'_>) -> Poll<Option<Numbered>> {
+        if self.end == End::Now {
+            return Poll::Ready(None);
+        }
+        let next = match self.poll_next(context) {
+            Poll::Ready(None) if self.is_retired && self.end == End::Open => Poll::Pending,
+            next => next,
+        };
+        if next.is_pending() && self.waker.as_ref().is_none_or(|waker| !waker.will_wake(context.waker())) {
+            self.waker = Some(context.waker().clone());
+        }
+        next
+    }
+
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Numbered>> {
         loop {
             let message = if let Some(message) = self.again.pop_front() {
@@ -191,7 +291,7 @@ impl State {
     }
 }
 
-/// The messages of one call. Ends when the call has ended or no publisher is left.
+/// The messages of one call. Ends when the call has ended, or when no publisher is left.
 #[derive(Debug)]
 pub(crate) struct Requests {
     outbox: Arc<Outbox>,
@@ -206,7 +306,7 @@ impl Stream for Requests {
         if state.call != self.call {
             return Poll::Ready(None);
         }
-        state.poll_next(context).map(|message| message.map(|message| message.request))
+        state.poll_call(context).map(|message| message.map(|message| message.request))
     }
 }
 
@@ -231,7 +331,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_call_was_given_and_did_not_take_in_is_told_by_a_count() {
+    async fn a_count_tells_which_messages_a_call_was_given_and_did_not_take_in() {
         let (sender, queue) = mpsc::channel(16);
         let outbox = Outbox::new(queue);
         (1..=9).for_each(|id| sender.try_send(message(id)).unwrap());
@@ -241,7 +341,7 @@ mod tests {
         assert_eq!(ids(&mut first, 1), [], "the call has ended");
         assert_eq!([0, 2, 5, 6].map(|count| outbox.last_taken(count)), [0, 2, 5, 5]);
 
-        // 3 was answered in the meantime, or its publisher wants no answer.
+        // Message 3 was answered in the meantime, or its publisher wants no answer.
         outbox.put_back([2, 4, 5].map(message).into());
         let mut second = outbox.begin_call();
         assert_eq!(ids(&mut second, 5), [2, 4, 5, 6, 7]);
@@ -250,6 +350,49 @@ mod tests {
 
         drop(sender);
         assert_eq!(ids(&mut outbox.begin_call(), 9), [8, 9]);
+    }
+
+    #[tokio::test]
+    async fn a_call_that_is_left_ends_and_the_next_one_has_the_queue() {
+        let (sender, queue) = mpsc::channel(16);
+        let outbox = Outbox::new(queue);
+        (1..=3).for_each(|id| sender.try_send(message(id)).unwrap());
+        let mut call = outbox.begin_call();
+        assert_eq!(ids(&mut call, 2), [1, 2]);
+        outbox.leave_call();
+        assert_eq!(call.next().now_or_never(), Some(None));
+        assert_eq!(ids(&mut outbox.begin_call(), 2), [3]);
+    }
+
+    #[tokio::test]
+    async fn a_retired_outbox_takes_nothing_and_gives_what_it_has_until_its_call_is_left() {
+        let (sender, queue) = mpsc::channel(16);
+        let outbox = Outbox::new(queue);
+        (1..=2).for_each(|id| sender.try_send(message(id)).unwrap());
+        let mut call = outbox.begin_call();
+        outbox.retire();
+        assert!(sender.try_send(message(3)).is_err());
+        assert_eq!(ids(&mut call, 3), [1, 2]);
+        assert_eq!(call.next().now_or_never(), None);
+        outbox.leave_call();
+        assert_eq!(call.next().now_or_never(), Some(None));
+    }
+
+    #[tokio::test]
+    async fn a_message_that_is_given_once_more_does_not_make_later_ones_look_untaken() {
+        let (sender, queue) = mpsc::channel(16);
+        let outbox = Outbox::new(queue);
+        (1..=5).for_each(|id| sender.try_send(message(id)).unwrap());
+        let mut call = outbox.begin_call();
+        assert_eq!(ids(&mut call, 4), [1, 2, 3, 4]);
+        outbox.give_again(|left_queue| {
+            assert_eq!(left_queue, 4);
+            vec![message(2)]
+        });
+        assert_eq!(ids(&mut call, 2), [2, 5]);
+        assert_eq!([1, 4, 5, 6].map(|count| outbox.last_taken(count)), [1, 4, 4, 5]);
+        let not_taken = [4, 5, 6, u64::MAX].map(|count| Vec::from_iter(outbox.not_taken_again(count)));
+        assert_eq!(not_taken, [vec![2], vec![], vec![], vec![]], "the second copy of message 2 is the fifth message");
     }
 
     #[tokio::test]

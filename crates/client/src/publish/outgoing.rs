@@ -1,4 +1,4 @@
-//! A message about to be published. Owns what the publisher decides about it; never how it travels.
+//! A message to publish, with the choices of its publisher.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -8,8 +8,8 @@ use liftbridge_types::{AckPolicy, Offset, PartitionId, TIME_TO_LIVE_HEADER, dura
 
 use crate::publish::{Partitioner, RoundRobin};
 
-/// A message and what should become of it. It goes to partition 0 unless it says otherwise, also when it has a key: [`Outgoing::by_key`]
-/// spreads messages by their keys. By default the leader acknowledges it.
+/// A message to publish. Without a choice of partition it goes to partition 0, even if it has a key.
+/// [`Outgoing::by_key`] distributes messages by their keys. By default the partition's leader acknowledges it.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Outgoing {
@@ -36,7 +36,8 @@ impl Outgoing {
         }
     }
 
-    /// Sets the key, which does not choose the partition: for that, add [`Outgoing::by_key`]. The API cannot tell an empty key from none.
+    /// Sets the key. The key chooses the partition only together with [`Outgoing::by_key`]. The API does not
+    /// distinguish an empty key from none.
     pub fn key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self
@@ -48,7 +49,7 @@ impl Outgoing {
         self
     }
 
-    /// Has it delivered only for so long after it is stored.
+    /// Stops the delivery of the message after this time, counted from when it is stored.
     pub fn time_to_live(self, time: Duration) -> Self {
         self.header(TIME_TO_LIVE_HEADER, duration_text(time))
     }
@@ -58,42 +59,43 @@ impl Outgoing {
         self.partitioner(Partitioner::Fixed(partition))
     }
 
-    /// Sends it to the partition its key belongs to, which is the same one for every client.
+    /// Sends it to the partition of its key, which is the same for every client.
     pub fn by_key(self) -> Self {
         self.partitioner(Partitioner::ByKey)
     }
 
-    /// Sends it to the partition that is next in turn.
+    /// Sends it to the next partition in turn.
     pub fn round_robin(self, turns: &RoundRobin) -> Self {
         self.partitioner(Partitioner::RoundRobin(turns.clone()))
     }
 
-    /// How its partition is chosen.
+    /// Sets how its partition is chosen.
     pub fn partitioner(mut self, partitioner: Partitioner) -> Self {
         self.partitioner = partitioner;
         self
     }
 
-    /// What has to be true before it is acknowledged.
+    /// Sets when the message is acknowledged.
     pub fn ack(mut self, policy: AckPolicy) -> Self {
         self.ack_policy = policy;
         self
     }
 
-    /// Stores it only at this offset. Streams without optimistic concurrency control ignore it.
+    /// Stores the message only if it gets this offset. Streams without optimistic concurrency control ignore this.
     pub fn expected_offset(mut self, offset: Offset) -> Self {
         self.expected_offset = Some(offset);
         self
     }
 
-    /// Has it published again when its outcome is unknown, so that it may be stored more than once. [`crate::Client::publish`] does so
-    /// within the time of a request; a [`crate::Producer`] when the connection breaks, in the order of the messages.
+    /// Publishes the message again when its outcome is unknown, so it may be stored more than once.
+    /// [`crate::Client::publish`] repeats it within the request timeout. A [`crate::Producer`] repeats it when the
+    /// connection breaks, and keeps the order of the messages.
     pub fn at_least_once(mut self) -> Self {
         self.repeats = true;
         self
     }
 
-    /// Its size as the window counts it, in bytes.
+    /// Its size in bytes, as the window counts it.
     pub(crate) fn payload_bytes(&self) -> usize {
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
         self.key.as_ref().map_or(0, Bytes::len) + self.value.len() + headers

@@ -1,18 +1,19 @@
-//! Which partition a message goes to. Owns the rule all clients share for keys; never knows what partitions there are.
+//! How the partition of a message is chosen. For keys, all Liftbridge clients use the same rule.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use liftbridge_types::PartitionId;
 
-/// How the partition of a message is chosen. A stream that does not exist is taken to have one partition.
+/// How the partition of a message is chosen. If the stream does not exist, the client assumes that it has one
+/// partition.
 #[derive(Clone, Debug)]
 pub enum Partitioner {
-    /// Always this one.
+    /// Always this partition.
     Fixed(PartitionId),
-    /// The one the message's key belongs to: see [`partition_of_key`].
+    /// The partition of the message's key, see [`partition_of_key`].
     ByKey,
-    /// One after the other.
+    /// All partitions in turn.
     RoundRobin(RoundRobin),
 }
 
@@ -23,7 +24,7 @@ impl Default for Partitioner {
 }
 
 impl Partitioner {
-    /// The choice for a message with this key among `count` partitions.
+    /// Chooses among `count` partitions for a message with this key.
     pub(crate) fn choose(&self, key: &[u8], count: u32) -> PartitionId {
         match self {
             Self::Fixed(partition) => *partition,
@@ -33,12 +34,12 @@ impl Partitioner {
     }
 }
 
-/// Whose turn it is; clones take turns together. Use one per stream.
+/// The next partition in turn. Clones share the turns. Use one per stream.
 #[derive(Clone, Debug, Default)]
 pub struct RoundRobin(Arc<AtomicU32>);
 
 impl RoundRobin {
-    /// Begins with partition 0.
+    /// Starts with partition 0.
     pub fn new() -> Self {
         Self::default()
     }
@@ -48,7 +49,7 @@ impl RoundRobin {
     }
 }
 
-/// The partition a key belongs to: its CRC-32 (IEEE) modulo the number of partitions, as in every Liftbridge client.
+/// The partition of a key: its CRC-32 (IEEE) modulo the number of partitions, as in every Liftbridge client.
 pub fn partition_of_key(key: &[u8], count: u32) -> PartitionId {
     nth(crc32fast::hash(key), count)
 }

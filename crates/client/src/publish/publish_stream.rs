@@ -1,111 +1,155 @@
-//! The way of messages to one broker, by a PublishAsync call that goes on until it breaks. When the broker stops, breaks off or cannot
-//! be reached, the messages it certainly did not get go to another broker, in their order.
+//! The path of messages to one broker. It is a `PublishAsync` call that lasts until it breaks. When the broker stops,
+//! ends the call or cannot be reached, the messages that it certainly did not store go to another broker in their
+//! order.
 
+mod leader_watch;
+
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use liftbridge_proto::{ANSWER_WITHIN, COMPRESSION, MESSAGES_TAKEN, api as wire};
 use liftbridge_types::{Compression, PartitionId};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tonic::{Code, Request, Status};
 use tracing::debug;
 
 use crate::cluster::{Address, ApiClient, Router};
-use crate::error::CallError;
+use crate::error::{CallError, PublishError};
 use crate::publish::AckFuture;
 use crate::publish::outbox::{Numbered, Outbox, Requests};
-use crate::publish::pending::{Pending, Waiting};
-use crate::publish::publisher::{Route, not_sent};
-use crate::publish::window::Place;
+use crate::publish::pending::{Pending, UnackedMessage};
+use crate::publish::route::Route;
+use crate::publish::window::WindowSlot;
 
-/// Messages between the publishers and the connection. What is outstanding is bounded by the window, not by this.
+/// How many messages may wait between the publishers and the connection. The window limits the outstanding messages,
+/// not this queue.
 const QUEUE_MESSAGES: usize = 1024;
+/// How long a broker may take to end a call after it has answered all messages.
+const END_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// A stream that takes messages until it has nothing to do and its call is over.
+/// A stream to one broker. It ends when it has no messages and its call is over.
 #[derive(Debug)]
 pub(crate) struct PublishStream {
     requests: mpsc::Sender<Numbered>,
     way: Arc<Way>,
     task: Mutex<Option<JoinHandle<()>>>,
+    /// The sender is dropped when the stream is over.
+    alive: watch::Receiver<()>,
 }
 
-/// A message and its place in the window, on their way to a stream; given back if that was over before it got them.
+/// A message and its place in the window, on their way to a stream. If the stream ends before it takes the message,
+/// the caller gets this back.
 #[derive(Debug)]
 pub(crate) struct Unsent {
     pub(crate) request: wire::PublishRequest,
-    pub(crate) place: Place,
-    /// Whether it is sent again although it may have been stored.
+    pub(crate) place: WindowSlot,
+    /// Whether the message may be sent again although it may have been stored.
     pub(crate) repeats: bool,
 }
 
 impl PublishStream {
-    /// A stream to the broker at `address`. It takes messages at once; whether the broker is there shows in their answers.
+    /// Opens a stream to the broker at `address`. It takes messages at once. If the broker cannot be reached, the
+    /// publishers get errors.
     pub(crate) fn open(address: Address, router: Arc<Router>) -> Self {
         let (requests, queue) = mpsc::channel(QUEUE_MESSAGES);
         let pending = Pending::new(router.limits().ack_timeout);
         let trouble = Mutex::new(CallError::timed_out(&address.to_string(), "it took no messages in time"));
-        let way = Arc::new(Way { address: Mutex::new(address), pending, trouble, router });
-        let task = tokio::spawn(serve(Arc::clone(&way), Outbox::new(queue)));
-        Self { requests, way, task: Mutex::new(Some(task)) }
+        let way = Arc::new(Way {
+            address: Mutex::new(address),
+            pending,
+            trouble,
+            router,
+            leader_unknown: Notify::new(),
+            refused: Notify::new(),
+            left: Notify::new(),
+            is_retired: AtomicBool::new(false),
+        });
+        let (serving, alive) = watch::channel(());
+        let task = tokio::spawn(serve(Arc::clone(&way), Outbox::new(queue), serving));
+        Self { requests, way, task: Mutex::new(Some(task)), alive }
     }
 
-    /// Whether it takes no more messages.
+    /// Whether the stream takes no more messages.
     pub(crate) fn is_over(&self) -> bool {
         self.way.pending.is_closed()
     }
 
-    /// Whether it goes to the broker at `address`.
+    /// Whether the stream goes to the broker at `address`.
     pub(crate) fn leads_to(&self, address: &Address) -> bool {
         *self.way.address.lock() == *address
     }
 
-    /// Hands a message over. Safe to cancel: before the queue has room nothing has happened, after it nothing is awaited.
+    /// Makes the stream look for the leaders soon, because it gets messages of a partition without a known leader.
+    pub(crate) fn look_for_leader(&self) {
+        self.way.leader_unknown.notify_one();
+    }
+
+    /// Hands a message to the stream. Safe to cancel: nothing happens before the queue has room, and after that there
+    /// is no further wait.
     pub(crate) async fn send(&self, mut unsent: Unsent, route: Route) -> Result<AckFuture, Unsent> {
-        let Ok(slot) = self.requests.reserve().await else { return Err(unsent) };
+        let Ok(slot) = self.requests.reserve().await else {
+            // The stream still sends its messages, and the next message must not overtake them. So wait for the end
+            // of the stream, when its task drops the sender.
+            let _ = self.alive.clone().changed().await;
+            return Err(unsent);
+        };
         let pending = &self.way.pending;
         if unsent.request.ack_policy() == wire::AckPolicy::None {
-            return match pending.enqueue(slot, &mut unsent.request, &mut None) {
+            return match pending.enqueue(slot, &mut unsent.request, &route, &mut None) {
                 true => Ok(AckFuture::not_asked_for()),
                 false => Err(unsent),
             };
         }
         let Unsent { mut request, place, repeats } = unsent;
         let (reply, answer) = oneshot::channel();
-        let mut waiting = Some(Waiting { reply, place, route, repeats });
-        pending.enqueue(slot, &mut request, &mut waiting);
+        let mut waiting = Some(UnackedMessage { reply, place, route: Route::clone(&route), repeats });
+        pending.enqueue(slot, &mut request, &route, &mut waiting);
         match waiting {
             None => Ok(AckFuture::waiting(answer)),
-            Some(Waiting { place, .. }) => Err(Unsent { request, place, repeats }),
+            Some(UnackedMessage { place, .. }) => Err(Unsent { request, place, repeats }),
         }
     }
 
-    /// When the last message it took is given up if there is no ack; `None` before the first.
+    /// The time at which the last message is given up if it gets no ack; `None` before the first message.
     pub(crate) fn last_deadline(&self) -> Option<Instant> {
         self.way.pending.last_deadline()
     }
 
-    /// What to await to know that the stream has ended, once every sender is gone.
+    /// The task of the stream. It ends once all senders are gone.
     pub(crate) fn take_task(&self) -> Option<JoinHandle<()>> {
         self.task.lock().take()
     }
 }
 
-/// Where messages go, and which publishers wait for them.
+/// The state that the parts of a stream share: where messages go, and which publishers wait.
 #[derive(Debug)]
 struct Way {
     address: Mutex<Address>,
     pending: Pending,
-    /// Why messages wait here instead of being sent.
+    /// Why messages wait and are not sent.
     trouble: Mutex<CallError>,
     router: Arc<Router>,
+    /// Notified when messages go to a broker that may not lead their partition.
+    leader_unknown: Notify,
+    /// Notified when a broker has refused messages because it does not lead.
+    refused: Notify,
+    /// Notified when the client has ended a call.
+    left: Notify,
+    /// Whether the stream takes no more messages because other brokers lead. Publishers then wait for the end of the
+    /// stream.
+    is_retired: AtomicBool,
 }
 
-/// Runs until the stream ends: because no message is left when a call ends, or because the cluster refuses such calls.
-async fn serve(way: Arc<Way>, outbox: Arc<Outbox>) {
-    let calls = way.carry(&outbox);
-    tokio::pin!(calls);
+/// Runs until the stream ends. It ends when no message is left after a call, when the cluster refuses such calls, or
+/// when other brokers lead. In the last case the publishers open new streams to the leaders.
+async fn serve(way: Arc<Way>, outbox: Arc<Outbox>, _serving: watch::Sender<()>) {
+    let (calls, led_elsewhere, repeats) = (way.carry(&outbox), way.until_led_elsewhere(), way.repeat_refused(&outbox));
+    tokio::pin!(calls, led_elsewhere, repeats);
     let error = loop {
         tokio::select! {
             error = &mut calls => break error,
@@ -115,9 +159,18 @@ async fn serve(way: Arc<Way>, outbox: Arc<Outbox>) {
                     way.router.turn_away_from(&address);
                 }
             }
+            () = &mut led_elsewhere, if !way.is_retired() => {
+                debug!(address = %way.address(), "other brokers lead: the publish stream ends");
+                way.is_retired.store(true, Ordering::Relaxed);
+                outbox.retire();
+            }
+            never = &mut repeats => match never {},
+        }
+        if way.is_retired() {
+            way.leave_if_settled(&outbox);
         }
     };
-    way.pending.close(&not_sent(error));
+    way.pending.close(&PublishError::unsent(error));
 }
 
 impl Way {
@@ -125,16 +178,24 @@ impl Way {
         self.address.lock().clone()
     }
 
-    /// Makes one call after the other, as long as there are messages to be sent; why the last one ended.
+    /// Makes one call after the other as long as there are messages. Returns the error that ended the last call.
     async fn carry(&self, outbox: &Arc<Outbox>) -> CallError {
         let mut pauses = self.router.limits().retries.pauses();
         let mut fruitless_calls = 0;
         loop {
             let address = self.address();
-            let CallEnd { error, taken_count } = self.call(&address, outbox.begin_call(), fruitless_calls).await;
+            let requests = outbox.begin_call();
+            if self.is_retired() {
+                self.leave_if_settled(outbox);
+            }
+            let CallEnd { error, taken_count } = tokio::select! {
+                biased;
+                end = self.call(&address, outbox, requests, fruitless_calls) => end,
+                () = self.overstayed(outbox) => CallEnd { error: ended(&address), taken_count: None },
+            };
             let given_count = outbox.end_call();
             let refused = refused_message(&error, taken_count, given_count);
-            let taken_count = taken_count.unwrap_or(given_count);
+            let taken_count = taken_count.unwrap_or(if error.never_sent { 0 } else { given_count });
             debug!(%address, %error, given_count, taken_count, "publish call is over");
             if is_refused(&error) {
                 return error;
@@ -145,19 +206,25 @@ impl Way {
             if let Some(position) = refused {
                 self.pending.refuse(outbox.last_taken(position), &error);
             }
-            // Before any pause, during which publishers may have to be told that their messages were not sent.
-            outbox.put_back(self.pending.lose(outbox.last_taken(taken_count), outbox.left_queue(), &error));
+            // Do this before any pause. During the pause, publishers may have to be told that their messages were not
+            // sent.
+            let (last_taken, not_taken) = (outbox.last_taken(taken_count), outbox.not_taken_again(taken_count));
+            outbox.put_back(self.pending.lose(last_taken, outbox.left_queue(), &not_taken, &error));
             if self.pending.close_if_idle(|| outbox.is_empty()) {
                 return error;
             }
             if refused.is_some() {
-                // The broker takes the other messages.
+                // The broker refused one message and takes the others.
                 continue;
             }
             *self.trouble.lock() = error;
             if taken_count > 0 {
                 fruitless_calls = 0;
-                pauses.reset();
+                // Keep the longer pauses after a call that the client has ended. Otherwise the client would ask a
+                // cluster without a leader again and again.
+                if !outbox.was_left() {
+                    pauses.reset();
+                }
             } else {
                 fruitless_calls += 1;
             }
@@ -166,9 +233,54 @@ impl Way {
         }
     }
 
-    /// One call, from the first sign of its broker to its end. So many `fruitless_calls` were made before it.
-    async fn call(&self, address: &Address, requests: Requests, fruitless_calls: u32) -> CallEnd {
-        // A broker that is gone without a trace would swallow what it is given, and the outcome would stay unknown.
+    fn is_retired(&self) -> bool {
+        self.is_retired.load(Ordering::Relaxed)
+    }
+
+    /// Ends the call if its broker has answered all messages that it was given. If the stream is retired, this
+    /// includes all messages that the call still gets.
+    fn leave_if_settled(&self, outbox: &Outbox) {
+        let last = if self.is_retired() { u64::MAX } else { outbox.left_queue() };
+        if self.pending.is_settled(last) {
+            outbox.leave_call();
+            self.left.notify_one();
+        }
+    }
+
+    /// Waits until the client has ended a call and the broker has not ended it in time.
+    async fn overstayed(&self, outbox: &Outbox) {
+        loop {
+            self.left.notified().await;
+            tokio::time::sleep(END_TIME_MAX).await;
+            // Otherwise the notification was about an earlier call.
+            if outbox.was_left() {
+                return;
+            }
+        }
+    }
+
+    /// Sends refused messages again to the same broker while it still answers other messages. The broker refused them
+    /// because it does not lead, and by then it forwards them.
+    async fn repeat_refused(&self, outbox: &Outbox) -> Infallible {
+        let retries = &self.router.limits().retries;
+        let (mut pauses, mut last) = (retries.pauses(), Instant::now());
+        loop {
+            self.refused.notified().await;
+            if last.elapsed() > 2 * retries.pause_max {
+                // These refusals are about another change of leaders.
+                pauses.reset();
+            }
+            pauses.pause().await;
+            last = Instant::now();
+            self.pending.repeat_refused(outbox);
+        }
+    }
+
+    /// Makes one call, from the check that the broker responds to the end of the call. `fruitless_calls` is how many
+    /// calls before it brought nothing.
+    async fn call(&self, address: &Address, outbox: &Outbox, requests: Requests, fruitless_calls: u32) -> CallEnd {
+        // If the broker's machine is gone, the messages would be lost on the way and their outcome would stay
+        // unknown. So check first that the broker responds.
         if let Err(error) = self.router.sign_of_life(address, fruitless_calls).await {
             return CallEnd { error, taken_count: None };
         }
@@ -176,7 +288,7 @@ impl Way {
             Ok(client) => client,
             Err(error) => return CallEnd { error, taken_count: None },
         };
-        match self.converse(address, client, requests).await {
+        match self.converse(address, client, outbox, requests).await {
             Ok(()) => CallEnd { error: ended(address), taken_count: None },
             Err(status) => {
                 let taken_count = messages_taken(&status);
@@ -185,8 +297,14 @@ impl Way {
         }
     }
 
-    async fn converse(&self, address: &Address, mut client: ApiClient, requests: Requests) -> Result<(), Status> {
-        // Servers may send their headers with the first answer only, so messages flow while this waits.
+    async fn converse(
+        &self,
+        address: &Address,
+        mut client: ApiClient,
+        outbox: &Outbox,
+        requests: Requests,
+    ) -> Result<(), Status> {
+        // Servers may send their headers only with the first answer. So messages are already sent while this waits.
         let mut request = Request::new(requests);
         let ack_timeout = self.router.limits().ack_timeout.as_millis();
         request.metadata_mut().insert(ANSWER_WITHIN, u64::try_from(ack_timeout).unwrap_or(u64::MAX).into());
@@ -196,21 +314,35 @@ impl Way {
             request.metadata_mut().insert(COMPRESSION, text);
         }
         let mut answers = client.publish_async(request).await?.into_inner();
+        let mut has_refused = false;
         while let Some(response) = answers.message().await? {
             if self.pending.resolve(response) {
                 self.router.turn_away_from(address);
+                self.refused.notify_one();
+                has_refused = true;
+            }
+            // Switch to another broker as soon as this one has answered everything else.
+            if has_refused || self.is_retired() {
+                self.leave_if_settled(outbox);
             }
         }
         Ok(())
     }
 
-    /// Turns from the broker at `left` to the leader of the oldest message's partition. The others' messages are passed on from there.
+    /// Switches from the broker at `left` to the leader of the oldest message's partition. That broker forwards the
+    /// messages of other partitions.
     async fn turn_to_next_broker(&self, left: &Address) {
         let (stream, partition) = self.pending.next_partition().unwrap_or_default();
         let partition = PartitionId::from_wire(partition).unwrap_or_default();
         match self.router.publish_address_after(left, &stream, partition).await {
-            Ok(next) => *self.address.lock() = next,
-            // The same broker is tried again.
+            Ok(next) => {
+                let is_leader = self.router.cache().leader(&stream, partition).is_ok_and(|leader| leader == next);
+                if !is_leader {
+                    self.leader_unknown.notify_one();
+                }
+                *self.address.lock() = next;
+            }
+            // Keep the broker and try it again.
             Err(error) => debug!(%error, "no broker says where messages go"),
         }
     }
@@ -219,16 +351,16 @@ impl Way {
 /// How a call ended.
 struct CallEnd {
     error: CallError,
-    /// How many of its messages the broker took in, if it says so; else it may have taken in all.
+    /// How many messages of the call the broker took, if it says so. Otherwise it may have taken all of them.
     taken_count: Option<u64>,
 }
 
-/// How many messages of its call a broker has taken in that ended the call.
+/// How many messages the broker took before it ended the call with this status.
 fn messages_taken(status: &Status) -> Option<u64> {
     status.metadata().get(MESSAGES_TAKEN)?.to_str().ok()?.parse().ok()
 }
 
-/// The end of a call without an error.
+/// The error for a call that ended without one.
 fn ended(address: &Address) -> CallError {
     CallError {
         address: address.to_string(),
@@ -239,19 +371,19 @@ fn ended(address: &Address) -> CallError {
     }
 }
 
-/// Whether a call was refused before any message was looked at, as every other one would be.
+/// Whether the broker refused the call before it looked at any message. Every other call would be refused as well.
 fn is_refused(error: &CallError) -> bool {
     match error.code {
         Code::Unimplemented | Code::Unauthenticated | Code::PermissionDenied => true,
-        // Brokers also end a call like this that has carried messages: one of them was larger than requests may be.
+        // Brokers also use this code to end a call in which a message was larger than requests may be.
         Code::InvalidArgument => error.never_sent,
         _ => false,
     }
 }
 
-/// Which message of its call the broker refused to receive, counted from 1.
+/// The number, counted from 1, of the message that the broker refused to receive.
 fn refused_message(error: &CallError, taken_count: Option<u64>, given_count: u64) -> Option<u64> {
-    // Older brokers do not say how many messages they took in before it.
+    // Older brokers do not say how many messages they took. Then it is only certain if there was just one message.
     let count_before = taken_count.or((given_count == 1).then_some(0))?;
     (error.code == Code::InvalidArgument && count_before < given_count).then_some(count_before + 1)
 }

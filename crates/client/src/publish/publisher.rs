@@ -1,5 +1,5 @@
-//! Which publish stream carries which partition. Owns the streams, one per broker, and the rule that keeps a partition's messages
-//! in order; never looks at answers.
+//! Chooses the publish stream for each partition. There is one stream per broker, and the messages of a partition
+//! stay in order.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -11,14 +11,12 @@ use crate::cluster::Router;
 use crate::convert;
 use crate::error::{CallError, PublishError};
 use crate::publish::publish_stream::{PublishStream, Unsent};
+use crate::publish::route::Route;
 use crate::publish::window::Window;
 use crate::publish::{AckFuture, Outgoing, Partitioner};
 
-/// Partitions remembered before those without an outstanding message are forgotten.
+/// How many partitions are remembered. At this number the client forgets those without an outstanding message.
 const ROUTES_MAX: usize = 10_000;
-
-/// Held by each outstanding message of a partition; while anyone else holds it, the partition stays on its stream.
-pub(crate) type Route = Arc<()>;
 
 #[derive(Debug)]
 struct Assigned {
@@ -28,14 +26,16 @@ struct Assigned {
 
 impl Assigned {
     fn is_binding(&self) -> bool {
-        Arc::strong_count(&self.route) > 1 && !self.stream.is_over()
+        self.route.is_shared() && !self.stream.is_over()
     }
 }
 
-/// The publishing half of a client.
+/// The part of a client that publishes.
 ///
-/// Invariant: as long as a message of a partition is outstanding on a stream that works, the partition's next message takes the same
-/// stream, even when its leader has moved: that broker passes it on. So calls made one after the other are stored in that order.
+/// Invariant: while a message of a partition is outstanding on a working stream, the partition's next message takes
+/// the same stream. This is true even if the leader has moved: the broker then forwards the message. So messages are
+/// stored in the order of the calls, if each call is awaited before the next. When a stream finds that other brokers
+/// lead, it ends after its messages, and the next messages wait for that.
 #[derive(Debug)]
 pub(crate) struct Publisher {
     router: Arc<Router>,
@@ -57,12 +57,12 @@ impl Publisher {
         Self { router, window, lines: Mutex::default() }
     }
 
-    /// The window of publishes without a producer.
+    /// The window of publishes that do not use a producer.
     pub(crate) fn window(&self) -> &Window {
         &self.window
     }
 
-    /// Hands a message to the stream of its partition, opening one where there is none or where it broke.
+    /// Hands a message to the stream of its partition. Opens a stream if there is none or if it has ended.
     pub(crate) async fn send(
         &self,
         stream: &str,
@@ -70,14 +70,15 @@ impl Publisher {
         window: &Window,
     ) -> Result<AckFuture, PublishError> {
         let place = window.enter(message.payload_bytes()).await?;
-        let partition = self.partition(stream, &message).await.map_err(not_sent)?;
+        let partition = self.partition(stream, &message).await.map_err(PublishError::unsent)?;
         let repeats = message.repeats;
         let mut unsent = Unsent { request: convert::publish_request(stream, partition, message), place, repeats };
         loop {
             let (line, route) = self.line(stream, partition).await?;
             match line.send(unsent, route).await {
                 Ok(ack) => return Ok(ack),
-                // The stream ended in between, because it had nothing to do or was refused. The next round opens another.
+                // The stream has ended: it had nothing to do, or the broker refused it. The next round opens another
+                // one.
                 Err(given_back) => unsent = given_back,
             }
         }
@@ -92,12 +93,12 @@ impl Publisher {
         Ok(message.partitioner.choose(key, u32::try_from(count).unwrap_or(u32::MAX)))
     }
 
-    /// The stream the partition is on, or else one to its leader.
+    /// The stream that the partition is bound to, or else one to its leader.
     async fn line(&self, stream: &str, partition: PartitionId) -> Result<(Arc<PublishStream>, Route), PublishError> {
         if let Some(found) = self.lines.lock().binding(stream, partition)? {
             return Ok(found);
         }
-        let address = self.router.publish_address(stream, partition).await.map_err(not_sent)?;
+        let address = self.router.publish_address(stream, partition).await.map_err(PublishError::unsent)?;
         let mut lines = self.lines.lock();
         if let Some(found) = lines.binding(stream, partition)? {
             return Ok(found);
@@ -111,12 +112,15 @@ impl Publisher {
                 line
             }
         };
+        if !self.router.cache().leader(stream, partition).is_ok_and(|leader| line.leads_to(&leader)) {
+            line.look_for_leader();
+        }
         let route = lines.assign(stream, partition, &line);
         Ok((line, route))
     }
 
-    /// Takes no more messages, and waits until the streams have ended, which brokers do when all is answered; no longer than for the ack
-    /// of the last message.
+    /// Takes no more messages and waits until the streams have ended. Brokers end them when all messages are
+    /// answered. The wait is limited by the ack timeout of the last message.
     pub(crate) async fn close(&self) {
         let streams = {
             let mut lines = self.lines.lock();
@@ -124,11 +128,11 @@ impl Publisher {
             lines.assigned.clear();
             std::mem::take(&mut lines.streams)
         };
-        // Without the streams' senders their calls end.
+        // The senders of the streams are dropped here, and that ends their calls.
         let ends = |stream: Arc<PublishStream>| Some((stream.last_deadline()?, stream.take_task()?));
         let tasks: Vec<_> = streams.into_iter().filter_map(ends).collect();
         for (deadline, task) in tasks {
-            // A task that panicked has nothing more to say, one that takes too long has been waited for.
+            // Ignore the result: the task has ended, has panicked, or has taken too long.
             let _ = tokio::time::timeout_at(deadline, task).await;
         }
     }
@@ -145,7 +149,7 @@ impl Lines {
         }
         let assigned = self.assigned.get(stream).and_then(|partitions| partitions.get(&partition));
         let binding = assigned.filter(|assigned| assigned.is_binding());
-        Ok(binding.map(|assigned| (Arc::clone(&assigned.stream), Arc::clone(&assigned.route))))
+        Ok(binding.map(|assigned| (Arc::clone(&assigned.stream), assigned.route.clone())))
     }
 
     fn assign(&mut self, stream: &str, partition: PartitionId, line: &Arc<PublishStream>) -> Route {
@@ -155,14 +159,9 @@ impl Lines {
             self.assigned_count = self.assigned.values().map(BTreeMap::len).sum();
         }
         let route = Route::default();
-        let assigned = Assigned { stream: Arc::clone(line), route: Arc::clone(&route) };
+        let assigned = Assigned { stream: Arc::clone(line), route: route.clone() };
         let before = self.assigned.entry(stream.to_owned()).or_default().insert(partition, assigned);
         self.assigned_count += usize::from(before.is_none());
         route
     }
-}
-
-/// What became of a message that no broker has seen.
-pub(crate) fn not_sent(cause: CallError) -> PublishError {
-    if cause.retryable() { PublishError::NotSent { cause } } else { PublishError::Refused(cause) }
 }

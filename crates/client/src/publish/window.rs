@@ -1,4 +1,4 @@
-//! How much may be outstanding at once. Owns the counting; never knows what is being waited for.
+//! Limits how much may be outstanding at once.
 
 use std::sync::Arc;
 
@@ -6,11 +6,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::PublishError;
 
-/// What a message costs beyond its payload, in bytes: roughly what is kept to wait for its ack.
+/// What a message costs in addition to its payload, in bytes: roughly the memory that is used while its ack is
+/// outstanding.
 const OVERHEAD_BYTES: usize = 256;
 
-/// How many messages, and how many bytes of them, may wait for acks. Publishing waits while the window is full. A message
-/// larger than the whole window is let through alone.
+/// How many messages, and how many bytes of them, may wait for acks. Publishing waits while the window is full. A
+/// message that is larger than the whole window may be outstanding alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerWindow {
     /// Messages; at least 1. Default: 4096.
@@ -33,9 +34,9 @@ pub(crate) struct Window {
     bytes: Arc<Semaphore>,
 }
 
-/// A place in the window, given back when dropped.
+/// A place in the window. Dropping it gives it back.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct WindowSlot {
     _message: OwnedSemaphorePermit,
     _bytes: OwnedSemaphorePermit,
 }
@@ -48,18 +49,18 @@ impl Window {
         Self { size, messages: semaphore(size.messages), bytes: semaphore(size.bytes) }
     }
 
-    /// Waits for a place for a message of so many bytes.
-    pub(crate) async fn enter(&self, payload_bytes: usize) -> Result<Place, PublishError> {
+    /// Waits for room for a message with this many bytes.
+    pub(crate) async fn enter(&self, payload_bytes: usize) -> Result<WindowSlot, PublishError> {
         let cost = u32::try_from(payload_bytes + OVERHEAD_BYTES).unwrap_or(u32::MAX).min(self.size.bytes);
-        // Always in this order, so that two publishers never wait for each other.
+        // Always acquire them in this order, so that two publishers never wait for each other.
         let message = Arc::clone(&self.messages).acquire_owned().await.map_err(|_| PublishError::Closed)?;
         let bytes = Arc::clone(&self.bytes).acquire_many_owned(cost).await.map_err(|_| PublishError::Closed)?;
-        Ok(Place { _message: message, _bytes: bytes })
+        Ok(WindowSlot { _message: message, _bytes: bytes })
     }
 
     /// Waits until the window is empty.
     pub(crate) async fn drained(&self) {
-        // The semaphore is never closed; were it, nothing would be outstanding.
+        // This fails only if the semaphore is closed, which never happens.
         let _ = self.messages.acquire_many(self.size.messages).await;
     }
 }

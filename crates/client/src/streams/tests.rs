@@ -1,4 +1,4 @@
-//! Connecting, calls about streams, and whom they are sent to.
+//! Tests connecting and calls about streams, and which broker gets them.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use super::*;
 use crate::testing::MockBroker;
 use crate::{Client, ConnectError};
 
-/// The time of calls that are to fail.
+/// The timeout of calls that are expected to fail.
 const SHORT_TIME: Duration = Duration::from_millis(200);
 
 #[tokio::test]
@@ -22,7 +22,7 @@ async fn a_client_without_addresses_is_refused() {
 #[tokio::test]
 async fn the_first_address_that_answers_is_enough() {
     let broker = MockBroker::start().await;
-    // Nobody listens on port 1.
+    // No server listens on port 1.
     let addresses = ["127.0.0.1:1".to_owned(), broker.address.to_string()];
     let client = Client::builder(addresses).impatient().connect().await.unwrap();
     client.create_stream(NewStream::new("foo")).await.unwrap();
@@ -37,11 +37,11 @@ async fn addresses_that_do_not_answer_are_reported_with_the_reason() {
 }
 
 #[tokio::test]
-async fn what_a_broker_said_counts_more_than_that_the_next_one_is_not_there() {
+async fn the_refusal_of_one_broker_counts_more_than_that_the_next_one_is_not_there() {
     let broker = MockBroker::start().await;
     let mut refusal = Status::internal("no known metadata leader");
     refusal.metadata_mut().insert_bin(DETAIL, MetadataValue::from_bytes(b"`b` is missing"));
-    // Nobody listens on port 1.
+    // No server listens on port 1.
     let addresses = [broker.address.to_string(), "127.0.0.1:1".to_owned()];
     let client = Client::builder(addresses).impatient().request_timeout(SHORT_TIME).connect().await.unwrap();
     broker.script().refusals.extend(std::iter::repeat_n(refusal, 10_000));
@@ -284,7 +284,7 @@ async fn a_paused_partition_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn partitions_nobody_knows_are_not_asked_for() {
+async fn unknown_partitions_are_not_asked_for() {
     let broker = MockBroker::start().await;
     broker.has_stream("foo", 1);
     let client = broker.client().await;

@@ -12,9 +12,11 @@ use crate::client::Client;
 use crate::error::{RouteError, SubscribeError};
 use crate::subscribe::{ReceivedMessage, Subscribe, Subscription};
 
-/// The messages of all partitions of a stream. Those of one partition come in their order, and partitions take turns.
+/// The messages of all partitions of a stream. Messages of one partition come in order, and the partitions take
+/// turns.
 ///
-/// It ends when every partition has ended. A partition that cannot be read on gives one error, and the others go on.
+/// It ends when every partition has ended. A partition that cannot be read any further returns one error, and the
+/// others go on.
 #[derive(Debug)]
 #[must_use = "messages arrive only while the stream is polled"]
 pub struct StreamSubscription {
@@ -22,16 +24,17 @@ pub struct StreamSubscription {
 }
 
 impl Client {
-    /// Begins to read every partition of a stream, each from the start to the stop position of `subscribe`, whose partition is not
-    /// looked at. Partitions with nothing between these positions are left out.
+    /// Starts to read every partition of a stream, each from the start to the stop position of `subscribe`. Ignores
+    /// the partition in `subscribe`. Leaves out partitions that have no message between these positions.
     ///
-    /// To share the work among several programs, and to go on where they stopped, join a consumer group: see
+    /// To share the work among several programs and to continue where they stopped, join a consumer group: see
     /// [`Consumer`](crate::Consumer).
     ///
     /// # Errors
     /// When there is no such stream, or one of its partitions cannot be read.
     pub async fn subscribe_all(&self, subscribe: Subscribe) -> Result<StreamSubscription, SubscribeError> {
-        // The number of partitions never changes while the stream lives, but another stream may have its name by now.
+        // Ask again, because the stream in the cache may have been deleted and created anew. The number of partitions
+        // of one stream never changes.
         self.router().refresh(&subscribe.stream).await.map_err(SubscribeError::Call)?;
         let stream = self.router().cache().stream(&subscribe.stream);
         let stream = stream.ok_or_else(|| RouteError::UnknownStream { stream: subscribe.stream.clone() })?;

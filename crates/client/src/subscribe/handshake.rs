@@ -1,9 +1,8 @@
-//! How a subscription begins: find the server, ask, and wait for the empty message that says it is set up. Owns the retries
-//! and the meaning of refusals before the first message; never reads on.
+//! How a subscription starts: find the server, send the request, and wait for the empty message that confirms it.
+//! This module retries, and it interprets refusals that come before the first message.
 
 use std::time::Duration;
 
-use liftbridge_proto::api as wire;
 use liftbridge_proto::{GO_ON_AT, NOTHING_TO_READ, PAUSED, REASON, STARTS_AT};
 use liftbridge_types::Offset;
 use tonic::metadata::MetadataMap;
@@ -15,19 +14,25 @@ use crate::convert;
 use crate::error::{CallError, PartitionName, RouteError, SubscribeError};
 use crate::retry::Patience;
 use crate::subscribe::Subscribe;
+use crate::subscribe::reading::ReadCall;
 
-/// A subscription that its server has set up.
-pub(crate) struct Begun {
+/// A subscription that its server has confirmed.
+pub(crate) struct Begun<C: ReadCall> {
     /// The server.
     pub(crate) address: Address,
-    /// What follows the first, empty message.
-    pub(crate) messages: Streaming<wire::Message>,
-    /// Where it begins, if that is not where it was asked to: the consumer group had come further than the partition goes.
+    /// The messages after the first, empty one.
+    pub(crate) messages: Streaming<C::Answer>,
+    /// The actual start, if it differs from the requested one: the consumer group's position was beyond the end of
+    /// the partition.
     pub(crate) moved_to: Option<Offset>,
 }
 
-/// Begins a subscription, trying again while leadership moves or servers are away.
-pub(crate) async fn begin(router: &Router, subscribe: &Subscribe, patience: Patience) -> Result<Begun, SubscribeError> {
+/// Starts a subscription. Tries again while the leadership moves or servers are unavailable.
+pub(crate) async fn begin<C: ReadCall>(
+    router: &Router,
+    subscribe: &Subscribe,
+    patience: Patience,
+) -> Result<Begun<C>, SubscribeError> {
     let mut tries = router.limits().tries(patience);
     let mut asked_again = false;
     loop {
@@ -36,7 +41,7 @@ pub(crate) async fn begin(router: &Router, subscribe: &Subscribe, patience: Pati
             Err(error) => error,
         };
         let again = match &error {
-            // What is remembered of the stream may be of an earlier one of that name; but only once.
+            // The client may remember an earlier stream of the same name. Ask again, but only once.
             SubscribeError::NotFound(_)
             | SubscribeError::Route(RouteError::UnknownStream { .. } | RouteError::UnknownPartition(_)) => {
                 !std::mem::replace(&mut asked_again, true)
@@ -47,21 +52,27 @@ pub(crate) async fn begin(router: &Router, subscribe: &Subscribe, patience: Pati
         if !again || !tries.go_on() {
             return Err(error);
         }
-        debug!(stream = subscribe.stream, partition = %subscribe.partition, %error, try_number = tries.number(), "subscribing again");
-        // First, so that whoever is given up during the pause does not begin with the same mistake.
+        let Subscribe { stream, partition, .. } = subscribe;
+        debug!(stream, %partition, %error, try_number = tries.number(), "subscribing again");
+        // Do this before the pause. A caller may give up during the pause, and its next attempt must not start with
+        // the same mistake.
         router.cache().forget_stream(&subscribe.stream);
         tries.pause().await;
-        // When this fails too, the next try says so.
+        // If this fails, the next try reports the error.
         let _ = router.refresh(&subscribe.stream).await;
     }
 }
 
-async fn begin_once(router: &Router, time: Duration, subscribe: &Subscribe) -> Result<Begun, SubscribeError> {
+async fn begin_once<C: ReadCall>(
+    router: &Router,
+    time: Duration,
+    subscribe: &Subscribe,
+) -> Result<Begun<C>, SubscribeError> {
     let read = if subscribe.read_isr_replica { Read::InSyncReplica } else { Read::Leader };
     let address = router.read_address(&subscribe.stream, subscribe.partition, read).await?;
-    let mut client = router.client(&address).map_err(SubscribeError::Call)?;
+    let service = router.service(&address).map_err(SubscribeError::Call)?;
     let handshake = async {
-        let answer = client.subscribe(Request::new(convert::subscribe_request(subscribe))).await?;
+        let answer = C::call(service, Request::new(convert::subscribe_request(subscribe))).await?;
         let moved_to = offset_in(answer.metadata(), STARTS_AT);
         let mut messages = answer.into_inner();
         let first = messages.message().await?;
@@ -73,7 +84,7 @@ async fn begin_once(router: &Router, time: Duration, subscribe: &Subscribe) -> R
     };
     match router.unless_frozen(&address, answered).await.map_err(SubscribeError::Call)? {
         Ok((begun, first)) => match first {
-            Some(first) if first == wire::Message::default() => Ok(begun),
+            Some(first) if first == C::Answer::default() => Ok(begun),
             Some(_) => Err(SubscribeError::Malformed { what: "the first message is not empty" }),
             None => Err(SubscribeError::Malformed { what: "the stream ended before its first message" }),
         },
@@ -96,7 +107,7 @@ fn refused(subscribe: &Subscribe, address: &Address, status: &Status) -> Subscri
     }
 }
 
-/// What a server says of damage, and where it says that reading goes on.
+/// Turns a server's report of damaged messages into an error, with the offset at which reading can continue.
 pub(crate) fn data_loss(status: &Status) -> SubscribeError {
     SubscribeError::DataLoss { message: status.message().to_owned(), go_on: offset_in(status.metadata(), GO_ON_AT) }
 }

@@ -1,15 +1,15 @@
-//! What a subscriber asks for. Owns positions as the subscriber means them; never their numbers on the wire.
+//! What a subscriber asks for. `convert` knows how positions are written on the wire.
 
 use liftbridge_proto::api as wire;
 use liftbridge_types::{Offset, PartitionId, Timestamp};
 
-/// Where a subscription begins.
+/// Where a subscription starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Start {
     /// After the newest message.
     #[default]
     NewOnly,
-    /// At this offset, or at the oldest message when that one is later.
+    /// At this offset, or at the oldest message if that has a larger offset.
     Offset(Offset),
     /// At the oldest message.
     Earliest,
@@ -19,21 +19,21 @@ pub enum Start {
     Time(Timestamp),
 }
 
-/// Where a subscription ends by itself.
+/// Where a subscription ends on its own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Stop {
-    /// Nowhere.
+    /// Never. It runs until it is dropped.
     #[default]
     OnCancel,
     /// After this offset.
     Offset(Offset),
-    /// After the message that is the newest when the subscription begins.
+    /// After the message that is the newest one when the subscription starts.
     Latest,
     /// After the last message received at or before this time.
     Time(Timestamp),
 }
 
-/// A partition to read: by default partition 0, from now on, without end.
+/// A request to read a partition. By default it reads partition 0, gets only new messages, and has no end.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Subscribe {
@@ -44,7 +44,7 @@ pub struct Subscribe {
     pub(crate) reverse: bool,
     pub(crate) resume: bool,
     pub(crate) read_isr_replica: bool,
-    /// For which member of which consumer group.
+    /// The member of a consumer group that reads, if it is one.
     pub(crate) group: Option<wire::Consumer>,
 }
 
@@ -69,37 +69,37 @@ impl Subscribe {
         self
     }
 
-    /// Where to begin.
+    /// Sets where to start.
     pub fn start(mut self, start: Start) -> Self {
         self.start = start;
         self
     }
 
-    /// Where to end.
+    /// Sets where to end.
     pub fn stop(mut self, stop: Stop) -> Self {
         self.stop = stop;
         self
     }
 
-    /// Reads from newer to older: from the start position down to the stop position or the oldest message.
+    /// Reads from newer to older messages: from the start position down to the stop position or the oldest message.
     pub fn reverse(mut self) -> Self {
         self.reverse = true;
         self
     }
 
-    /// Wakes the partition if it is paused.
+    /// Resumes the partition if it is paused.
     pub fn resume(mut self) -> Self {
         self.resume = true;
         self
     }
 
-    /// Reads from any in-sync replica instead of the leader. It may lag a little.
+    /// Reads from any in-sync replica instead of the leader. The replica may be a little behind.
     pub fn read_isr_replica(mut self) -> Self {
         self.read_isr_replica = true;
         self
     }
 
-    /// The rest of this subscription once `last` has been delivered; `None` when there is none.
+    /// The rest of this subscription after the message at `last`; `None` when nothing is left.
     pub(crate) fn after(&self, last: Offset) -> Option<Self> {
         let next = if self.reverse { last.previous()? } else { last.next() };
         let reached = matches!(self.stop, Stop::Offset(stop) if stop == last);

@@ -1,10 +1,12 @@
-//! What subscriptions send, how they end, and how they go on.
+//! Tests what subscriptions send, how they end, and how they continue at another server.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use liftbridge_proto::api as wire;
 use liftbridge_proto::{GO_ON_AT, NOTHING_TO_READ, PAUSED, REASON};
+use liftbridge_types::{Offset, PartitionId, Timestamp};
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
@@ -29,14 +31,14 @@ fn with(mut status: Status, name: &'static str, value: &'static str) -> Status {
     status
 }
 
-/// The errors of subscribing to a broker that refuses like this, every time.
+/// The error of a subscription that the broker refuses every time with this status.
 async fn refusal(status: Status) -> SubscribeError {
     let broker = broker_with_foo().await;
     broker.script().reads.extend((0..10).map(|_| Err(status.clone())));
     broker.client().await.subscribe(Subscribe::new("foo")).await.unwrap_err()
 }
 
-/// How a subscription ends when its stream ends like this after one message.
+/// The end of a subscription whose stream ends with this status after one message.
 async fn end(status: Status) -> Option<SubscribeError> {
     let broker = broker_with_foo().await;
     broker.script().reads.push_back(read_ending(vec![message(0, "a")], status));
@@ -110,7 +112,7 @@ async fn every_position_is_sent() {
 }
 
 #[tokio::test]
-async fn what_nobody_knows_is_not_asked_for() {
+async fn an_unknown_stream_or_partition_is_not_asked_for() {
     let broker = broker_with_foo().await;
     let client = broker.client().await;
     let error = client.subscribe(Subscribe::new("bar")).await.unwrap_err();
@@ -144,9 +146,9 @@ async fn subscriptions_follow_the_leader() {
     assert_eq!(new.script().subscribed[0].start_position(), wire::StartPosition::Earliest);
 }
 
-/// A consumer that is asked for its next message with little patience begins again and again.
+/// A consumer whose application asks for messages with a short timeout starts the subscription again and again.
 #[tokio::test]
-async fn who_is_given_up_while_leadership_moves_finds_the_new_leader_the_next_time() {
+async fn a_subscriber_that_gives_up_while_leadership_moves_finds_the_new_leader_the_next_time() {
     let old = broker_with_foo().await;
     let new = old.start_another().await;
     let client = old.client().await;
@@ -160,7 +162,7 @@ async fn who_is_given_up_while_leadership_moves_finds_the_new_leader_the_next_ti
     };
     tokio::select! {
         biased;
-        begun = client.subscribe(Subscribe::new("foo")) => panic!("it remembers who does not lead: {begun:?}"),
+        begun = client.subscribe(Subscribe::new("foo")) => panic!("it remembers a former leader: {begun:?}"),
         () = is_refused => {}
     }
     drop(client.subscribe(Subscribe::new("foo")).await.unwrap());

@@ -1,4 +1,4 @@
-//! What the scripted broker says to people who run its cluster.
+//! The part of the scripted broker that answers administrators.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 
 use super::MockBroker;
 
-/// What it was asked, and what it will say.
+/// The requests that it received, and its answers.
 #[derive(Default)]
 pub(crate) struct AdminScript {
     pub(crate) pages_asked: Vec<wire::ClusterStatusRequest>,
@@ -21,11 +21,11 @@ pub(crate) struct AdminScript {
     pub(crate) explain_asked: Vec<wire::ExplainPartitionRequest>,
 
     pub(crate) status: wire::ClusterStatusResponse,
-    /// What applies to a stream, by its name.
+    /// The settings of streams, by name.
     pub(crate) settings: HashMap<String, Vec<wire::AppliedSetting>>,
-    /// Answers to questions about a partition, in this order; without one there is no such partition.
+    /// The answers to requests to explain a partition, in order. Without an entry there is no such partition.
     pub(crate) explanations: VecDeque<Result<wire::ExplainPartitionResponse, Status>>,
-    /// Answers to whoever wants the beginning of a partition removed, in this order.
+    /// The answers to requests to trim a partition, in order.
     pub(crate) trims: VecDeque<Result<wire::TrimPartitionResponse, Status>>,
 }
 

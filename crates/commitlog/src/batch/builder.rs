@@ -1,4 +1,4 @@
-//! Encoding records into one batch. Owns the buffer and the deltas; learns offset, epoch and time only when sealed.
+//! Encodes records into one batch. Offset, epoch and time are only known when the batch is sealed.
 
 use bytes::Bytes;
 use liftbridge_types::{Codec, Compression, Header, LeaderEpoch, Offset, TIME_TO_LIVE_HEADER, Timestamp};
@@ -8,31 +8,39 @@ use crate::codec::Cursor;
 use crate::compression::Packer;
 use crate::record::{MOVED_BYTES_MAX, RecordTooLarge, encode_record, move_record};
 
-/// From this size on, records change hands with the memory they lie in rather than being copied.
+/// Records of at least this size move to another builder by swapping buffers. Smaller ones are copied.
 const HANDED_OVER_BYTES_MIN: usize = 64 * 1024;
 
-/// How far a log was when a batch was appended to it.
+/// The state of a log when a batch is appended to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Standing {
-    /// Everything before this was on stable storage, where that is known.
+    /// Everything before this offset is on stable storage. `None` if unknown.
     pub(crate) stable_end: Option<Offset>,
-    /// Everything before this was committed, where that is known.
+    /// Everything before this offset is committed. `None` if unknown.
     pub(crate) high_watermark: Option<Offset>,
 }
 
-/// Encodes records into one batch; reusable, with no allocation per record once warm.
+impl Standing {
+    /// As the header of a batch at `base` says it: up to that batch at most.
+    pub(super) fn before(self, base: Offset) -> Self {
+        let before = |end: Option<Offset>| end.map(|end| end.min(base));
+        Self { stable_end: before(self.stable_end), high_watermark: before(self.high_watermark) }
+    }
+}
+
+/// Encodes records into one batch. It can be reused, and after the first batches it needs no allocation per record.
 ///
-/// Record `n` gets the batch's base offset plus `n` and the batch's time plus `n` nanoseconds, so that times in a batch
-/// strictly increase.
+/// Record `n` gets the batch's base offset plus `n` and the batch's time plus `n` nanoseconds. So times strictly
+/// increase within a batch.
 #[derive(Debug)]
 pub struct BatchBuilder {
-    /// Room for the header, then the records.
+    /// Space for the header, followed by the records.
     batch: Vec<u8>,
     record_count: u32,
-    /// Whether any of them has a time to live.
+    /// Whether any record has a time to live.
     may_expire: bool,
     compression: Compression,
-    /// Holds the sealed batch when it is compressed.
+    /// Holds the sealed batch if it is compressed.
     packer: Packer,
 }
 
@@ -55,17 +63,17 @@ impl BatchBuilder {
         }
     }
 
-    /// An empty builder with room for about so many bytes of records.
+    /// An empty builder with room for about `bytes` bytes of records.
     pub fn with_room_for(bytes: usize) -> Self {
         let mut batch = Vec::with_capacity(HEADER_BYTES + bytes);
         batch.resize(HEADER_BYTES, 0);
         Self { batch, record_count: 0, may_expire: false, compression: Compression::NONE, packer: Packer::default() }
     }
 
-    /// Adds a record. It is the caller who decides when a batch is full enough, by [`BatchBuilder::bytes`].
+    /// Adds a record. The caller decides when the batch is large enough, see [`BatchBuilder::bytes`].
     ///
     /// # Errors
-    /// When the record has too many headers, or the batch would become longer than any may be. The builder is unchanged.
+    /// When the record has too many headers or the batch would exceed [`BATCH_BYTES_MAX`]. The builder is unchanged.
     pub fn push(&mut self, key: Option<&[u8]>, value: &[u8], headers: &[Header]) -> Result<(), RecordTooLarge> {
         let room = (BATCH_BYTES_MAX as usize).saturating_sub(self.batch.len());
         let delta = self.record_count;
@@ -75,11 +83,12 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Moves all records of another builder behind those of this one, which is compressed like that from then on, if it was empty. So they
-    /// can be encoded where they come from, and only copied where the batch is built.
+    /// Moves all records of another builder to the end of this one. If this builder is empty, it also takes over the
+    /// compression of the other one. This way, other threads can encode records, and the thread that builds the batch
+    /// only copies them.
     ///
     /// # Errors
-    /// When the batch would become longer than any may be. Both builders are unchanged.
+    /// When the batch would exceed [`BATCH_BYTES_MAX`]. Both builders are unchanged.
     pub fn append(&mut self, other: &mut Self) -> Result<(), RecordTooLarge> {
         if self.is_empty() {
             self.compression = other.compression;
@@ -112,22 +121,22 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// How many records it holds.
+    /// The number of records.
     pub fn record_count(&self) -> u32 {
         self.record_count
     }
 
-    /// Its size in bytes, header included, before anything is compressed.
+    /// The uncompressed size in bytes, header included.
     pub fn bytes(&self) -> usize {
         self.batch.len()
     }
 
-    /// Whether it holds no record.
+    /// Whether the builder holds no record.
     pub fn is_empty(&self) -> bool {
         self.record_count == 0
     }
 
-    /// Empties it, keeping its memory.
+    /// Removes all records and keeps the memory.
     pub fn clear(&mut self) {
         self.batch.truncate(HEADER_BYTES);
         self.record_count = 0;
@@ -135,18 +144,20 @@ impl BatchBuilder {
         self.packer.clear();
     }
 
-    /// How batches are compressed that are sealed from now on, where it makes them smaller and the log leaves that to whoever appends.
+    /// Sets the compression of batches that are sealed from now on. A batch stays uncompressed if compression does
+    /// not make it smaller. [`CommitLog::append`](crate::CommitLog::append) replaces the setting by that of the log,
+    /// unless [`LogOptions::compression`](crate::LogOptions::compression) leaves the choice to the producer.
     pub fn compress_with(&mut self, compression: Compression) {
         self.compression = compression;
     }
 
-    /// How that is.
+    /// The compression of batches that are sealed from now on.
     pub fn compression(&self) -> Compression {
         self.compression
     }
 
-    /// Fills in the header and returns it with the whole batch. May be called again with other values, as after a failed write.
-    /// The builder must hold a record: without one there is no last offset.
+    /// Fills in the header and returns it with the whole batch. It can be called again with other values, for example
+    /// after a failed write. The builder must hold at least one record: an empty batch has no last offset.
     pub(crate) fn seal(
         &mut self,
         base_offset: Offset,
@@ -160,12 +171,13 @@ impl BatchBuilder {
             true => (self.packer.batch(), self.compression.codec()),
             false => (&mut self.batch[..], Codec::None),
         };
+        let Standing { stable_end, high_watermark } = standing.before(base_offset);
         let header = BatchHeader {
             base_offset,
             leader_epoch,
             append_time,
-            stable_end: standing.stable_end.map(|end| end.min(base_offset)),
-            high_watermark: standing.high_watermark.map(|end| end.min(base_offset)),
+            stable_end,
+            high_watermark,
             bytes: u32::try_from(batch.len()).expect("`push` keeps the batch within BATCH_BYTES_MAX"),
             last_offset_delta: self.record_count.saturating_sub(1),
             record_count: self.record_count,
@@ -178,25 +190,50 @@ impl BatchBuilder {
         (header, batch)
     }
 
-    /// The batch as it was sealed, and the builder empty. The batch keeps the memory it was built in, since copying a large
-    /// one costs half as much as writing it; the builder goes on in `spare`. A small batch in a large builder is copied out, and so is a
-    /// compressed one.
-    pub(crate) fn take_sealed(&mut self, spare: &mut Vec<u8>) -> Bytes {
-        let packed = self.packer.batch();
-        if !packed.is_empty() {
-            let batch = Bytes::copy_from_slice(packed);
-            self.clear();
-            return batch;
+    /// Encodes the records as a batch for the leader of a partition, and empties the builder. The leader checks it
+    /// ([`EncodedBatch::check`](crate::EncodedBatch::check)), and sets its offset, epoch and time. `None` if the
+    /// builder is empty.
+    pub fn encode(&mut self) -> Option<Bytes> {
+        if self.is_empty() {
+            return None;
         }
-        if self.batch.capacity() / 2 > self.batch.len() {
-            let batch = Bytes::copy_from_slice(&self.batch);
-            self.clear();
-            return batch;
+        self.seal(Offset::ZERO, LeaderEpoch::default(), Timestamp::default(), Standing::default());
+        Some(self.take_copy().unwrap_or_else(|| self.take_memory(vec![0; HEADER_BYTES])))
+    }
+
+    /// A builder with the records of a batch that was encoded elsewhere. `batch` begins with space for a header.
+    pub(super) fn of_encoded(batch: Vec<u8>, record_count: u32, may_expire: bool) -> Self {
+        Self { batch, record_count, may_expire, compression: Compression::NONE, packer: Packer::default() }
+    }
+
+    /// Returns the sealed batch and empties the builder. The batch keeps the memory it was built in, and the builder
+    /// continues in `spare`, because copying a large batch costs half as much as writing it. A compressed batch, or a
+    /// small batch in a large buffer, is copied instead.
+    pub(crate) fn take_sealed(&mut self, spare: &mut Vec<u8>) -> Bytes {
+        if let Some(copy) = self.take_copy() {
+            return copy;
         }
         let mut next = std::mem::take(spare);
         next.clear();
         next.reserve(self.batch.capacity());
         next.resize(HEADER_BYTES, 0);
+        self.take_memory(next)
+    }
+
+    /// A copy of the sealed batch, if it is compressed or small in its buffer. Empties the builder then.
+    fn take_copy(&mut self) -> Option<Bytes> {
+        let is_small = self.batch.capacity() / 2 > self.batch.len();
+        let batch = match self.packer.batch() {
+            [] if is_small => Bytes::copy_from_slice(&self.batch),
+            [] => return None,
+            packed => Bytes::copy_from_slice(packed),
+        };
+        self.clear();
+        Some(batch)
+    }
+
+    /// The uncompressed batch in the memory in which it was built. The builder is empty then, and continues in `next`.
+    fn take_memory(&mut self, next: Vec<u8>) -> Bytes {
         self.record_count = 0;
         self.may_expire = false;
         std::mem::replace(&mut self.batch, next).into()

@@ -1,11 +1,12 @@
-//! Batches written anew without some of their records. Owns that every offset stays spanned by a batch of the epoch it was
-//! appended in; never which records go.
+//! Rewrites batches without some of their records. Every offset stays covered by a batch of the epoch in which it was
+//! appended. The caller decides which records are removed.
 //!
-//! An offset that no batch spans is taken for lost, by recovery, by readers and by followers. So a batch that loses records keeps its
-//! span, its times and its claims. One that loses all of them is spanned by the batch before it from then on, if both are of one
-//! epoch; else its header stays, with nothing behind it.
+//! Recovery, readers and followers treat an offset that no batch covers as lost. So a batch that loses records keeps
+//! its offset range, its times, its stable end and its high watermark. If a batch loses all its records, the batch
+//! before it is extended over its offsets, provided both have the same epoch. Otherwise the header of the empty batch
+//! stays.
 //!
-//! What is left of a record that expired says that it has, and is never longer than the record.
+//! The remains of an expired record are marked as expired and are never longer than the record.
 
 use liftbridge_types::{Codec, Compression, Offset};
 
@@ -14,40 +15,40 @@ use crate::batch::{Batch, BatchError, BatchHeader, HEADER_BYTES};
 use crate::compression::Packer;
 use crate::record::RecordParts;
 
-/// What becomes of a record.
+/// What happens to a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// It stays as it is.
+    /// The record stays unchanged.
     Stays,
-    /// It has expired, and nothing stays but its key, hidden from readers: see [`RecordParts::encode_remains_into`].
+    /// The record has expired. Only its key stays, hidden from readers: see [`RecordParts::encode_remains_into`].
     Expires,
-    /// Nothing of it stays.
+    /// The record is removed.
     Goes,
 }
 
-/// Batches on their way into a file.
+/// Collects batches that will be written to a file.
 #[derive(Debug, Default)]
 pub(crate) struct Condenser {
     bytes: Vec<u8>,
-    /// The batch that may yet come to span more.
+    /// The last batch. It may still be extended over later offsets.
     last: Option<Last>,
     packer: Packer,
 }
 
 #[derive(Debug)]
 struct Last {
-    /// Where in the bytes it begins.
+    /// Position of the batch in `bytes`.
     at: usize,
     header: BatchHeader,
-    /// Whether its header in the bytes is another one.
+    /// Whether the header in `bytes` is outdated.
     is_changed: bool,
 }
 
 impl Condenser {
-    /// Adds what is kept of `batch`, by offset and record. Returns how many records went or expired.
+    /// Adds `batch` without the records that `fate` removes. Returns how many records were removed or expired.
     ///
     /// # Errors
-    /// When the records are malformed; then nothing was added.
+    /// When the records are malformed. Nothing was added then.
     pub(crate) fn push(
         &mut self,
         batch: &Batch,
@@ -89,8 +90,8 @@ impl Condenser {
         Ok(changed_count)
     }
 
-    /// Compresses what is kept of a batch, which begins at `at`, as the batch was compressed, where that still makes it smaller. What
-    /// has not changed is not compressed again.
+    /// Compresses the records of the batch at position `at` with the original codec, if that still makes them
+    /// smaller. An unchanged batch is not compressed again.
     fn pack_again(&mut self, at: usize, batch: &Batch, is_changed: bool) -> Codec {
         let codec = batch.header().codec;
         if codec == Codec::None {
@@ -107,18 +108,18 @@ impl Condenser {
         codec
     }
 
-    /// How many bytes it holds.
+    /// The number of bytes collected.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Forgets everything.
+    /// Discards all batches.
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.last = None;
     }
 
-    /// Takes everything out but the last batch.
+    /// Returns all batches except the last one.
     pub(crate) fn take_settled(&mut self) -> Vec<u8> {
         let Some(last) = &mut self.last else { return std::mem::take(&mut self.bytes) };
         let rest = self.bytes.split_off(last.at);
@@ -126,14 +127,14 @@ impl Condenser {
         std::mem::replace(&mut self.bytes, rest)
     }
 
-    /// Takes everything out; what comes next is spanned by no batch before it.
+    /// Returns all batches. The next batch cannot extend any of them.
     pub(crate) fn take_all(&mut self) -> Vec<u8> {
         self.seal_last(self.bytes.len());
         self.last = None;
         std::mem::take(&mut self.bytes)
     }
 
-    /// Writes the header of the last batch, which ends at `end` in the bytes, if it is another one by now.
+    /// Writes the header of the last batch if it changed. The batch ends at `end` in `bytes`.
     fn seal_last(&mut self, end: usize) {
         if let Some(last) = self.last.as_ref().filter(|last| last.is_changed)
             && let Some(batch) = self.bytes.get_mut(last.at..end)
@@ -144,13 +145,13 @@ impl Condenser {
 }
 
 impl Last {
-    /// Spans the offsets of a batch right behind it, too, of which nothing is left; false where it cannot.
+    /// Extends this batch over the offsets of the empty batch after it. Returns false if that is not possible.
     ///
-    /// Times stay in order: those in a log grow by a nanosecond an offset at least.
+    /// Times stay in order, because they grow by at least one nanosecond per offset.
     fn span(&mut self, emptied: &BatchHeader) -> bool {
         let continues = self.header.end_offset() == emptied.base_offset
             && self.header.leader_epoch == emptied.leader_epoch
-            // Which sequence a producer has come to is known from the header of its last batch.
+            // The header of a producer's last batch shows its latest sequence number.
             && self.header.producer.is_none()
             && emptied.producer.is_none();
         let delta = emptied.last_offset_delta.checked_add(1).and_then(|n| self.header.last_offset_delta.checked_add(n));
@@ -177,7 +178,7 @@ mod tests {
         Batch::parse(&Bytes::copy_from_slice(bytes)).unwrap()
     }
 
-    /// What comes out: base offset, end, epoch and keys of each batch.
+    /// The resulting batches: base offset, end, epoch and keys of each.
     fn parse(bytes: Vec<u8>) -> Vec<(u64, u64, u64, String)> {
         let mut rest = Bytes::from(bytes);
         let mut found = Vec::new();
@@ -227,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_loses_nothing_stays_byte_for_byte() {
+    fn batches_that_lose_no_record_stay_byte_for_byte() {
         let batches = [batch(0, 1, &["a", "b"]), batch(2, 1, &["c"])];
         let bytes: Vec<u8> = batches.iter().flat_map(|batch| batch.bytes().to_vec()).collect();
         assert_eq!(condense(&batches, ""), bytes);

@@ -1,4 +1,4 @@
-//! The 72 bytes before a batch's records. Owns their layout and which values are possible; never looks at a record.
+//! The 72 bytes before the records of a batch: their layout and their valid values.
 //!
 //! ```text
 //!         0               4               8                              16
@@ -11,22 +11,25 @@
 //! | at | field | bytes | meaning |
 //! |---|---|---|---|
 //! | 0 | magic | 4 | `LBB`, then the format version |
-//! | 4 | header crc | 4 | CRC-32C of bytes 0..4 and 8..44, so that a rotten version byte is damage and not a newer format |
+//! | 4 | header crc | 4 | CRC-32C of bytes 0..4 and 8..44. It covers the version, so a rotten version is found |
 //! | 8 | base offset | 8 | offset of the first record appended |
-//! | 16 | leader epoch | 8 | which leadership appended it |
-//! | 24 | append time | 8 | i64, nanoseconds since the epoch, of the first record; greater than every earlier record's |
+//! | 16 | leader epoch | 8 | epoch of the leader that appended the batch |
+//! | 24 | append time | 8 | time of the first record: i64, nanoseconds since 1970; normally after all earlier records |
 //! | 32 | length | 4 | bytes of the whole batch, this header included |
 //! | 36 | unstable span | 4 | base offset - the log's stable end at the append; `u32::MAX` = unknown or larger |
 //! | 40 | pending span | 4 | base offset - the high watermark at the append; `u32::MAX` = unknown or larger |
 //! | 44 | batch crc | 4 | CRC-32C of bytes 48..length |
-//! | 48 | flags | 2 | bits 0-2 codec of the records (0 = none), 3 encrypted, 4 transactional, 5 control, 6 some record may expire, 7-15 zero |
+//! | 48 | flags | 2 | see below |
 //! | 50 | producer epoch | 2 | |
 //! | 52 | last offset delta | 4 | offset of the last record appended - base offset |
-//! | 56 | producer id | 8 | `u64::MAX` = none; then producer epoch and base sequence mean nothing |
-//! | 64 | record count | 4 | fewer than the offsets spanned once compacted |
+//! | 56 | producer id | 8 | `u64::MAX` = none; then producer epoch and base sequence have no meaning |
+//! | 64 | record count | 4 | after compaction, less than the number of offsets covered |
 //! | 68 | base sequence | 4 | |
 //!
-//! Little-endian. Bytes 0..44 are set by the leader.
+//! Flags: bits 0-2 are the codec of the records (0 = none). Bit 3 = encrypted, 4 = transactional, 5 = control, 6 = a
+//! record may expire. Bits 7-15 are zero.
+//!
+//! Numbers are little-endian. The leader writes bytes 0..44.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -36,62 +39,63 @@ use crate::batch::BatchError;
 use crate::checksum::crc32c;
 use crate::codec::{CodecError, Cursor};
 
-/// Bytes before the first record.
+/// Size of the header in bytes. The first record follows it.
 pub const HEADER_BYTES: usize = 72;
-/// Bytes at the front of the header that the leader sets.
+/// How many bytes at the start of the header the leader writes.
 pub const LEADER_PART_BYTES: usize = 44;
-/// The longest batch, header included. A length beyond it is damage, whatever its checksum says.
+/// The maximum size of a batch in bytes, header included. A larger length is damage, even if the checksum matches.
 pub const BATCH_BYTES_MAX: u32 = 128 * 1024 * 1024;
-/// The version of the batch format. Persisted, never reuse.
+/// The version of the batch format. It is stored on disk: never reuse a number.
 pub const FORMAT_VERSION: u8 = 1;
 
 /// The length of a batch without records.
 const HEADER_BYTES_U32: u32 = 72;
-/// Where in the header the length is.
+/// The position of the length in the header.
 const LENGTH_AT: Range<usize> = 32..36;
-/// Where in the header the flags are.
+/// The position of the flags in the header.
 pub(super) const FLAGS_AT: Range<usize> = 48..50;
-/// Where in the header the last offset delta is.
+/// The position of the last offset delta in the header.
 pub(super) const LAST_OFFSET_DELTA_AT: Range<usize> = 52..56;
-/// Where in the header the record count is.
+/// The position of the record count in the header.
 pub(super) const RECORD_COUNT_AT: Range<usize> = 64..68;
-/// The lengths a batch can have.
+/// The valid lengths of a batch.
 const LENGTHS: RangeInclusive<u32> = HEADER_BYTES_U32..=BATCH_BYTES_MAX;
-/// What every batch begins with. Persisted, never reuse.
+/// The first bytes of every batch. Stored on disk: never reuse a value.
 pub(crate) const MAGIC: [u8; 4] = [b'L', b'B', b'B', FORMAT_VERSION];
 
-/// The unstable or pending span of a batch of which the other end is unknown, or too far off to say.
+/// The value of an unstable or pending span that is unknown or too large for the field.
 const SPAN_UNKNOWN: u32 = u32::MAX;
-/// The producer id of a batch without one.
+/// The producer id of a batch without a producer.
 const PRODUCER_NONE: u64 = u64::MAX;
 
-// Flags. Persisted, never reuse.
+// Flags. Stored on disk: never reuse a bit.
 const FLAG_CODEC_MASK: u16 = 0b111;
 const FLAG_ENCRYPTED: u16 = 1 << 3;
 const FLAG_TRANSACTIONAL: u16 = 1 << 4;
 const FLAG_CONTROL: u16 = 1 << 5;
 const FLAG_MAY_EXPIRE: u16 = 1 << 6;
-/// Flags that say something of how the records are stored.
+/// The flags for compression and encryption.
 pub(super) const FLAGS_OF_PACKING: u16 = FLAG_CODEC_MASK | FLAG_ENCRYPTED;
 
-/// The codecs with their numbers. Persisted, never reuse.
+/// The codecs with their numbers. Stored on disk: never reuse a number.
 const CODECS: [(u16, Codec); 5] =
     [(0, Codec::None), (1, Codec::Gzip), (2, Codec::Snappy), (3, Codec::Lz4), (4, Codec::Zstd)];
 
-/// The part of a header that the leader sets, known as soon as its own checksum is right: enough to walk a log.
+/// The part of a header that the leader writes. It has its own checksum, and it is enough to step through a log from
+/// batch to batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderPart {
     /// Offset of the first record.
     pub base_offset: Offset,
-    /// Which leadership appended it.
+    /// Epoch of the leader that appended the batch.
     pub leader_epoch: LeaderEpoch,
-    /// Time of its first record.
+    /// Time of the first record.
     pub append_time: Timestamp,
-    /// `Some(end)`: when this batch was appended, everything before `end` was on stable storage.
+    /// Everything before this offset was on stable storage when the batch was appended. `None` if unknown.
     pub stable_end: Option<Offset>,
-    /// `Some(end)`: when this batch was appended, everything before `end` was committed.
+    /// Everything before this offset was committed when the batch was appended. `None` if unknown.
     pub high_watermark: Option<Offset>,
-    /// Size of the whole batch in bytes, the header included.
+    /// Size of the whole batch in bytes, header included.
     pub bytes: u32,
 }
 
@@ -140,7 +144,7 @@ impl LeaderPart {
     }
 }
 
-/// The offset that lies this span before `base`; `None` where the span does not say.
+/// The offset that lies `span` before `base`. `None` if the span is unknown.
 fn before(field: &'static str, base: Offset, span: u32) -> Result<Option<Offset>, BatchError> {
     let impossible = BatchError::Field { field, value: u64::from(span) };
     match span {
@@ -149,7 +153,7 @@ fn before(field: &'static str, base: Offset, span: u32) -> Result<Option<Offset>
     }
 }
 
-/// The checksum of a leader's part: of everything in it but the checksum itself.
+/// The checksum of the leader's part, without the checksum field itself.
 fn leader_crc(part: &[u8; LEADER_PART_BYTES]) -> u32 {
     let mut covered = [0; LEADER_PART_BYTES - 4];
     covered[..4].copy_from_slice(&part[..4]);
@@ -157,75 +161,78 @@ fn leader_crc(part: &[u8; LEADER_PART_BYTES]) -> u32 {
     crc32c(&covered)
 }
 
-/// Which run of which producer made a batch, for idempotence.
+/// Identifies the producer of a batch and the sequence numbers of its records, for idempotent publishing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerStamp {
-    /// The producer's id; never `u64::MAX`.
+    /// The id of the producer. Never `u64::MAX`.
     pub id: u64,
-    /// Which life of the producer; a later one fences the earlier.
+    /// Grows each time the producer restarts. A later epoch fences off the earlier ones.
     pub epoch: u16,
-    /// The producer's number of the batch's first record.
+    /// The sequence number that the producer gave the first record of the batch.
     pub base_sequence: u32,
 }
 
-/// The fixed part of a batch.
+/// The header of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     /// Offset of the first record.
     pub base_offset: Offset,
-    /// Which leadership appended it.
+    /// Epoch of the leader that appended the batch.
     pub leader_epoch: LeaderEpoch,
-    /// Time of its first record.
+    /// Time of the first record.
     pub append_time: Timestamp,
-    /// `Some(end)`: when this batch was appended, everything before `end` was on stable storage.
+    /// Everything before this offset was on stable storage when the batch was appended. `None` if unknown.
     pub stable_end: Option<Offset>,
-    /// `Some(end)`: when this batch was appended, everything before `end` was committed.
+    /// Everything before this offset was committed when the batch was appended. `None` if unknown.
     pub high_watermark: Option<Offset>,
-    /// Size of the whole batch in bytes, this header included.
+    /// Size of the whole batch in bytes, header included.
     pub bytes: u32,
-    /// Offset of its last record minus the base offset.
+    /// Offset of the last record minus the base offset.
     pub last_offset_delta: u32,
-    /// Number of records; compaction may make it less than the offsets spanned.
+    /// Number of records. After compaction it can be less than the number of offsets covered.
     pub record_count: u32,
-    /// Who produced it, with idempotence; `None` without.
+    /// The producer, if it publishes idempotently. Otherwise `None`.
     pub producer: Option<ProducerStamp>,
-    /// How its records are compressed.
+    /// How the records are compressed.
     pub codec: Codec,
-    /// Whether its records are encrypted: so they are on the medium, and nowhere else.
+    /// Whether the records are encrypted. They are encrypted only on the medium.
     pub is_encrypted: bool,
-    /// Whether any of its records has a time to live, or had before it was compacted. In all others nobody has to look for it.
+    /// Whether a record has a time to live, or had one before the batch was compacted. If false, readers need not
+    /// check the records for it.
     pub may_expire: bool,
 }
 
 impl BatchHeader {
-    /// The leader's part of the batch at the start of `bytes`, of which [`LEADER_PART_BYTES`] are enough. Says nothing about
-    /// what comes after: whoever walks or scans a log goes from here to [`Batch::verify`](crate::Batch::verify).
+    /// Decodes the leader's part of the batch at the start of `bytes`. The first [`LEADER_PART_BYTES`] bytes are
+    /// enough. This does not check the rest of the batch: use [`Batch::verify`](crate::Batch::verify) for that.
     ///
     /// # Errors
-    /// When no batch begins here, or its leader's part is damaged.
+    /// When no batch begins here or the leader's part is damaged.
     pub fn peek(bytes: &[u8]) -> Result<LeaderPart, BatchError> {
         let truncated = BatchError::Truncated { needed: LEADER_PART_BYTES, available: bytes.len() };
         LeaderPart::decode(bytes.first_chunk().ok_or(truncated)?)
     }
 
-    /// How long the batch at the start of `bytes` claims to be, whether or not its checksums are right; `None` where no batch
-    /// can be so long. Only a hint where to look.
+    /// The length that the batch at the start of `bytes` claims, without checking its checksums. `None` if the length
+    /// is not valid. Only a hint where the next batch may be.
     pub(crate) fn unverified_length(bytes: &[u8]) -> Option<u32> {
         let length = bytes.get(LENGTH_AT)?.first_chunk().copied().map(u32::from_le_bytes)?;
         LENGTHS.contains(&length).then_some(length)
     }
 
-    /// The offset after the batch's last record.
+    /// The offset after the last record of the batch.
     pub fn end_offset(&self) -> Offset {
         self.base_offset.plus(u64::from(self.last_offset_delta)).next()
     }
 
-    /// No record of the batch is later: the append time and a nanosecond for every later offset.
+    /// An upper limit for the times of the records: the append time plus one nanosecond for each offset after the
+    /// first.
     pub fn latest_time(&self) -> Timestamp {
         Timestamp::from_nanos(self.append_time.as_nanos().saturating_add(i64::from(self.last_offset_delta)))
     }
 
-    /// The header of the whole batch in `batch`, whose leader's part was decoded before, once its checksum is right.
+    /// Decodes the rest of the header of `batch` after checking the checksum of the batch. `leader` was decoded
+    /// before.
     pub(super) fn decode_rest(leader: LeaderPart, batch: &[u8]) -> Result<Self, BatchError> {
         let mut cursor = Cursor::new(batch);
         read(cursor.take(LEADER_PART_BYTES))?;
@@ -265,10 +272,11 @@ impl BatchHeader {
         Ok(header)
     }
 
-    /// Whether values fit together that no checksum can judge.
+    /// Checks that the fields fit together. The checksums cannot show that.
     fn check(&self) -> Result<(), BatchError> {
         let span = u64::from(self.last_offset_delta);
-        // The end must be an offset and the latest time a time, so that no arithmetic on records can overflow.
+        // The end must be a valid offset and the latest time a valid time, so that no calculation on records can
+        // overflow.
         let offsets_fit = self.base_offset.get().checked_add(span).is_some_and(|last| last < Offset::MAX.get());
         let times_fit = self.append_time.as_nanos().checked_add(i64::from(self.last_offset_delta)).is_some();
         if !(offsets_fit && times_fit) {
@@ -281,7 +289,7 @@ impl BatchHeader {
         Ok(())
     }
 
-    /// What encryption vouches for: the header without its checksums and its length.
+    /// The header fields that encryption authenticates: all but the checksums and the length.
     pub(crate) fn authenticated(&self) -> [u8; HEADER_BYTES] {
         let mut fields = [0; HEADER_BYTES];
         self.encode_into(&mut fields);
@@ -291,11 +299,17 @@ impl BatchHeader {
         fields
     }
 
-    /// Writes the header, both checksums included, over the first bytes of `batch`, which holds the records after it.
+    /// Writes the leader's part of the header over the first bytes of `batch`. The other bytes stay as they are, and so
+    /// does their checksum.
+    pub(super) fn encode_leader_part_into(&self, batch: &mut [u8]) {
+        batch[..LEADER_PART_BYTES].copy_from_slice(&self.leader_part().encode());
+    }
+
+    /// Writes the header with both checksums over the first bytes of `batch`. The records must already follow it.
     pub(crate) fn encode_into(&self, batch: &mut [u8]) {
         let none = ProducerStamp { id: PRODUCER_NONE, epoch: 0, base_sequence: 0 };
         let producer = self.producer.unwrap_or(none);
-        batch[..LEADER_PART_BYTES].copy_from_slice(&self.leader_part().encode());
+        self.encode_leader_part_into(batch);
         batch[FLAGS_AT].copy_from_slice(&self.flags().to_le_bytes());
         batch[50..52].copy_from_slice(&producer.epoch.to_le_bytes());
         batch[LAST_OFFSET_DELTA_AT].copy_from_slice(&self.last_offset_delta.to_le_bytes());
@@ -318,7 +332,7 @@ impl BatchHeader {
     }
 }
 
-/// What flags say of the records, where they say nothing else.
+/// The codec in `flags`. Returns an error if any other flag is set.
 fn codec_of(flags: u16) -> Result<Codec, BatchError> {
     let unsupported = |feature| Err(BatchError::Unsupported { feature });
     let codec = CODECS.iter().find(|(number, _)| *number == flags & FLAG_CODEC_MASK);
@@ -331,7 +345,8 @@ fn codec_of(flags: u16) -> Result<Codec, BatchError> {
     }
 }
 
-/// A fixed-width field of the header. The caller checked that the header is all there, so the error is only a formality.
+/// Converts the error of a fixed-width field. The caller has checked that the header is complete, so the error does
+/// not occur.
 fn read<T>(field: Result<T, CodecError>) -> Result<T, BatchError> {
     field.map_err(|_| BatchError::Truncated { needed: HEADER_BYTES, available: 0 })
 }

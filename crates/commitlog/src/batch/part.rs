@@ -1,7 +1,8 @@
-//! A part of a batch, for a log that has the rest of it already, or is not to have it. Owns that records keep their offsets and
-//! times; never who needs a part.
+//! Extracts a part of a batch, for a log that already has the rest or must not get it. The records keep their offsets
+//! and times.
 //!
-//! Logs compact by themselves, so where one has a batch for many offsets another may have several for the same ones.
+//! Replicas compact their logs independently. So one log may have a single batch where another one has several for
+//! the same offsets.
 
 use std::ops::Range;
 
@@ -12,11 +13,11 @@ use crate::batch::records::Walk;
 use crate::batch::{Batch, BatchError, BatchHeader, HEADER_BYTES, ProducerStamp};
 
 impl Batch {
-    /// What of the batch lies in `offsets`, as a batch that spans only these and is not compressed; `None` when that is nothing. The
-    /// batch itself when it lies in them as a whole.
+    /// The part of the batch that lies in `offsets`, as an uncompressed batch that covers only these. `None` if there
+    /// is no overlap. Returns the batch unchanged if all of it lies in `offsets`.
     ///
     /// # Errors
-    /// When a record is malformed, though the checksums are right.
+    /// When a record is malformed although the checksums match.
     pub fn part(&self, offsets: &Range<Offset>) -> Result<Option<Self>, BatchError> {
         let whole = self.header.base_offset..self.header.end_offset();
         let part = whole.start.max(offsets.start)..whole.end.min(offsets.end);
@@ -26,13 +27,30 @@ impl Batch {
         if part == whole {
             return Ok(Some(self.clone()));
         }
-        let later = delta(whole.start, part.start);
+        self.rewritten(&part, |_| true).map(Some)
+    }
+
+    /// The batch without the records at these offsets, which are in ascending order. It still covers them.
+    ///
+    /// # Errors
+    /// When a record is malformed although the checksums match.
+    pub fn without(&self, gone: &[Offset]) -> Result<Self, BatchError> {
+        self.rewritten(&(self.header.base_offset..self.header.end_offset()), |offset| {
+            gone.binary_search(&offset).is_err()
+        })
+    }
+
+    /// An uncompressed batch that covers `part` of the offsets of this one, with the records that stay.
+    fn rewritten(&self, part: &Range<Offset>, stays: impl Fn(Offset) -> bool) -> Result<Self, BatchError> {
+        let start = self.header.base_offset;
+        let later = delta(start, part.start);
         let mut bytes = vec![0; HEADER_BYTES];
         let mut record_count = 0;
         let plain = self.plain()?;
         let mut walk = Walk::new(self.header);
         while let Some(record) = walk.step(&plain)? {
-            if part.contains(&whole.start.plus(u64::from(record.offset_delta))) {
+            let offset = start.plus(u64::from(record.offset_delta));
+            if part.contains(&offset) && stays(offset) {
                 record.encode_into(&mut bytes, later).map_err(|fault| walk.error(fault))?;
                 record_count += 1;
             }
@@ -41,7 +59,7 @@ impl Batch {
             base_offset: part.start,
             append_time: Timestamp::from_nanos(self.header.append_time.as_nanos().saturating_add(i64::from(later))),
             bytes: u32::try_from(bytes.len()).expect("no record grows by moving nearer to the beginning of its batch"),
-            last_offset_delta: delta(part.start, part.end) - 1,
+            last_offset_delta: delta(part.start.next(), part.end),
             record_count,
             codec: Codec::None,
             producer: self
@@ -51,12 +69,12 @@ impl Batch {
             ..self.header
         };
         header.encode_into(&mut bytes);
-        Ok(Some(Self { header, bytes: Bytes::from(bytes) }))
+        Ok(Self { header, bytes: Bytes::from(bytes) })
     }
 }
 
 fn delta(from: Offset, to: Offset) -> u32 {
-    u32::try_from(to.since(from)).expect("both lie in one batch, of which not all is meant")
+    u32::try_from(to.since(from)).expect("both lie in one batch")
 }
 
 #[cfg(test)]
@@ -96,7 +114,17 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_outside_has_no_part_and_what_lies_inside_is_the_batch() {
+    fn a_batch_without_some_records_still_covers_their_offsets() {
+        let whole = batch();
+        let rest = whole.without(&[Offset::new(100), Offset::new(104), Offset::new(109)]).unwrap();
+        assert_eq!(Batch::parse(rest.bytes()).unwrap(), rest);
+        let kept: Vec<u64> = rest.records().map(|record| record.unwrap().offset.get()).collect();
+        assert_eq!(kept, [101, 102, 103, 105, 106, 107, 108]);
+        assert_eq!(rest.header().base_offset..rest.header().end_offset(), offsets(100, 110));
+    }
+
+    #[test]
+    fn a_range_beside_the_batch_has_no_part_of_it_and_a_range_around_it_has_the_whole() {
         let whole = batch();
         assert_eq!(whole.part(&offsets(0, 100)).unwrap(), None);
         assert_eq!(whole.part(&offsets(110, 200)).unwrap(), None);

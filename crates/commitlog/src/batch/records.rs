@@ -1,33 +1,34 @@
-//! Walking a batch's records. Owns the rules between records: order of offsets and times, their number, nothing left over.
+//! Iterates over the records of a batch and checks the rules between them: ascending offsets and times, the record
+//! count, no bytes left over.
 
 use bytes::Bytes;
-use liftbridge_types::Timestamp;
+use liftbridge_types::{Offset, Timestamp};
 
 use crate::batch::{BatchError, BatchHeader, HEADER_BYTES};
 use crate::codec::Cursor;
 use crate::record::{Record, RecordFault, RecordParts};
 
-/// Where a walk over the records stands. Apart from the bytes, so that an iterator can own both.
+/// The position of an iteration over the records. It is separate from the bytes, so that an iterator can own both.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Walk {
     header: BatchHeader,
-    /// Records taken so far.
+    /// Number of records decoded so far.
     index: u32,
-    /// Where the next record begins.
+    /// Position of the next record in the batch.
     position: usize,
-    /// What the next record's offset delta must reach.
+    /// The lowest valid offset delta of the next record.
     offset_delta_min: u32,
-    /// What the next record's time delta must reach.
+    /// The lowest valid time delta of the next record.
     time_delta_min: i64,
 }
 
 impl Walk {
-    /// A walk that begins at the first record.
+    /// Starts at the first record.
     pub(super) fn new(header: BatchHeader) -> Self {
         Self { header, index: 0, position: HEADER_BYTES, offset_delta_min: 0, time_delta_min: 0 }
     }
 
-    /// The next record; `None` after the last, with every byte of the batch used up.
+    /// Decodes the next record. `None` after the last one, if no bytes are left over.
     pub(super) fn step<'a>(&mut self, batch: &'a [u8]) -> Result<Option<RecordParts<'a>>, BatchError> {
         let rest = batch.get(self.position..).unwrap_or_default();
         if self.index == self.header.record_count {
@@ -41,7 +42,7 @@ impl Walk {
         let parts = parts.map_err(|fault| self.error(fault))?;
         self.index += 1;
         self.position = batch.len() - cursor.remaining();
-        // Checked to be at most a `u32` by `check_order`, so neither can overflow.
+        // `check_order` ensures that both fit a `u32`, so neither can overflow.
         self.offset_delta_min = parts.offset_delta.saturating_add(1);
         self.time_delta_min = parts.time_delta.saturating_add(1);
         Ok(Some(parts))
@@ -58,31 +59,37 @@ impl Walk {
         Ok(parts)
     }
 
-    fn record(&self, batch: &Bytes, parts: RecordParts<'_>) -> Record {
+    /// The offset and the time of a record of this batch.
+    pub(super) fn place(&self, parts: &RecordParts<'_>) -> (Offset, Timestamp) {
         let offset = self.header.base_offset.plus(u64::from(parts.offset_delta));
-        // The header was refused if its append time plus its last offset delta, the most a time delta can be, overflows.
-        let time = Timestamp::from_nanos(self.header.append_time.as_nanos().saturating_add(parts.time_delta));
+        // A header is refused if its append time plus its last offset delta overflows. No time delta is larger than
+        // that delta.
+        (offset, Timestamp::from_nanos(self.header.append_time.as_nanos().saturating_add(parts.time_delta)))
+    }
+
+    fn record(&self, batch: &Bytes, parts: RecordParts<'_>) -> Record {
+        let (offset, time) = self.place(&parts);
         parts.to_record(batch, offset, time)
     }
 
-    /// That the next record has this fault.
+    /// The error for the next record with this fault.
     pub(super) fn error(&self, fault: RecordFault) -> BatchError {
         BatchError::Record { index: self.index, position: self.position, fault }
     }
 }
 
-/// Checks every record of `batch` without making any.
+/// Checks every record of `batch` without building any.
 pub(super) fn check_structure(header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
     let mut walk = Walk::new(*header);
     while walk.step(batch)?.is_some() {}
     Ok(())
 }
 
-/// The records of a batch, in offset order. Ends after the first error.
+/// The records of a batch, in offset order. The iterator ends after the first error.
 #[derive(Clone, Debug)]
 pub struct Records {
     walk: Walk,
-    /// The batch with its records as they were before they were compressed, or why there is none; `None` at the end.
+    /// The batch with uncompressed records, or the error that prevents reading it. `None` at the end.
     batch: Option<Result<Bytes, BatchError>>,
 }
 

@@ -1,5 +1,5 @@
-//! What can be told of a batch that does not verify: where its bytes and its offsets end, and whether it was written whole.
-//! Owns guesses that are good enough to tell what is damaged; never belief in a record.
+//! Estimates facts about a batch that does not verify: where its bytes and offsets end, and whether it was written
+//! completely. The estimates show which offsets are damaged. They never make a record readable.
 
 use std::ops::Range;
 
@@ -11,16 +11,16 @@ use crate::checksum::{crc32c, crc32c_append};
 use crate::codec::Cursor;
 use crate::record::{RECORD_BYTES_MIN, RecordParts};
 
-/// What a medium writes whole or not at all, wherever the power goes. Media and file systems have larger units; all are
-/// multiples of it.
+/// A medium writes each unit of this size completely or not at all, even if the power fails. Media and file systems
+/// have larger units, all of them multiples of this one.
 const SECTOR_BYTES: usize = 512;
-/// Codec and encryption: the flags that a batch may have.
+/// The number of flag bits, from the lowest, that describe compression and encryption.
 const FLAGS_IN_USE: u8 = 4;
-/// An ending of so many bytes is tried in all its values.
+/// If the last part of a batch has at most this many bytes, all possible values are tried for it.
 const ENDING_BYTES_MAX: usize = 2;
 
-/// The leader's part at the start of `bytes`, with the one bit put right that rotted, if there is one. No two parts are one or
-/// two bits from each other, for the checksum tells errors of few bits for certain.
+/// Decodes the leader's part at the start of `bytes` and corrects one wrong bit if necessary. The correction is
+/// unambiguous, because the checksum detects all errors of a few bits.
 pub(crate) fn mended_leader_part(bytes: &[u8]) -> Option<LeaderPart> {
     let found: &[u8; LEADER_PART_BYTES] = bytes.first_chunk()?;
     let mended = |bit: usize| {
@@ -31,9 +31,12 @@ pub(crate) fn mended_leader_part(bytes: &[u8]) -> Option<LeaderPart> {
     LeaderPart::decode(found).ok().or_else(|| (0..LEADER_PART_BYTES * 8).find_map(mended))
 }
 
-/// How many offsets the batch in `batch` spans, which does not verify: at least one. A single wrong bit in its flags, its span or its
-/// record count is put right by the checksum. Where these cannot both be right after that its records are counted, and where these
-/// are no records either, or none that can be read, the most is assumed that may have been said of it.
+/// How many offsets a batch that does not verify covers. At least one.
+///
+/// If a single bit in the flags, the span or the record count is wrong, the checksum shows which one, and it is
+/// corrected. Otherwise the span is used if it fits the record count. If it does not fit, the records are counted. If
+/// they cannot all be decoded, the result is the largest plausible value among the span, the record count and the
+/// records found.
 pub(crate) fn offset_count(batch: &[u8]) -> u64 {
     let span = field(batch, LAST_OFFSET_DELTA_AT).map_or(1, |delta| delta + 1);
     let count = field(batch, RECORD_COUNT_AT).unwrap_or(1);
@@ -59,10 +62,11 @@ pub(crate) fn offset_count(batch: &[u8]) -> u64 {
     if is_all && !is_packed { decoded.max(1) } else { claims.fold(decoded.max(1), u64::max) }
 }
 
-/// The offsets that a batch spans that verifies once a bit of its flags, its span or its record count is another one.
+/// The number of offsets covered, if the batch verifies after one bit of its flags, its span or its record count is
+/// flipped.
 fn mended_span(batch: &[u8]) -> Option<u64> {
     let mut mended = batch.get(..HEADER_BYTES).map(|_| batch.to_vec())?;
-    // A flag that is gone makes compressed records look like malformed ones; one that is there too much misleads nobody.
+    // A missing flag makes compressed records look malformed. A wrongly set flag does no harm.
     let flags = (0..FLAGS_IN_USE).map(|bit| (FLAGS_AT.start, 1 << bit));
     let bytes = LAST_OFFSET_DELTA_AT.chain(RECORD_COUNT_AT);
     let bits = flags.chain(bytes.flat_map(|byte| (0..8).map(move |bit| (byte, 1 << bit))));
@@ -80,7 +84,7 @@ fn field(batch: &[u8], at: Range<usize>) -> Option<u64> {
     batch.get(at)?.first_chunk().copied().map(u32::from_le_bytes).map(u64::from)
 }
 
-/// The offsets up to the last record that can be decoded, and whether that is the last byte, too.
+/// The number of offsets up to the last record that can be decoded, and whether the records end at the last byte.
 fn decoded_offsets(records: &[u8]) -> (u64, bool) {
     let mut cursor = Cursor::new(records);
     let mut end = 0;
@@ -93,12 +97,14 @@ fn decoded_offsets(records: &[u8]) -> (u64, bool) {
     (end, true)
 }
 
-/// Whether the batch `batch`, which stands at `file_position`, shows no sign of a torn write. A sector that did not arrive reads
-/// as zeros, so without a share that is all zeros every sector has arrived, and what does not verify has rotted.
+/// Whether `batch`, which starts at `file_position`, shows no sign of a torn write. A sector that was never written
+/// reads as zeros. So if no sector's part of the batch is all zeros, every sector was written, and the batch does not
+/// verify because of rot.
 ///
-/// Zeros by nature mislead only where they are many. The first share begins with the magic, and those in the middle are whole
-/// sectors of a message. Only the last one may be so short that a share of zeros is nothing special, as where a record ends with having no
-/// headers: if it is the only one, and nothing put in its place makes the batch verify, then it is not what is missing.
+/// Zeros that belong to the data can only mislead if they fill a whole part. The first part starts with the magic,
+/// and the parts in the middle are whole sectors of a message. Only the last part can be so short that zeros in it
+/// are common: a record without headers ends with a zero. If the last part is the only one of zeros, and no other
+/// value of it makes the batch verify, then the last part was not lost.
 pub(crate) fn was_written_whole(batch: &[u8], file_position: u64) -> bool {
     let ends: Vec<usize> = shares(batch, file_position)
         .scan(0, |end, share| {
@@ -118,29 +124,29 @@ pub(crate) fn was_written_whole(batch: &[u8], file_position: u64) -> bool {
     }
 }
 
-/// Whether a sector's share of `bytes`, which stand at `file_position`, is all zeros.
+/// Whether the part of any sector in `bytes` is all zeros. `bytes` start at `file_position`.
 pub(crate) fn has_lost_sector(bytes: &[u8], file_position: u64) -> bool {
     shares(bytes, file_position).any(is_zeroed)
 }
 
-/// What of `bytes`, which stand at `file_position`, lies in each sector.
+/// Splits `bytes`, which start at `file_position`, at the borders of sectors.
 fn shares(bytes: &[u8], file_position: u64) -> impl Iterator<Item = &[u8]> {
     let into_sector = usize::try_from(file_position % SECTOR_BYTES as u64).unwrap_or_default();
     let (first, rest) = bytes.split_at(bytes.len().min(SECTOR_BYTES - into_sector));
     std::iter::once(first).chain(rest.chunks(SECTOR_BYTES)).filter(|share| !share.is_empty())
 }
 
-/// Whether these bytes are what a medium shows where nothing was written.
+/// Whether the bytes look like a place on the medium where nothing was written.
 pub(crate) fn is_zeroed(bytes: &[u8]) -> bool {
     bytes.iter().all(|byte| *byte == 0)
 }
 
-/// Whether everything behind the leader's part is what was written.
+/// Whether everything after the leader's part matches its checksum.
 fn body_verifies(batch: &[u8]) -> bool {
     stored_and_covered(batch).is_some_and(|(stored, covered)| crc32c(covered) == stored)
 }
 
-/// Whether the batch would verify with another ending of so many bytes.
+/// Whether the batch would verify if its last `bytes` bytes had other values.
 fn lacks_only_ending(batch: &[u8], bytes: usize) -> bool {
     let Some((stored, covered)) = stored_and_covered(batch) else { return true };
     let Some(front) = covered.len().checked_sub(bytes).and_then(|end| covered.get(..end)) else { return true };
@@ -151,7 +157,7 @@ fn lacks_only_ending(batch: &[u8], bytes: usize) -> bool {
     })
 }
 
-/// The checksum of what is behind the leader's part, and what it covers.
+/// The checksum after the leader's part, and the bytes that it covers.
 fn stored_and_covered(batch: &[u8]) -> Option<(u32, &[u8])> {
     let (stored, covered) = batch.get(LEADER_PART_BYTES..)?.split_first_chunk()?;
     Some((u32::from_le_bytes(*stored), covered))
@@ -220,12 +226,12 @@ mod tests {
         }
     }
 
-    /// Wherever a batch lies, every tear that takes something away from it shows.
+    /// Every torn write that loses a part of a batch is detected, wherever the batch starts.
     #[test]
     fn every_lost_sector_of_a_batch_shows() {
         for (value_bytes, position) in (400..600).flat_map(|bytes| [0, 1, 200, 511, 1300].map(|at| (bytes, at))) {
             let mut whole = batch(1, &vec![b'x'; value_bytes]);
-            // An ending that is not zero, which takes a header.
+            // An ending that is not zero. Only a record with headers has one.
             if value_bytes % 2 == 0 {
                 let last = whole.len() - 1;
                 whole[last] = 1;

@@ -1,4 +1,4 @@
-//! The format, its golden bytes and what a reader refuses.
+//! Tests of the batch format, with golden bytes and invalid batches.
 
 mod compressed;
 
@@ -10,7 +10,8 @@ use super::*;
 use crate::checksum::crc32c;
 use crate::record::{RECORD_HEADERS_MAX, Record, RecordFault, RecordTooLarge, encode_record};
 
-/// Written by hand from the drawing, not by this encoder. Released formats stay readable: never change it, add a new one.
+/// Written by hand from the format description, not by this encoder. Released formats must stay readable: never
+/// change this file, add a new one.
 const GOLDEN: &[u8] = include_bytes!("../../tests/fixtures/batch-v1.bin");
 
 #[derive(Clone, Debug)]
@@ -63,7 +64,7 @@ fn small() -> Bytes {
     build(&golden_inputs(), 1_000, 77)
 }
 
-/// Replaces one header field and makes both checksums right again, as a hostile writer would.
+/// Replaces one header field and corrects both checksums, as a hostile writer would.
 fn with_field(batch: &[u8], at: usize, field: &[u8]) -> Bytes {
     let mut bytes = batch.to_vec();
     bytes[at..at + field.len()].copy_from_slice(field);
@@ -78,7 +79,7 @@ fn reseal(mut bytes: Vec<u8>) -> Bytes {
     bytes.into()
 }
 
-/// A batch whose records are these bytes.
+/// A batch with these bytes as its records.
 fn with_records(records: &[u8], record_count: u32, last_offset_delta: u32) -> Bytes {
     let mut bytes = small()[..HEADER_BYTES].to_vec();
     bytes.extend_from_slice(records);
@@ -153,7 +154,7 @@ fn any_truncation_is_detected() {
 }
 
 #[test]
-fn what_follows_a_batch_is_ignored() {
+fn bytes_that_follow_a_batch_are_ignored() {
     let batch = small();
     let bytes = Bytes::from([&batch[..], b"LBB more"].concat());
     assert_eq!(Batch::parse(&bytes).unwrap().bytes(), &batch);
@@ -215,7 +216,7 @@ fn impossible_header_fields_are_refused_though_the_checksums_are_right() {
 }
 
 #[test]
-fn what_is_not_supported_is_named() {
+fn unsupported_features_are_named() {
     let check = |flags: u16, feature| {
         check_refused(&with_field(&small(), 48, &flags.to_le_bytes()), BatchError::Unsupported { feature });
     };
@@ -243,7 +244,7 @@ fn record(offset_delta: u32, time_delta: i64) -> Vec<u8> {
     bytes
 }
 
-/// Both ways of reading find the same fault: the one that makes records and the one that only checks.
+/// Checks that both ways of reading find the same fault: building the records and only checking them.
 #[track_caller]
 fn check_records(records: &[Vec<u8>], last_offset_delta: u32, expected: Result<usize, BatchError>) {
     let bytes = with_records(&records.concat(), u32::try_from(records.len()).unwrap(), last_offset_delta);
@@ -324,7 +325,8 @@ fn a_record_that_cannot_fit_leaves_the_builder_as_it_was() {
 #[test]
 fn records_encoded_elsewhere_are_those_encoded_in_place() {
     let of_bytes = |count: usize, bytes: usize| vec![input(Some(b"key"), &vec![7; bytes], &[]); count];
-    // Few and many, so that deltas get longer; and so large that they are handed over with their memory.
+    // Different record counts, so that the deltas have different lengths. One part is so large that it is moved with
+    // its buffer.
     let parts = [of_bytes(2, 10), of_bytes(300, 90), of_bytes(1, 0), of_bytes(3, 30_000)];
     for order in [[0, 1, 2, 3], [3, 2, 1, 0]] {
         let mut together = BatchBuilder::with_room_for(100);
@@ -385,7 +387,7 @@ proptest! {
         prop_assert!(Batch::parse(&bytes.into()).is_err());
     }
 
-    /// With the checksums made right, only the structure stands between hostile records and a reader.
+    /// If the checksums match, only the check of the structure protects readers from hostile records.
     #[test]
     fn checked_records_yield_no_error(
         inputs in inputs(),

@@ -1,5 +1,5 @@
-//! What a walk holds of a file in memory. Owns that no byte is read twice, and that files are read by whole blocks into memory that
-//! begins with one, as reads past the cache ask for; never what is in the bytes.
+//! The part of a file that a scan holds in memory. No byte is read twice. Reads cover whole blocks and go to memory
+//! aligned to a block, as reads that bypass the cache require.
 
 use std::io;
 use std::ops::Range;
@@ -8,23 +8,23 @@ use bytes::{Bytes, BytesMut};
 
 use crate::storage::BLOCK_BYTES;
 
-/// A stretch of a file.
+/// A contiguous part of a file.
 #[derive(Debug, Default)]
 pub(super) struct Window {
     memory: Bytes,
-    /// Where in `memory` the stretch is.
+    /// The range of `memory` that holds the bytes.
     held: Range<usize>,
-    /// Where in the file it begins.
+    /// Position of the first byte in the file.
     position: u64,
 }
 
 impl Window {
-    /// Where in the file it ends.
+    /// Position in the file after the last byte.
     pub(super) fn end(&self) -> u64 {
         self.position + self.held.len() as u64
     }
 
-    /// What is held from `position` on, which is nothing where the stretch does not reach.
+    /// The bytes from `position` on. Empty if the window does not contain `position`.
     pub(super) fn after(&self, position: u64) -> Bytes {
         self.memory.slice(self.place_after(position))
     }
@@ -35,8 +35,8 @@ impl Window {
         begin.unwrap_or(self.held.end)..self.held.end
     }
 
-    /// Holds what is from `position` to `stop` at least, but for what `read` does not give, and nothing from `limit` on. What is held
-    /// already is kept; memory that nobody else has any more is used again.
+    /// Loads at least the bytes from `position` to `stop`, as far as `read` returns them, and nothing from `limit`
+    /// on. Bytes that are already in memory are kept. The memory is reused if no reader holds a part of it.
     pub(super) fn load(
         &mut self,
         position: u64,
@@ -63,7 +63,8 @@ impl Window {
         result.map(drop)
     }
 
-    /// Memory of at least `needed` bytes, with what is `kept` so that it ends `before` bytes after the first block begins.
+    /// Returns memory of at least `needed` bytes. The `kept` bytes are moved so that they end `before` bytes after
+    /// the first aligned block begins.
     fn make_room(&mut self, kept: &Range<usize>, before: usize, needed: usize) -> BytesMut {
         let place = |memory: &BytesMut| first_block(memory) + before - kept.len();
         let copied = |old: &[u8]| {
@@ -84,7 +85,7 @@ impl Window {
     }
 }
 
-/// Where in memory a block can begin.
+/// The first position in memory that is aligned to a block.
 fn first_block(memory: &BytesMut) -> usize {
     memory.as_ptr().align_offset(BLOCK_BYTES).min(BLOCK_BYTES)
 }
@@ -118,7 +119,7 @@ mod tests {
                 let begin = usize::try_from(position).unwrap();
                 assert_eq!(held, file[begin..begin + held.len()]);
                 assert!(position + held.len() as u64 >= stop && position + held.len() as u64 <= limit);
-                // Now and then somebody keeps what was read.
+                // Some readers keep the bytes that they got.
                 if position % 3 == 0 && others.len() < 5 {
                     others.push((begin, held));
                 }
@@ -126,7 +127,7 @@ mod tests {
             }
             assert!(bytes_read <= file.len(), "{bytes_read} bytes were read for steps of {step}");
             for (begin, held) in others {
-                assert_eq!(held, file[begin..begin + held.len()], "what somebody keeps does not change");
+                assert_eq!(held, file[begin..begin + held.len()], "what a reader keeps does not change");
             }
         }
     }

@@ -1,5 +1,5 @@
-//! A log without replicas: one program appends, and what it has stored is committed. Owns which leader epoch and which high watermark
-//! such a program would pass; everything else is done by the functions that take them.
+//! Functions for programs that do not replicate the log. They choose the leader epoch and the high watermark
+//! themselves: every durable record counts as committed.
 
 use liftbridge_types::{LeaderEpoch, Offset, Timestamp};
 use thiserror::Error;
@@ -9,29 +9,29 @@ use crate::batch::BatchBuilder;
 use crate::error::AppendError;
 use crate::record::RecordTooLarge;
 
-/// The epoch of a log that has no record yet.
+/// The epoch of the first record in a log.
 const FIRST_EPOCH: LeaderEpoch = LeaderEpoch::new(1);
 
-/// What a closed log answers to appends.
+/// The error message for appends to a closed log.
 const CLOSED: &str = "the log was closed";
 
 /// A record was not appended.
 #[derive(Debug, Error)]
 pub enum AppendRecordError {
-    /// No batch can hold it.
+    /// The record does not fit into a batch.
     #[error(transparent)]
     TooLarge(#[from] RecordTooLarge),
-    /// The log refuses it.
+    /// The log refused the record.
     #[error(transparent)]
     Append(#[from] AppendError),
 }
 
 impl CommitLog {
-    /// Appends one record and returns its offset. Written when this returns; [`CommitLog::sync`] makes it durable. Many records
-    /// are stored faster as one batch, with [`CommitLog::append`].
+    /// Appends one record and returns its offset. The record is written when this returns; [`CommitLog::sync`] makes
+    /// it durable. Many records are stored faster as one batch, with [`CommitLog::append`].
     ///
     /// # Errors
-    /// When the record is too large or the storage fails; then nothing was appended.
+    /// When the record is too large or the storage fails. Nothing was appended then.
     pub fn append_record(
         &mut self,
         key: Option<&[u8]>,
@@ -44,18 +44,19 @@ impl CommitLog {
         Ok(self.append(&mut builder, self.newest_epoch(), now.into())?.offsets.start)
     }
 
-    /// The leader epoch of a program without replicas: that of the newest record, or 1.
+    /// The leader epoch for a log without replicas: that of the newest record, or 1.
     pub(crate) fn newest_epoch(&self) -> LeaderEpoch {
         self.epochs.newest().unwrap_or(FIRST_EPOCH)
     }
 
-    /// Closes the log: everything in it is durable and committed, and the next opening has nothing to recover. Readers can go on,
-    /// appending takes another opening. A log that is dropped without this loses nothing that was synced.
+    /// Closes the log. Everything in it is then durable and committed, and the next opening has nothing to recover.
+    /// Readers can continue. To append again, open the log again. A log that is dropped without this call loses
+    /// nothing that was synced.
     ///
-    /// A log with replicas is closed by [`CommitLog::park`], which is told what is committed.
+    /// If the log has replicas, close it with [`CommitLog::park`] and pass the high watermark.
     ///
     /// # Errors
-    /// When the storage fails. Then the log is still open, or read-only until it is opened again.
+    /// When the storage fails. The log is then still open, or read-only until it is opened again.
     pub fn close(&mut self) -> Result<(), AppendError> {
         if self.failed.as_deref() == Some(CLOSED) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Appending. Owns the way of a batch into the active segment, and when a new segment is begun.
+//! Appends batches to the active segment and begins a new segment when one is due.
 
 use std::io::IoSlice;
 use std::ops::Range;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use liftbridge_types::{LeaderEpoch, Offset, StreamCompression, SyncPolicy, Timestamp};
 
 use super::{Active, CommitLog};
-use crate::batch::{Batch, BatchBuilder, BatchHeader, Standing};
+use crate::batch::{Batch, BatchBuilder, BatchHeader, EncodedBatch, Standing};
 use crate::encryption::data_key::ENCRYPTION_BYTES;
 use crate::encryption::{KeyError, segment_key};
 use crate::error::{AppendError, KeyFileError, LogError};
@@ -18,24 +18,24 @@ use crate::segment_index::IndexEntry;
 use crate::small_file;
 use crate::stored_times::{is_ahead, next_time};
 
-/// A position in a segment's index is 32 bits wide, so a segment ends before that.
+/// An index entry stores a file position in 32 bits, so a segment must end before this limit.
 const SEGMENT_BYTES_LIMIT: u64 = u32::MAX as u64;
 
-/// Where an append went.
+/// The place and time of an append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// The offsets it got.
+    /// The offsets of the appended records.
     pub offsets: Range<Offset>,
-    /// The time of its first record; record `n` of the batch has `n` nanoseconds more.
+    /// The time of the first record. Record `n` of the batch is `n` nanoseconds later.
     pub time: Timestamp,
 }
 
 impl CommitLog {
-    /// Appends the builder's records as one batch and empties the builder. Written when this returns, not yet synced. Without
-    /// records nothing happens.
+    /// Appends the builder's records as one batch and empties the builder. The records are written when this returns,
+    /// but not synced. Does nothing if the builder is empty.
     ///
     /// # Errors
-    /// When the storage fails; then nothing was appended and the builder still holds its records.
+    /// When the storage fails. Nothing was appended, and the builder still holds its records.
     pub fn append(
         &mut self,
         builder: &mut BatchBuilder,
@@ -50,8 +50,7 @@ impl CommitLog {
         self.check_usable()?;
         let end = base.plus(u64::from(builder.record_count()));
         self.prepare_active((time, time), (builder.bytes() + ENCRYPTION_BYTES) as u64, end)?;
-        let stable_end = (self.options.sync == SyncPolicy::Commit).then(|| self.durable_end());
-        let standing = Standing { stable_end, high_watermark: Some(self.high_watermark) };
+        let standing = self.standing();
         if let StreamCompression::Always(compression) = self.options.compression {
             builder.compress_with(compression);
         }
@@ -66,11 +65,43 @@ impl CommitLog {
         Ok(Appended { offsets: base..end, time })
     }
 
-    /// Appends batches that another log's appender made, unchanged, after verifying every one of them.
+    /// Appends a batch that a client has encoded. Only the leader's part of its header changes. The batch is written
+    /// when this returns, but not synced.
     ///
     /// # Errors
-    /// When any of them does not verify or does not continue this log; then nothing was appended. When the storage fails; then nothing
-    /// was appended from the first batch on, or from one on whose time is before that of the batch before it.
+    /// When the storage fails. Nothing was appended.
+    pub fn append_encoded(
+        &mut self,
+        batch: EncodedBatch,
+        epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<Appended, AppendError> {
+        let base = self.log_end();
+        let time = next_time(self.newest_time, now);
+        self.check_usable()?;
+        let end = base.plus(u64::from(batch.record_count()));
+        self.prepare_active((time, time), (batch.bytes() + ENCRYPTION_BYTES) as u64, end)?;
+        let (header, bytes) = batch.seal(base, epoch, time, self.standing());
+        let stored = self.active_segment().stored(&header, &bytes).map_err(AppendError::Key)?;
+        let position = self.write(&mut [IoSlice::new(&stored)])?;
+        let stored_bytes = stored.len() as u64;
+        let kept = (bytes.len() <= self.options.tail_bytes_max).then(|| Bytes::from(bytes));
+        self.publish(position, stored_bytes, header, kept);
+        Ok(Appended { offsets: base..end, time })
+    }
+
+    /// What is durable and committed now, for the header of the next batch.
+    fn standing(&self) -> Standing {
+        let stable_end = (self.options.sync == SyncPolicy::Commit).then(|| self.durable_end());
+        Standing { stable_end, high_watermark: Some(self.high_watermark) }
+    }
+
+    /// Appends batches from another log unchanged, after verifying all of them.
+    ///
+    /// # Errors
+    /// When a batch does not verify or does not continue this log. Nothing was appended then. Also when the storage
+    /// fails. Batches with ascending times are written together, and a new group starts where the time goes back. A
+    /// storage error discards the current group and those after it; earlier groups stay.
     pub fn append_batches(&mut self, bytes: &Bytes) -> Result<Appended, AppendError> {
         let base = self.log_end();
         let (batches, end) = self.parse_continuation(bytes)?;
@@ -86,7 +117,7 @@ impl CommitLog {
         Ok(Appended { offsets: base..end, time: first.header().append_time })
     }
 
-    /// Appends batches with ascending times, of which `bytes` are the bytes.
+    /// Appends batches with ascending times. `bytes` holds all of them.
     fn append_run(&mut self, batches: &[Batch], bytes: &Bytes) -> Result<(), AppendError> {
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return Ok(()) };
         let times = (first.header().append_time, last.header().append_time);
@@ -105,7 +136,7 @@ impl CommitLog {
             }
         };
         for batch in batches {
-            // A copy, since the batch shares the memory of all that came with it.
+            // Copied, because the batch shares memory with all other batches of this call.
             let bytes = batch.bytes();
             let kept = (bytes.len() <= self.options.tail_bytes_max).then(|| Bytes::copy_from_slice(bytes));
             let stored_bytes = batch.bytes().len() as u64 + extra_bytes;
@@ -137,14 +168,15 @@ impl CommitLog {
         Ok((batches, end))
     }
 
-    /// Writes at the end of the active segment and returns where. Bytes of a failed write are taken back; where that fails
-    /// too, or the medium reports anything but being full, the log is read-only until it is opened again.
+    /// Writes at the end of the active segment and returns the position. If the write fails, its bytes are cut off
+    /// again. If that fails, too, or the error is not a full disk, the log is read-only until it is opened again.
     fn write(&mut self, buffers: &mut [IoSlice<'_>]) -> Result<u64, AppendError> {
         let active = self.active.as_ref().expect("`prepare_active` opened it");
         let position = active.segment.log_bytes();
         let Err(error) = active.file.append(position, buffers) else { return Ok(position) };
         let error = LogError::new("write", active.segment.log_name(), error);
-        // Synced at once, since a segment may be sealed without another sync: a crash must not bring these bytes back then.
+        // Synced at once, because the segment may be sealed without another sync. A crash must not bring these bytes
+        // back then.
         let taken_back = active.file.truncate(position).and_then(|()| active.file.sync());
         let name = active.segment.log_name();
         match taken_back.map_err(|e| LogError::new("take back what was written to", name, e)) {
@@ -158,7 +190,8 @@ impl CommitLog {
         &self.active.as_ref().expect("`prepare_active` opened it").segment
     }
 
-    /// Lets readers see a batch that takes `stored_bytes` at `position`; near the end from memory, if its bytes are to be `kept`.
+    /// Makes a batch visible to readers. The batch takes `stored_bytes` at `position`. `kept` holds its bytes if
+    /// readers near the end may read them from memory.
     fn publish(&mut self, position: u64, stored_bytes: u64, header: BatchHeader, kept: Option<Bytes>) {
         let active = self.active.as_ref().expect("the batch was written to it");
         let segment = &active.segment;
@@ -190,8 +223,8 @@ impl CommitLog {
         self.shared.set_log_end(header.end_offset());
     }
 
-    /// Makes sure that there is an open segment with room for `bytes` more up to offset `end`, in batches of which the first and the last
-    /// one have these times.
+    /// Ensures that an open segment has room for `bytes` more bytes up to the offset `end`. The times are those of
+    /// the first and the last batch to append.
     fn prepare_active(
         &mut self,
         (first, last): (Timestamp, Timestamp),
@@ -221,8 +254,9 @@ impl CommitLog {
         self.ensure_end_durable()
     }
 
-    /// Makes it durable that the file to append to ends where it shows. An earlier life may have cut it and not come to that; did a
-    /// crash bring back what was cut, below what came next, then neither could be told from rot.
+    /// Makes the length of the active file durable before the first append. An earlier process may have truncated the
+    /// file without syncing it. If a crash brought the old bytes back after newer records were appended, recovery
+    /// could not tell them from rot.
     fn ensure_end_durable(&mut self) -> Result<(), AppendError> {
         let Some(active) = self.active.as_ref().filter(|_| !self.end_durable) else { return Ok(()) };
         match active.file.sync() {
@@ -235,16 +269,16 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Whether a segment's first record is old enough for a new segment to be begun.
+    /// Whether the first record of a segment is so old that a new segment must begin.
     pub(super) fn is_due_by_age(&self, segment: &Segment, now: Timestamp) -> bool {
         let (Some(age_max), Some((first, _))) = (self.options.segment_age_max, segment.times()) else { return false };
-        // By its own time a record that is ahead of the clock would not grow old.
+        // A record whose time is ahead of the clock would never grow old by its own time.
         let stored = if is_ahead(first, now) { segment.stored_by() } else { first };
         now.since(stored) >= age_max
     }
 
-    /// Seals the active segment and begins another one at the log end. What is sealed is durable, index and epochs included,
-    /// before the new file's name is: so recovery may believe every segment but the newest.
+    /// Seals the active segment and begins another one at the log end. The sealed segment, its index and the leader
+    /// epochs are durable before the name of the new file is. So recovery can trust every segment except the newest.
     pub(super) fn roll(&mut self) -> Result<(), AppendError> {
         self.sync()?;
         self.store_epochs()?;
@@ -262,7 +296,7 @@ impl CommitLog {
         }
         let file = segment.create_file(self.storage())?;
         if let Err(error) = self.sync_directory() {
-            // Another attempt creates it anew.
+            // The next attempt creates the file again.
             small_file::remove(self.storage(), segment.log_name()).map_err(|doubt| self.fail(doubt))?;
             return Err(error);
         }
@@ -273,20 +307,20 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Makes the key of a segment that holds nothing yet. It has to be durable before there is anything.
+    /// Creates the key of an empty segment. The key must be durable before the first record is written.
     fn make_key(&self, segment: &Segment) -> Result<(), AppendError> {
         let keys = self.keys.as_ref().ok_or(AppendError::Key(KeyError::NoMasterKey))?;
         segment.set_key(segment_key::create(self.storage(), keys, segment.base())?);
         Ok(())
     }
 
-    /// Removes the key of a segment whose log file is gone for good, or that has none any more. One that was damaged was not read, and would
-    /// speak of the next segment that begins there.
+    /// Removes the key of a segment whose log file is removed for good, or which is no longer encrypted. A damaged
+    /// key file is removed, too: otherwise it would seem to belong to the next segment with the same base offset.
     pub(super) fn remove_key(&self, segment: &Segment) -> Result<(), LogError> {
         small_file::remove(self.storage(), &file_names::key(segment.base()))
     }
 
-    /// Gives a segment whose key is lost another one before anything is put in the place of what was encrypted with it.
+    /// Replaces the lost key of a segment. This must happen before records encrypted with the old key are replaced.
     pub(super) fn replace_lost_key(&mut self, segment: &Segment) -> Result<(), AppendError> {
         if segment.key().is_some() {
             return Ok(());
@@ -299,10 +333,11 @@ impl CommitLog {
         self.sync_directory()
     }
 
-    /// Makes key files anew that are damaged on the medium, while the keys are known here. Returns how many were.
+    /// Rewrites key files that are damaged on the medium, as long as the log still has the keys in memory. Returns
+    /// how many it rewrote.
     ///
     /// # Errors
-    /// When the storage fails, or there is no master key any more; the log stays usable.
+    /// When the storage fails or the master key is missing. The log stays usable.
     pub fn mend_keys(&mut self) -> Result<usize, AppendError> {
         self.check_usable()?;
         let mut count = 0;
@@ -317,10 +352,10 @@ impl CommitLog {
         Ok(count)
     }
 
-    /// Has every data key wrapped by the current master key, as [`LogKeys::rewrap`](crate::LogKeys::rewrap) does.
+    /// Wraps every data key with the current master key. See [`LogKeys::rewrap`](crate::LogKeys::rewrap).
     ///
     /// # Errors
-    /// When a key cannot be had or written; the log stays usable.
+    /// When a key cannot be read or written. The log stays usable.
     pub fn rewrap_keys(&mut self) -> Result<usize, KeyFileError> {
         self.keys.as_ref().map_or(Ok(0), |keys| keys.rewrap(self.storage()))
     }

@@ -1,9 +1,9 @@
-//! What batches claim about the medium, where it is not true here. Owns the note of that; never what recovery makes of it.
+//! Handles durable ends in copied batches that are not true for this log.
 //!
-//! A batch says up to where the log was on stable storage when it was appended first ([`crate::BatchHeader::stable_end`]).
-//! Whoever copies batches from another log has to make that true before each of them, which takes a sync a batch, or has
-//! to note that it is not true from here on. While the note stands, recovery does not take a later batch for proof that an
-//! earlier one was durable.
+//! Each batch stores how far the log was on stable storage when the batch was first appended
+//! ([`crate::BatchHeader::stable_end`]). A follower that copies batches from another log has two choices. It can sync
+//! before every batch, which makes this claim true for its own log. Or it notes that the claims are void from some
+//! offset on. While this note exists, recovery does not use later batches as proof that earlier ones were durable.
 
 use liftbridge_types::Offset;
 
@@ -13,17 +13,17 @@ use crate::file_names;
 use crate::offset_note::OffsetNote;
 use crate::storage::Storage;
 
-/// The note that says so. Its magic is persisted, never reuse.
+/// The file with the offset from which claims are void. Its magic is stored on disk: never reuse it.
 pub(crate) const VOID_CLAIMS: OffsetNote = OffsetNote { name: file_names::VOID_CLAIMS, magic: *b"LBV\x01" };
 
 impl CommitLog {
-    /// Whether everything that batches appended here claim about the medium is true of it.
+    /// Whether the durable ends stored in all batches are true for this log.
     pub fn claims_hold(&self) -> bool {
         self.void_from.is_none()
     }
 
-    /// What batches claim that are appended from now on need not be true here. Durable when this returns. Ends with
-    /// [`CommitLog::restore_claims`], and with every checkpoint.
+    /// Notes durably that the durable ends stored in later batches may not be true for this log.
+    /// [`CommitLog::restore_claims`] and every checkpoint end this.
     ///
     /// # Errors
     /// When the storage fails.
@@ -38,8 +38,9 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Claims are true again, because everything here is on stable storage. Does nothing while that is not so, or when the note
-    /// cannot be removed: with it less is believed than could be, and nothing that is not so.
+    /// Removes the note, so that stored durable ends count again. Does nothing unless everything in the log is on
+    /// stable storage. If the note cannot be removed, it stays. That is safe: recovery then only trusts fewer batches
+    /// than it could.
     pub fn restore_claims(&mut self) {
         let is_due = self.void_from.is_some() && self.durable_end() == self.log_end();
         if is_due && VOID_CLAIMS.remove(self.storage()).is_ok() {
@@ -48,7 +49,8 @@ impl CommitLog {
     }
 }
 
-/// From which offset on claims are void in the log in `storage`; `None` when all hold, or the note cannot be read.
+/// The offset from which claims are void in the log in `storage`. `None` if all claims hold or the note is
+/// unreadable.
 pub(crate) fn void_from(storage: &dyn Storage) -> Result<Option<Offset>, LogError> {
     VOID_CLAIMS.read(storage)
 }

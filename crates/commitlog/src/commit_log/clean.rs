@@ -1,8 +1,8 @@
-//! Letting go of the beginning of a log, in two phases. Owns the order of the steps; [`crate::retention`] decides how much goes
-//! by itself, the caller what else does.
+//! Removes the beginning of a log in two phases: files are renamed first and unlinked later. [`crate::retention`]
+//! decides how much [`CommitLog::clean`] removes. The caller decides how much [`CommitLog::trim`] removes.
 //!
-//! Files go with whole segments. Where the new log start lies inside one, readers begin there all the same, and a checkpoint
-//! keeps it in mind.
+//! Only whole segments are removed from disk. If the new log start lies inside a segment, a checkpoint stores it, and
+//! readers start there.
 
 use std::sync::Arc;
 
@@ -19,16 +19,18 @@ use crate::small_file;
 use crate::stored_times::{goes_back, is_ahead, release_times, stored_times};
 
 impl CommitLog {
-    /// Rolls the active segment if it is due by age, then lets go of whole sealed segments beyond the retention limits, none
-    /// of them with a record at or above `high_watermark`. Returns how many segments were let go.
+    /// Removes whole sealed segments beyond the retention limits and returns how many. A segment with a record at or
+    /// above `high_watermark` stays. Before that, a new segment is begun if the active one has reached its maximum
+    /// age.
     ///
-    /// The new log start is durable before their files are renamed; the files are unlinked by
-    /// [`CommitLog::remove_released`] or by the next open. Readers that have one open finish it. On a full disk, where the
-    /// new log start cannot be written, the segments go one by one, each durably before the next: retention is what makes
-    /// room again.
+    /// The new log start is durable before the files are renamed. [`CommitLog::remove_released`] or the next opening
+    /// unlinks them. Readers that have a file open can finish reading it. If the disk is so full that the new log
+    /// start cannot be written, the segments are removed one by one, each durably before the next, because only
+    /// retention can free space then.
     ///
     /// # Errors
-    /// When the storage fails; segments renamed before stay let go, and the rest goes with the next call or open.
+    /// When the storage fails. Segments that were already renamed stay removed, and the next call or opening removes
+    /// the rest.
     pub fn clean(&mut self, now: Timestamp, high_watermark: Offset) -> Result<usize, AppendError> {
         self.check_usable()?;
         self.note_time_ahead(now);
@@ -48,11 +50,12 @@ impl CommitLog {
         self.let_go_before(log_start.max(self.log_start()), high_watermark)
     }
 
-    /// Returns the time that the log goes on behind if that lies ahead of the clock by more than clocks may differ: a clock was wrong
-    /// when the newest record was stored, or this one is wrong now.
+    /// Returns the newest time of the log if it is ahead of the clock by more than clocks normally differ. Then a
+    /// clock was wrong when the newest record was stored, or this clock is wrong now.
     ///
-    /// Where it is so far ahead that the log goes on from `now`, that is noted, and `None` returned from then on. The sooner this is
-    /// noted, the better is known how old the records are. [`CommitLog::clean`] does it, too.
+    /// If the newest time is so far ahead that the log continues from `now`, this is noted, and later calls return
+    /// `None`. The earlier it is noted, the more precisely the age of the records is known. [`CommitLog::clean`]
+    /// notes it, too.
     pub fn note_time_ahead(&mut self, now: Timestamp) -> Option<Timestamp> {
         let ahead = self.newest_time.filter(|newest| is_ahead(*newest, now))?;
         if goes_back(ahead, now) {
@@ -61,7 +64,8 @@ impl CommitLog {
         Some(ahead)
     }
 
-    /// Notes that the newest record was stored by now, if it has the time of a clock that was behind, and nothing else says when it was.
+    /// Notes that the newest record was stored before `now`. Only needed if its time comes from a clock that was
+    /// behind and nothing else shows when it was stored.
     fn note_time_behind(&mut self, now: Timestamp) {
         let segments = self.shared.segments();
         let times = segments
@@ -79,11 +83,11 @@ impl CommitLog {
         if let Some(newest) = self.newest_with_records() {
             newest.note_stored_by(now);
         }
-        // What it says is outdated.
+        // The checkpoint on disk is outdated now.
         self.checkpointed = None;
     }
 
-    /// Whether the log goes on behind another time than that of its newest record.
+    /// Whether the newest time of the log differs from the time of its newest record.
     fn has_noted_time(&self) -> bool {
         let newest = self.newest_with_records().and_then(|segment| segment.times()).map(|(_, newest)| newest);
         newest.is_some() && newest != self.newest_time
@@ -93,12 +97,14 @@ impl CommitLog {
         self.shared.segments().iter().rev().find(|segment| segment.times().is_some()).cloned()
     }
 
-    /// Lets go of every record before `start`, however much retention would keep: readers see nothing of them from the moment this
-    /// returns, nor does a later open. `start` is at most `high_watermark`, and what is at or before the log start already changes
-    /// nothing. Files go as with [`CommitLog::clean`], those of whole segments; where nothing stays, that is all of them.
+    /// Removes every record before `start`, whatever the retention limits say. When this returns, the records are
+    /// gone for readers and for later openings. `start` must not be above `high_watermark`. Does nothing if `start`
+    /// is not after the log start. The files of whole segments are removed as by [`CommitLog::clean`]. If no record
+    /// remains, that is all files.
     ///
     /// # Errors
-    /// When the storage fails. Where the disk is full, records that share a segment with what stays may be back after a crash.
+    /// When the storage fails. If the disk is full, a crash may bring back records that share a segment with
+    /// remaining ones.
     pub fn trim(&mut self, start: Offset, high_watermark: Offset) -> Result<(), AppendError> {
         self.check_usable()?;
         let start = start.min(self.log_end());
@@ -112,7 +118,7 @@ impl CommitLog {
         self.let_go_before(start, high_watermark).map(drop)
     }
 
-    /// Has the log begin at `log_start`. Returns how many segments went.
+    /// Moves the log start to `log_start`. Returns how many segments were removed.
     fn let_go_before(&mut self, log_start: Offset, high_watermark: Offset) -> Result<usize, AppendError> {
         let segments = self.shared.segments();
         let count =
@@ -120,10 +126,12 @@ impl CommitLog {
         if count == 0 && log_start == self.log_start() {
             return Ok(0);
         }
-        // A crash may undo any of the renames, not only the last ones; the log start on disk decides then.
+        // A crash may undo any of the renames, not only the last ones. The log start on disk then decides which
+        // segments exist.
         let announced = tolerate_full_disk(self.write_checkpoint(log_start, high_watermark))?.is_some();
         if !announced && count > 0 {
-            // By the old one the log would begin with what goes now, and the next open take that for lost.
+            // With the old checkpoint, the log would start at the segments that are being removed. The next opening
+            // would report them as lost.
             small_file::remove(self.storage(), file_names::CHECKPOINT)?;
             self.checkpointed = None;
         }
@@ -131,11 +139,11 @@ impl CommitLog {
             self.sync_directory()?;
         }
         for (released, segment) in segments.iter().take(count).enumerate() {
-            // Readers look for files only of segments in the list, so the list goes first.
+            // Readers only open files of segments in the list. So the segment is removed from the list first.
             self.drop_oldest(&segments, released + 1);
             self.released.extend(release(self.storage(), segment.log_name())?);
             if !announced {
-                // A crash must not bring the log file back, and not its key.
+                // A crash must not bring back the log file without its key.
                 self.sync_directory()?;
             }
             for name in file_names::beside_log(segment.base()) {
@@ -165,10 +173,10 @@ impl CommitLog {
         self.epochs_dirty |= self.epochs.trim(log_start);
     }
 
-    /// Unlinks the files of segments that were let go of. Returns how many files went.
+    /// Unlinks the files of removed segments. Returns how many.
     ///
     /// # Errors
-    /// When the storage fails; what is left is tried again by the next call.
+    /// When the storage fails. The next call tries the rest again.
     pub fn remove_released(&mut self) -> Result<usize, LogError> {
         let mut removed = 0;
         while let Some(name) = self.released.last() {
@@ -180,7 +188,7 @@ impl CommitLog {
     }
 }
 
-/// `None` where the disk had no room; other failures stay failures.
+/// Turns the error of a full disk into `None`. Other errors stay errors.
 fn tolerate_full_disk<T>(result: Result<T, AppendError>) -> Result<Option<T>, AppendError> {
     match result {
         Ok(value) => Ok(Some(value)),

@@ -1,15 +1,16 @@
-//! Putting compacted segments in the place of the old ones. Owns the order of steps that makes it safe at every instruction;
-//! [`crate::compaction`] makes them.
+//! Replaces old segments with compacted ones. [`crate::compaction`] writes the compacted files. The order of the
+//! steps makes a crash safe at any point:
 //!
-//! 1. Readers look for segments in the list, and for files by name. So the list changes first, and a reader that has opened a file looks
-//!    whether the list is still the one it went by.
-//! 2. The index of the first old segment goes, durably: it would be believed of the new file.
-//! 3. The new file takes the name of the first old one, durably.
-//! 4. The other old files go, the first of them first, each durably before the next.
+//! 1. The list of segments changes. Readers find segments in the list and files by name. So a reader that has opened
+//!    a file checks whether the list is still the same.
+//! 2. The index of the first old segment is removed, durably. Otherwise it would seem to belong to the new file.
+//! 3. The new file is renamed to the name of the first old one, durably.
+//! 4. The other old files are removed in ascending order, each durably before the next.
 //!
-//! A crash before 3 leaves the old segments. One after it leaves the new one as far as the first old file that is still there: recovery
-//! reads a file up to where the next one begins (case `S5`). No batch spans offsets of two old segments, so nothing is missing
-//! in between. Old and new records together hold the newest one of every key, wherever the change from one to the other is.
+//! A crash before step 3 leaves the old segments. A crash after it leaves the new file and some old ones. Recovery
+//! then reads the new file only up to the first old file that still exists (case `S5`). No batch covers offsets of
+//! two old segments, so no record is missing in between. The newest record of every key exists at every point of the
+//! change.
 
 use std::sync::Arc;
 
@@ -27,12 +28,13 @@ use crate::segment::Segment;
 use crate::small_file;
 use crate::stored_times::stored_times;
 
-/// The note up to where every record was compared with older ones. Its magic is persisted, never reuse.
+/// The file with the offset before which every record was compared with older ones. Its magic is stored on disk:
+/// never reuse it.
 pub(crate) const COMPACTED_END: OffsetNote = OffsetNote { name: file_names::COMPACTED_END, magic: *b"LBC\x01" };
 
 impl CommitLog {
-    /// Begins a pass of compaction, if there is enough to do and none is under way: of records below `high_watermark`, only the newest
-    /// of each key stays. Costs nothing yet.
+    /// Begins a pass of compaction if there is enough to do and no other pass is running. Of the records below
+    /// `high_watermark`, only the newest of each key stays. This call does no work on files yet.
     pub fn begin_compaction(&mut self, now: Timestamp, high_watermark: Offset) -> Option<Compaction> {
         let mut options = self.options.compaction?;
         if self.failed.is_some() || self.workbench.strong_count() > 0 || self.remove_merged().is_err() {
@@ -46,10 +48,10 @@ impl CommitLog {
             .map(|(segment, times)| facts(segment, times.map(|times| (times.first, times.newest))))
             .collect();
         if self.lacked_key_memory {
-            // That there was enough to do was found when the last pass began.
+            // The last pass already found enough to do, and this one finishes its work.
             options.dirty_percent_min = 0;
         }
-        // What a crash may still take does not replace anything.
+        // A record that a crash may still remove does not replace older ones.
         let committed = high_watermark.min(self.durable_end());
         let Plan { segment_count, dirty_from } = plan(&facts, &options, self.compacted_end(), now, committed)?;
         let workbench = Arc::<Workbench>::default();
@@ -78,8 +80,9 @@ impl CommitLog {
         })
     }
 
-    /// Takes what a run of `compaction` has done, in a few syncs. Returns whether there may be more to do. What was made for segments
-    /// that have changed since is thrown away, and so is all of a pass that another life of the log began.
+    /// Puts the result of a run of `compaction` in place, with a few syncs. Returns whether there may be more to do.
+    /// The result is discarded if its segments have changed since, or if the pass was begun before the log was last
+    /// opened.
     ///
     /// # Errors
     /// When the storage fails. After a [`LogError::shortage`] the log stays usable.
@@ -109,7 +112,7 @@ impl CommitLog {
         Ok(true)
     }
 
-    /// False when the old segments are not there any more as they were.
+    /// Returns false if the old segments have changed.
     fn replace_by(&mut self, done: CompactedSegment) -> Result<bool, AppendError> {
         let CompactedSegment { replaced, segment, file, file_name, .. } = done;
         let segments = self.shared.segments();
@@ -130,22 +133,22 @@ impl CommitLog {
             self.shared.replace_segments(segments.to_vec());
             return Err(error);
         }
-        // Or readers near the end would go on seeing what is gone.
+        // Otherwise readers near the end would still get the removed records.
         self.shared.tail.write().let_go_before(segment.end());
         self.merged.extend(others.iter().cloned());
         if self.merged.is_empty() { self.sync_directory() } else { self.remove_merged() }?;
         drop(file);
         match segment.snapshot_index(self.storage()) {
             Ok(()) => segment.release_index(),
-            // It stays in memory, and is made anew when the log is opened again.
+            // The index stays in memory and is rebuilt when the log is opened again.
             Err(error) if error.shortage().is_some() => {}
             Err(error) => return Err(self.fail(error)),
         }
         Ok(true)
     }
 
-    /// Step 4. What cannot be done now is done before another pass begins: with one of these files left behind, recovery would not
-    /// read what comes after it in a file that replaces more than they were.
+    /// Step 4. If a file cannot be removed now, this is repeated before the next pass. Otherwise a later merge could
+    /// replace more segments, and recovery would stop reading the new file at the leftover one.
     fn remove_merged(&mut self) -> Result<(), AppendError> {
         if self.merged.is_empty() {
             return Ok(());
@@ -169,14 +172,15 @@ impl CommitLog {
         renamed.map_err(|e| self.fail(LogError::new("rename", file_name, e)))
     }
 
-    /// Ends the pass under way, if there is one: nothing more is written for it.
+    /// Ends the running pass, if there is one. It writes nothing more.
     pub(super) fn end_compaction(&self) {
         if let Some(workbench) = self.workbench.upgrade() {
             workbench.close(self.storage());
         }
     }
 
-    /// Up to where every record was compared with older ones. Not known is as good as not done: it costs a longer pass.
+    /// The offset before which every record was compared with older ones. If it is unknown, it is 0, which only makes
+    /// the next pass longer.
     pub(super) fn compacted_end(&mut self) -> Offset {
         if let Some(end) = self.compacted_end {
             return end;
@@ -187,8 +191,8 @@ impl CommitLog {
         end
     }
 
-    /// Everything before `end` was looked at, and before `compared_end` nothing had to be left as it was. Only that is written down: another
-    /// life of the log looks at the rest again.
+    /// Notes that everything before `end` was processed, and that no segment before `compared_end` had to stay
+    /// unchanged. Only `compared_end` is stored on disk, so the rest is processed again after the log is reopened.
     fn note_compacted_end(&mut self, end: Offset, compared_end: Offset) -> Result<(), AppendError> {
         self.compacted_end();
         if self.shared.compared_end() != compared_end {
@@ -199,7 +203,7 @@ impl CommitLog {
         Ok(())
     }
 
-    /// From `start` on there are going to be other records than a pass has seen.
+    /// The records from `start` on will change, so the results of earlier passes do not apply to them.
     pub(super) fn forget_compacted(&mut self, start: Offset) -> Result<(), LogError> {
         self.end_compaction();
         if self.compacted_end() > start {

@@ -1,4 +1,4 @@
-//! Making what was appended durable, and saying so on disk. Owns sync, checkpoint and parking; never when they are due.
+//! Makes appended records durable: sync, checkpoint and parking. The caller decides when each of them is due.
 
 use std::io;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::file_names;
 use crate::small_file;
 use crate::storage::StorageFile;
 
-/// A sync that is due: taken from the log, run without holding it, handed back. While it runs, more can be appended, and
-/// shares the next one.
+/// A sync that is due. The caller takes it from the log, runs it without holding the log, and hands it back. Records
+/// appended while it runs share the next sync.
 ///
-/// Syncs of one file run one at a time, and none succeeds after one failed: the medium reports a failure once, and may
-/// have dropped the bytes by then.
+/// Syncs of one file run one at a time. After one of them fails, all later ones fail, too: the medium reports a
+/// failure only once and may have dropped the bytes.
 #[derive(Debug)]
 #[must_use = "nothing is durable before it ran and was handed back to `CommitLog::finish_sync`"]
 pub struct PendingSync {
@@ -33,7 +33,7 @@ impl PendingSync {
     /// Forces the bytes to the medium. Blocks.
     ///
     /// # Errors
-    /// What the medium says, now or at an earlier sync of the same file.
+    /// The error of the medium, also if an earlier sync of the same file failed.
     pub fn run(&self) -> io::Result<()> {
         let mut failed = self.failed.lock();
         if *failed {
@@ -46,18 +46,19 @@ impl PendingSync {
 }
 
 impl CommitLog {
-    /// Forces what was appended to the medium and returns the new durable end.
+    /// Forces all appended records to the medium and returns the new durable end.
     ///
     /// # Errors
-    /// When the medium refuses. Then the log is read-only until it is opened again, and what had not been durable is cut
-    /// away if it can be: the kernel may have dropped it while reporting it as clean, so nobody may ever count on it.
+    /// When the medium refuses. The log is then read-only until it is opened again. With [`SyncPolicy::Commit`], the
+    /// records that were not durable are cut off if possible: the kernel may have dropped their bytes while reporting
+    /// them as clean, so they cannot be relied on.
     pub fn sync(&mut self) -> Result<Offset, AppendError> {
         let Some(pending) = self.prepare_sync()? else { return Ok(self.durable_end()) };
         let outcome = pending.run();
         self.finish_sync(&pending, outcome)
     }
 
-    /// The sync that is due; `None` when everything is durable.
+    /// The sync that is due. `None` when everything is durable.
     ///
     /// # Errors
     /// When an earlier failure made the log read-only.
@@ -74,15 +75,16 @@ impl CommitLog {
         }))
     }
 
-    /// Takes note of what became of a sync.
+    /// Records the outcome of a sync and returns the new durable end.
     ///
     /// # Errors
     /// As [`CommitLog::sync`].
     pub fn finish_sync(&mut self, pending: &PendingSync, outcome: io::Result<()>) -> Result<Offset, AppendError> {
-        // A roll in the meantime synced the file itself, and another one is active now.
+        // If the log began a new segment in the meantime, it synced the old file itself, and another file is active
+        // now.
         let active = self.active.as_mut().filter(|active| Arc::ptr_eq(&active.file, &pending.file));
         match outcome {
-            // What it made durable may be cut off by now, and other records in its place.
+            // The synced records may have been truncated since, with other records in their place.
             Ok(()) if pending.truncation_count != self.truncation_count => Ok(self.durable_end()),
             Ok(()) => {
                 if let Some(active) = active {
@@ -96,7 +98,8 @@ impl CommitLog {
                 let name = active.as_ref().map_or(".", |active| active.segment.log_name());
                 let error = LogError::new("sync", name, error);
                 if let Some(active) = active.filter(|_| self.options.sync == SyncPolicy::Commit) {
-                    // Best effort: a medium that fails to sync may fail to truncate, and the next open judges anew.
+                    // Best effort. A medium that fails to sync may also fail to truncate, and the next opening checks
+                    // the file again.
                     drop(active.file.truncate(active.durable_bytes));
                 }
                 Err(self.fail(error))
@@ -104,8 +107,8 @@ impl CommitLog {
         }
     }
 
-    /// Syncs, then records how far the log is known to be good and its `high_watermark`, so that the next open scans less and
-    /// tells rot from torn writes. Writes nothing when nothing changed.
+    /// Syncs, then writes a checkpoint: how far the log is known to be valid, and its `high_watermark`. With it, the
+    /// next opening scans less and can tell rot from torn writes. Writes nothing if nothing changed.
     ///
     /// # Errors
     /// When the storage fails.
@@ -118,20 +121,21 @@ impl CommitLog {
         self.write_checkpoint(self.log_start(), high_watermark)
     }
 
-    /// Whether a log that is opened after a crash would not know that everything before `high_watermark` is committed.
+    /// Whether the log would forget, if it were opened after a crash, that everything before `high_watermark` is
+    /// committed.
     pub fn is_behind(&self, high_watermark: Offset) -> bool {
         self.noted_high_watermark < high_watermark.min(self.log_end())
     }
 
-    /// Notes that everything before `high_watermark` is committed, if nothing on the medium says so yet. Much cheaper than a checkpoint:
-    /// the note survives this process, but perhaps not a crash of the machine.
+    /// Notes on disk that everything before `high_watermark` is committed, if no file says so yet. This is much
+    /// cheaper than a checkpoint. The note survives a crash of the process, but perhaps not a crash of the machine.
     ///
     /// # Errors
-    /// When the storage fails; then the log is as usable as before.
+    /// When the storage fails. The log is as usable as before.
     pub fn note_committed(&mut self, high_watermark: Offset) -> Result<(), LogError> {
         self.note_high_watermark(high_watermark);
         if self.is_behind(high_watermark) {
-            // What cannot be noted now is not tried again: something newer is.
+            // A failed note is not retried, because a newer one will follow.
             self.noted_high_watermark = self.high_watermark;
             self.has_committed_notes = true;
             committed_note::write(self.storage(), &self.epochs, self.high_watermark)?;
@@ -139,7 +143,7 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Does what [`CommitLog::checkpoint`] does once enough was appended since the last one.
+    /// Calls [`CommitLog::checkpoint`] if enough bytes were appended since the last checkpoint.
     ///
     /// # Errors
     /// When the storage fails.
@@ -150,7 +154,7 @@ impl CommitLog {
         self.checkpoint(high_watermark)
     }
 
-    /// Syncs and writes a checkpoint, of a log that is to begin at `log_start`.
+    /// Syncs and writes a checkpoint with the given log start.
     pub(super) fn write_checkpoint(&mut self, log_start: Offset, high_watermark: Offset) -> Result<(), AppendError> {
         self.sync()?;
         let Some(newest) = self.shared.segments().last().cloned() else { return Ok(()) };
@@ -176,15 +180,17 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Syncs, checkpoints, and closes every file and cache, so that the next open scans nothing. The log stays usable: the
-    /// next append or read opens what it needs.
+    /// Syncs, writes a checkpoint, and closes every file and cache, so that the next opening scans nothing. The log
+    /// stays usable: the next append or read opens the files that it needs.
     ///
     /// # Errors
-    /// When the storage fails; then the log is as usable as it was before. For want of descriptors it gives back its own even so.
+    /// When the storage fails. The log is then as usable as before. If file descriptors ran out, the log still closes
+    /// its own file.
     pub fn park(&mut self, high_watermark: Offset) -> Result<(), AppendError> {
         let written_since_open = self.active.is_some();
         match self.checkpoint(high_watermark) {
-            // Everything is synced by then. If all wait for a descriptor to give theirs back with, nobody ever gets one.
+            // Everything is synced at this point. If every log waited for a free descriptor before it closed its own
+            // file, no log would ever get one.
             Err(AppendError::Storage(error)) if error.shortage() == Some(Shortage::Files) => {
                 self.active = None;
                 self.checkpoint(high_watermark)?;
@@ -194,7 +200,7 @@ impl CommitLog {
         if written_since_open {
             self.sync_directory()?;
         }
-        // Last, so that after any failure above the index goes on growing where it is.
+        // This comes last, so that after any failure above the index in memory keeps growing.
         if let Some(newest) = self.shared.segments().last() {
             newest.release_index();
         }
@@ -203,12 +209,12 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Writes the table of leader epochs if it changed. Always before an index is stored: a segment whose index is believed
-    /// is not scanned for its epochs.
+    /// Writes the table of leader epochs if it changed. This must happen before an index is stored: recovery does not
+    /// scan a segment for epochs if its index is valid.
     pub(super) fn store_epochs(&mut self) -> Result<(), AppendError> {
         if self.epochs_dirty {
             small_file::replace(self.storage(), file_names::LEADER_EPOCHS, &self.epochs.encode())?;
-            // A crash must not keep the index and lose the epochs it vouches for.
+            // A crash must not keep the index and lose the epochs of its segment.
             self.sync_directory()?;
             self.epochs_dirty = false;
         }

@@ -1,9 +1,8 @@
-//! Putting good bytes in the place of damaged ones. Owns the order of steps that makes it safe at every instruction; never where
-//! the good ones come from.
+//! Replaces damaged bytes with intact batches, which the caller gets from another replica.
 //!
-//! The segment is written anew with the good batches in the place of the damaged stretch, and takes the old file's place by a
-//! rename. What its index and the checkpoint claim about the old file goes first, durably. A crash in between leaves the
-//! segment as damaged as it was, or repaired.
+//! The segment file is written again with the intact batches in the damaged place and then renamed over the old file.
+//! Before that, the index and the checkpoint of the old file are removed or lowered, durably. A crash at any point
+//! leaves the segment either as damaged as before or repaired.
 
 pub(crate) mod set_aside;
 
@@ -24,41 +23,45 @@ use crate::segment_walk::{WalkPlan, walk};
 use crate::shared::segment_for;
 use crate::small_file;
 
-/// What [`CommitLog::repair`] came to.
+/// The result of [`CommitLog::repair`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Repair {
-    /// These offsets are whole now; none when no batch fits.
+    /// These offsets are intact now. Empty if no batch fits.
     Whole(Range<Offset>),
-    /// Nothing has changed: more is damaged than was known, and it has to be filled from its beginning.
+    /// Nothing has changed: the damage begins earlier than known. This is the full range, and it must be repaired
+    /// from its beginning.
     Wider(Range<Offset>),
 }
 
-/// What stands at an offset.
-enum Place {
-    /// Nothing good.
+/// The state of the log at an offset.
+enum OffsetState {
+    /// Damage.
     Damaged(Gap),
-    /// A batch that spans these offsets.
+    /// An intact batch with these offsets.
     Whole(Range<Offset>),
 }
 
-/// Bytes of a segment that hold nothing good.
+/// Bytes of a segment without intact batches.
 struct Gap {
     bytes: Range<u64>,
-    /// The offset good batches end at before it.
+    /// The end offset of the intact batches before it.
     start: Offset,
-    /// The offset good batches go on at behind it.
+    /// The offset of the next intact batch after it.
     resume: Offset,
 }
 
 impl CommitLog {
-    /// Puts `batches`, which another log holds for the offsets from `damaged.start` on, in the place of what cannot be read here.
-    /// They need not reach to the end of what is damaged, and may begin before it and end behind it, where logs were compacted
-    /// differently: only what is missing here is taken of them. Whoever reads from within a batch finds only what it asked for
-    /// damaged; where the damage begins before the first of the batches, that is told as [`Repair::Wider`].
+    /// Replaces unreadable records with `batches` from another log. The batches must cover the offsets from
+    /// `damaged.start` on.
+    ///
+    /// They may cover only a part of the damage. They may also begin before it or end after it, because logs can be
+    /// compacted differently. Only the records missing here are used. A reader that starts inside a damaged batch
+    /// reports only the offsets that it asked for. If the damage begins before the first of the batches, the result
+    /// is [`Repair::Wider`] with the full range.
     ///
     /// # Errors
-    /// When the batches do not verify or do not begin where the damage does; then nothing has changed. When the storage fails;
-    /// then the log is read-only until it is opened again.
+    /// When the batches do not verify or do not begin where the damage does. Nothing has changed then. Also when the
+    /// storage fails. The log is then read-only until it is opened again.
     pub fn repair(&mut self, damaged: Range<Offset>, batches: &[Bytes]) -> Result<Repair, AppendError> {
         self.check_usable()?;
         let good = fitting(&damaged, batches)?;
@@ -70,10 +73,10 @@ impl CommitLog {
             return Err(AppendError::NotContiguous { base: damaged.start, end: self.log_start() });
         };
         let mut gap = match self.look_at(index, start)? {
-            Place::Damaged(gap) => gap,
-            Place::Whole(offsets) => return Ok(Repair::Whole(offsets)),
+            OffsetState::Damaged(gap) => gap,
+            OffsetState::Whole(offsets) => return Ok(Repair::Whole(offsets)),
         };
-        // A log that was trimmed may begin amid what is damaged, and nobody has what lies before.
+        // After a trim, the log may start inside the damage. No replica has the records before the log start.
         gap.start = gap.start.max(self.log_start());
         if gap.start < begins {
             return Ok(Repair::Wider(gap.start..damaged.end));
@@ -82,7 +85,7 @@ impl CommitLog {
         let parts = good.iter().filter_map(|batch| batch.part(&missing).transpose());
         let good = parts.collect::<Result<Vec<Batch>, _>>().map_err(AppendError::Malformed)?;
         let end = good.last().map_or(gap.start, |last| last.header().end_offset());
-        // Behind what only begins to fill the gap, the damage stays where it is.
+        // If the batches fill only the beginning of the gap, the damaged bytes stay after them.
         let rest_from = if end >= gap.resume { gap.bytes.end } else { gap.bytes.start };
         let whole = gap.start..end;
         let result = self.fill(index, &gap, &good, rest_from).and_then(|()| {
@@ -96,11 +99,11 @@ impl CommitLog {
         })
     }
 
-    /// Finds the batch or the damaged stretch that `offset` is in, of the segment at `index`.
-    fn look_at(&self, index: usize, offset: Offset) -> Result<Place, AppendError> {
+    /// Finds the batch or the damage that contains `offset` in the segment at `index`.
+    fn look_at(&self, index: usize, offset: Offset) -> Result<OffsetState, AppendError> {
         let segments = self.shared.segments();
         let behind = segments.get(index + 1).map_or_else(|| self.log_end(), |next| next.base());
-        let Some(segment) = segments.get(index) else { return Ok(Place::Whole(offset..offset)) };
+        let Some(segment) = segments.get(index) else { return Ok(OffsetState::Whole(offset..offset)) };
         let file = segment.open_file(self.storage())?;
         let delta = offset.since(segment.base());
         let block = segment.look_up(self.storage(), &mut None, |index| index.block_before(delta, 0));
@@ -114,26 +117,26 @@ impl CommitLog {
                 }
                 Scanned::Batch { file_position, batch } if batch.header().base_offset > offset => {
                     let (bytes, resume) = (file_position..file_position, batch.header().base_offset);
-                    return Ok(Place::Damaged(Gap { bytes, start: end, resume }));
+                    return Ok(OffsetState::Damaged(Gap { bytes, start: end, resume }));
                 }
                 Scanned::Batch { file_position, batch } => {
                     let offsets = batch.header().base_offset..batch.header().end_offset();
                     let bytes = file_position..scanner.file_position();
                     return Ok(match segment.open_batch(batch) {
-                        Ok(_) => Place::Whole(offsets),
-                        Err(_) => Place::Damaged(Gap { bytes, start: end, resume: offsets.end }),
+                        Ok(_) => OffsetState::Whole(offsets),
+                        Err(_) => OffsetState::Damaged(Gap { bytes, start: end, resume: offsets.end }),
                     });
                 }
                 Scanned::Damaged { file_position, resume, .. } => {
                     let (position, resume) = resume.unwrap_or((limit, behind));
                     if resume > offset {
-                        return Ok(Place::Damaged(Gap { bytes: file_position..position, start: end, resume }));
+                        return Ok(OffsetState::Damaged(Gap { bytes: file_position..position, start: end, resume }));
                     }
                     end = resume;
                 }
             }
         }
-        Ok(Place::Damaged(Gap { bytes: limit..limit, start: end, resume: behind }))
+        Ok(OffsetState::Damaged(Gap { bytes: limit..limit, start: end, resume: behind }))
     }
 
     fn fill(&mut self, index: usize, gap: &Gap, good: &[Batch], rest_from: u64) -> Result<(), AppendError> {
@@ -167,7 +170,7 @@ impl CommitLog {
             });
         }
         if whole.end() < gap.resume {
-            // There are no bytes that would say so.
+            // No bytes in the file show this damage.
             whole.update_extent(|extent| extent.damaged.push(extent.end..gap.resume));
         }
         if is_newest {
@@ -182,7 +185,7 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Takes back what is said on disk about a segment that is going to change at `file_position`.
+    /// Removes or lowers what the index and the checkpoint say about a segment that will change at `file_position`.
     fn drop_claims(&mut self, segment: &Segment, is_newest: bool, file_position: u64) -> Result<(), AppendError> {
         segment.hold_index(self.storage())?;
         small_file::remove(self.storage(), &file_names::index(segment.base()))?;
@@ -203,7 +206,7 @@ impl CommitLog {
     }
 }
 
-/// Those of the batches that have damaged offsets, one after the other from the one that has the first of them.
+/// The consecutive batches that contain damaged offsets.
 fn fitting(damaged: &Range<Offset>, batches: &[Bytes]) -> Result<Vec<Batch>, AppendError> {
     let mut fitting: Vec<Batch> = Vec::new();
     for bytes in batches {
@@ -269,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_damaged_in_any_place_is_whole_again_and_stays_so() {
+    fn a_repaired_batch_is_whole_again_in_any_place_and_stays_so() {
         for number in 0..12_usize {
             let (volume, mut log) = filled(7);
             let good = all(&log).unwrap();
@@ -290,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_medium_cannot_give_back_is_repaired_like_what_it_gives_back_wrong() {
+    fn records_that_the_medium_cannot_read_are_repaired_like_those_that_it_reads_wrong() {
         let (volume, mut log) = filled(7);
         let good = all(&log).unwrap();
         volume.fail_reads(&format!("log/{}", log.shared.segments()[1].log_name()), Some(0..4096));
@@ -325,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn where_the_log_begins_amid_what_is_damaged_only_the_rest_is_filled() {
+    fn when_the_log_begins_amid_damaged_records_only_the_rest_is_repaired() {
         for is_gone in [true, false] {
             let (volume, log) = filled(7);
             let good = all(&log).unwrap();
@@ -412,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_changes_nothing() {
+    fn batches_that_do_not_fit_the_damage_change_nothing() {
         let (volume, mut log) = filled(7);
         let good = all(&log).unwrap();
         let path = format!("log/{}", log.shared.segments()[0].log_name());

@@ -1,8 +1,8 @@
-//! Beginning anew at a later offset. Owns the order of steps that makes it safe at every instruction; never why.
+//! Empties a log and lets it continue at a later offset.
 //!
-//! First the log is emptied, which is a truncation like any other. Then a checkpoint claims that an empty log begins at the new
-//! start; files of the old beginning, which hold nothing, go after it. A crash before the claim leaves a log that is empty, or
-//! was cut somewhere; one after it leaves an empty log that ends at the new start.
+//! First the log is truncated to nothing. Then a checkpoint states that an empty log begins at the new start. After
+//! that, the old files, which are empty, are removed. A crash before the checkpoint leaves a shorter or empty log. A
+//! crash after it leaves an empty log that ends at the new start.
 
 use liftbridge_types::Offset;
 
@@ -13,13 +13,13 @@ use crate::file_names;
 use crate::small_file;
 
 impl CommitLog {
-    /// Removes every record, durably, and goes on at `start`, which is not before the log's start: what lies between was
-    /// removed elsewhere and is not to come.
+    /// Durably removes every record and continues at `start`. `start` must not be before the log start. The records
+    /// in between were removed on the leader and will not follow.
     ///
     /// # Errors
-    /// When the storage fails; then the log is read-only until it is opened again.
+    /// When the storage fails. The log is then read-only until it is opened again.
     pub fn reset(&mut self, start: Offset) -> Result<(), AppendError> {
-        // A log that was trimmed may begin inside its first segment.
+        // After a trim, the log may start inside its first segment.
         self.truncate(self.shared.segments().first().map_or(self.log_start(), |first| first.base()))?;
         if start <= self.log_end() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Writing a segment's file anew. Owns that the old file or the new one is there at every instruction; never what it is for.
+//! Writes the file of a segment again. At any point, either the complete old file or the complete new one exists.
 
 use std::io::IoSlice;
 use std::ops::Range;
@@ -12,8 +12,8 @@ use crate::small_file::{self, TEMPORARY_SUFFIX};
 use crate::storage::StorageFile;
 
 impl CommitLog {
-    /// Puts a file in the place of the segment's: its first `kept` bytes, then `middle`, then the `rest` of its bytes. Durable
-    /// when it returns; returns the new file's length.
+    /// Replaces the file of a segment. The new file has the first `kept` bytes of the old one, then `middle`, then
+    /// the `rest` of the old bytes. It is durable when this returns. Returns its length.
     pub(super) fn splice(
         &mut self,
         segment: &Segment,

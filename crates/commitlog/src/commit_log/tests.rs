@@ -1,4 +1,5 @@
-//! What the log promises its appender and its readers, on memory. Recovery is tested in `recovery/tests.rs`.
+//! Tests of the log as the appender and the readers see it, in memory. The tests of recovery are in
+//! `recovery/tests.rs`.
 
 mod clocks;
 mod on_disk;
@@ -21,7 +22,7 @@ use crate::options::LogOptions;
 use crate::reader::LogView;
 use crate::storage::{FaultyVolume, MemoryVolume, Storage, Volume};
 
-/// Segments and index intervals so small that their edges are everywhere.
+/// Small segments and index intervals, so that the tests cross many of their borders.
 fn small() -> LogOptions {
     LogOptions { segment_bytes_max: 600, index_interval_bytes: 150, tail_bytes_max: 0, ..LogOptions::default() }
 }
@@ -34,7 +35,7 @@ fn memory() -> Arc<dyn Storage> {
     MemoryVolume::default().directory("log")
 }
 
-/// Appends one record per text, as one batch, at `time` nanoseconds.
+/// Appends one batch at `time` nanoseconds, with one record for each value.
 fn append_at(log: &mut CommitLog, epoch: u64, time: i64, values: &[&str]) {
     let mut builder = BatchBuilder::new();
     for value in values {
@@ -44,7 +45,8 @@ fn append_at(log: &mut CommitLog, epoch: u64, time: i64, values: &[&str]) {
     assert!(builder.is_empty());
 }
 
-/// Appends `count` records of `per_batch` each; record `n` says `n`, at time `10 n`.
+/// Appends records in batches of `per_batch` until the log has `count` records. Record `n` has the value `n` and the
+/// time `10 n`.
 fn fill(log: &mut CommitLog, count: u64, per_batch: u64) {
     while log.log_end().get() < count {
         let base = log.log_end().get();
@@ -54,7 +56,7 @@ fn fill(log: &mut CommitLog, count: u64, per_batch: u64) {
     }
 }
 
-/// Everything a forward reader delivers in `start..end`, as (offset, value).
+/// All records that a forward reader returns for `start..end`, as (offset, value).
 fn read(view: &LogView, start: u64, end: u64, bytes_max: usize) -> Vec<(u64, String)> {
     let mut reader = view.reader(Offset::new(start));
     let mut records = Vec::new();
@@ -107,7 +109,7 @@ fn an_empty_log_creates_nothing() {
 }
 
 #[test]
-fn what_is_appended_is_read_whatever_the_sizes() {
+fn appended_records_are_read_whatever_the_sizes() {
     for per_batch in [1, 3, 50] {
         for tail_bytes_max in [0, 300, 1 << 20] {
             let storage = memory();
@@ -215,12 +217,12 @@ fn a_batch_says_what_was_committed_before_it_and_the_next_life_knows() {
     let mut log = open(&volume.directory("log"), small());
     assert_eq!(log.high_watermark(), Offset::new(2), "as the newest batch says");
     log.truncate(Offset::new(1)).unwrap();
-    assert_eq!(log.high_watermark(), Offset::new(1), "what a caller cuts was none");
+    assert_eq!(log.high_watermark(), Offset::new(1), "records that a caller cuts were not committed");
 }
 
-/// Nothing was appended since, which would say so.
+/// No batch is appended after the commit, so no batch stores this high watermark.
 #[test]
-fn what_was_committed_last_is_known_after_a_crash() {
+fn the_last_high_watermark_is_known_after_a_crash() {
     let storage = memory();
     let mut log = open(&storage, small());
     append_at(&mut log, 1, 0, &["a", "b"]);

@@ -1,10 +1,10 @@
-//! Cutting the end of a log off. Owns the order of steps that makes it safe at every instruction; never why it is cut.
+//! Truncates the end of a log.
 //!
-//! A checkpoint claims that what it covers is durable, and recovery would take its absence for damage. So the claims
-//! are lowered first, durably, then files go from the newest to the oldest, then the last one is cut. Where the new end
-//! lies inside a batch, the segment is written anew with the first part of that batch and takes the old one's place by a
-//! rename, so that what stays is never absent. A crash in between leaves a log that ends somewhere between the old end and
-//! the new one.
+//! A checkpoint states which records are durable, and recovery reports them as damaged if they are missing. So the
+//! checkpoint and the index are lowered first, durably. Then files are removed from the newest to the oldest, and the
+//! last remaining one is cut. If the new end lies inside a batch, the segment file is written again with the first
+//! part of that batch and renamed over the old file. So the remaining records exist at every point. A crash in
+//! between leaves a log that ends somewhere between the new and the old end.
 
 #[cfg(test)]
 mod tests;
@@ -23,27 +23,27 @@ use crate::segment::Segment;
 use crate::segment_walk::{WalkPlan, walk};
 use crate::small_file;
 
-/// Where a segment is to be cut.
+/// The place where a segment is cut.
 struct Cut {
     file_position: u64,
-    /// The offset that the bytes before that reach to, damaged ones included.
+    /// The offset after the bytes that stay, including damaged ones.
     end: Offset,
-    /// The batch that the new log end lies inside of: its records before it stay, in a batch of their own.
+    /// The batch that contains the new log end. Its records before the new end stay in a batch of their own.
     straddling: Option<Batch>,
 }
 
 impl CommitLog {
-    /// Removes every record at or after `end`, durably. Records before it stay, in batches of their own where a batch straddled
-    /// `end`.
+    /// Durably removes every record at or after `end`. If a batch contains `end`, its records before `end` stay in a
+    /// new batch.
     ///
     /// # Errors
-    /// When the storage fails; then the log is read-only until it is opened again.
+    /// When the storage fails. The log is then read-only until it is opened again.
     pub fn truncate(&mut self, end: Offset) -> Result<(), AppendError> {
         self.check_usable()?;
         if end >= self.log_end() {
             return Ok(());
         }
-        // The claims written below are about everything before the new end.
+        // The checkpoint written below states that everything before the new end is durable.
         self.sync()?;
         let result = self.cut_to(end);
         result.map_err(|error| match error {
@@ -72,12 +72,13 @@ impl CommitLog {
         for segment in going.iter().rev() {
             small_file::remove(self.storage(), &file_names::index(segment.base()))?;
             small_file::remove(self.storage(), &file_names::log(segment.base()))?;
-            // Each removal is durable before the next, or a crash could leave a gap before a segment that should be gone.
+            // Each removal must be durable before the next one. Otherwise a crash could leave a gap before a segment
+            // that should be gone.
             self.sync_directory()?;
             self.remove_key(segment)?;
         }
         if let (Some(newest), Some(cut)) = (staying.last(), &cut) {
-            // A segment of its own, so that no reader goes on in the file that was.
+            // A new segment object, so that no reader continues in the old file.
             let shorter = self.cut_file(newest, cut, end)?;
             let mut segments = staying.to_vec();
             segments.pop();
@@ -89,7 +90,8 @@ impl CommitLog {
             segments.push(Arc::new(shorter));
             self.shared.replace_segments(segments);
             if ends_damaged {
-                // What is damaged may be lost with its bytes; only the name of a segment of its own keeps in mind where it ends.
+                // Damaged bytes may be lost completely later. The name of a new segment is the only lasting record of
+                // where they end.
                 self.begin_segment()?;
             }
         }
@@ -103,8 +105,8 @@ impl CommitLog {
         self.store_epochs()
     }
 
-    /// Finds the batch that `end` lies in or before. Damage that begins before `end` stays as it is, whatever it reaches to:
-    /// good batches lie behind it, and the bytes themselves are what tells its offsets from lost ones.
+    /// Finds the batch that contains `end` or follows it. Damage that begins before `end` stays unchanged, even if it
+    /// reaches beyond `end`. Valid batches follow it, and only its bytes distinguish its offsets from lost ones.
     fn find_cut(&self, segment: &Segment, end: Offset) -> Result<Cut, LogError> {
         let file = segment.open_file(self.storage())?;
         let delta = end.since(segment.base());
@@ -117,7 +119,7 @@ impl CommitLog {
             match scanned {
                 Scanned::Batch { file_position, batch } if batch.header().end_offset() > end => {
                     let base = batch.header().base_offset;
-                    // One that cannot be decrypted has no part that could stay: up to the end it is damaged.
+                    // No part of an undecryptable batch can stay, so its offsets before the end count as damaged.
                     let straddling = (base < end && segment.open_batch(batch.clone()).is_ok()).then_some(batch);
                     return Ok(Cut { file_position, end: base.min(end), straddling });
                 }

@@ -1,12 +1,13 @@
-//! Which records a pass finds replaced by newer ones of their key, as far as memory for keys goes. Owns the bound; never which records
-//! are looked at.
+//! Finds the records that newer ones with the same key replace. Its memory is limited.
 //!
-//! The pass reads what is new first and notes every record of it with a key. One that comes after another of its key marks that
-//! one, so that new records need no second look-up. Older ones are replaced if their key was noted at all.
+//! A pass first reads the new records and notes every one with a key. If a later record has the same key, the earlier
+//! one is marked as replaced. So new records need no second look-up. Older records are replaced if their key was
+//! noted at all.
 //!
-//! Keys are kept as they are and not as hashes of them: two keys of one hash would cost a message that nobody replaced. They lie in
-//! one run of memory, so that a key costs its bytes and some 40 more. Half of its hash is kept, too: a table that grows has no need
-//! to look at keys, which lie anywhere in memory.
+//! The keys themselves are stored, not hashes of them. If two keys had the same hash, a record would be removed
+//! although no newer one replaces it. All keys lie in one block of memory, so each costs its length plus about 40
+//! bytes. Half of each hash is stored, too. So the hash table can grow without reading the keys, which are spread
+//! over memory.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -14,20 +15,21 @@ use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use liftbridge_types::Offset;
 
-/// What a key takes beside its bytes, at most: a slot of 17 bytes in a table that may just have doubled.
+/// The most memory that a key takes in addition to its bytes: a slot of 17 bytes in a table that may just have
+/// doubled.
 const SLOT_BYTES: usize = 40;
 
-/// See the module.
+/// The newest record of each key, among the records noted so far.
 #[derive(Debug)]
 pub(crate) struct NewestKeys {
-    /// What is noted begins here.
+    /// Records are noted from this offset on.
     start: Offset,
-    /// The keys, one after the other.
+    /// The keys, one after another.
     keys: Vec<u8>,
     slots: HashTable<Slot>,
-    /// A bit for each offset from the start on: whether a newer record of its key was noted.
+    /// One bit for each offset from `start` on. It is set if a newer record of the same key was noted.
     replaced: Vec<u64>,
-    /// Seeded by chance, so that nobody can choose keys that all fall into one place. What is found does not depend on it.
+    /// Has a random seed, so that a publisher cannot choose keys that all collide. The results do not depend on it.
     hasher: RandomState,
     bytes_max: usize,
 }
@@ -35,10 +37,10 @@ pub(crate) struct NewestKeys {
 #[derive(Clone, Copy, Debug)]
 struct Slot {
     hash: u32,
-    /// Where in the keys this one begins.
+    /// Position of this key in `keys`.
     key_at: u32,
     key_bytes: u32,
-    /// Its newest record, from the start on.
+    /// The offset of its newest record, relative to `start`.
     newest: u32,
 }
 
@@ -49,21 +51,21 @@ impl Slot {
     }
 }
 
-/// The table takes the place from the lowest bits of a hash and a tag from the highest.
+/// The hash table takes the slot from the lowest bits of a hash and a tag from the highest.
 fn spread(hash: u32) -> u64 {
     u64::from(hash) << 32 | u64::from(hash)
 }
 
 impl NewestKeys {
-    /// No key yet, and room for about `bytes_max` bytes of them. Records are going to be noted from `start` on.
+    /// An empty set with about `bytes_max` bytes for keys. Records will be noted from `start` on.
     pub(crate) fn new(bytes_max: usize, start: Offset) -> Self {
         let bytes_max = bytes_max.min(u32::MAX as usize);
         let (keys, slots, replaced) = (Vec::new(), HashTable::new(), Vec::new());
         Self { start, keys, slots, replaced, hasher: RandomState::new(), bytes_max }
     }
 
-    /// Takes note that `key` has a record at `offset`, which is after all noted before. False when there is no room for that; the first
-    /// key always has room.
+    /// Notes that `key` has a record at `offset`. Offsets must ascend. Returns false if there is no memory for
+    /// another key. The first key always has room.
     pub(crate) fn note(&mut self, key: &[u8], offset: Offset) -> bool {
         let hash = self.hash(key);
         let Self { start, keys, slots, replaced, bytes_max, .. } = self;
@@ -110,7 +112,7 @@ impl NewestKeys {
     }
 }
 
-/// Which word and which bit of it belong to an offset.
+/// The word and the bit for an offset.
 fn place(offset: u32) -> (usize, u64) {
     (offset as usize / 64, 1 << (offset % 64))
 }

@@ -1,34 +1,34 @@
-//! Whether a log is to be compacted, and which part of it. Owns the decision; never a file.
+//! Decides whether to compact a log, and which part of it.
 
 use liftbridge_types::{Offset, Timestamp};
 
 use crate::options::CompactionOptions;
 
-/// What the decision needs to know of a segment.
+/// The facts about a segment that the decision needs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SegmentFacts {
-    /// The offset after its last record.
+    /// The offset after the last record.
     pub(crate) end: Offset,
-    /// Bytes of its batches.
+    /// Bytes of the batches in the segment.
     pub(crate) bytes: u64,
-    /// Times of its first and its newest record.
+    /// Times of the first and the newest record.
     pub(crate) times: Option<(Timestamp, Timestamp)>,
 }
 
-/// What is to be done.
+/// The work for a pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// How many of the oldest segments may be written anew.
+    /// How many of the oldest segments may be rewritten.
     pub(crate) segment_count: usize,
-    /// The first record that older ones were not compared with yet.
+    /// The first record that was not compared with older ones yet.
     pub(crate) dirty_from: Offset,
 }
 
-/// What is to be done about `segments` (ascending, the last one active) of which everything before `compacted_end` was compared
-/// with what is older; `None` when nothing is, or it is not worth it yet.
+/// Plans a pass over `segments`, which are ascending with the active one last. Everything before `compacted_end` was
+/// already compared with older records. `None` if there is nothing to do or not enough yet.
 ///
-/// Only sealed segments are written anew that are committed as a whole and old enough. A pass reads and writes all of them, so
-/// there is one when a good part is new, or something new has waited for long enough.
+/// Only sealed segments that are completely committed and old enough are rewritten. A pass reads and writes all of
+/// them. So it starts only when a large part is new, or when a new record has waited long enough.
 pub(crate) fn plan(
     segments: &[SegmentFacts],
     options: &CompactionOptions,
@@ -62,7 +62,7 @@ mod tests {
         Timestamp::EPOCH.plus(Duration::from_secs(secs))
     }
 
-    /// Ten segments of 100 bytes and 10 records, of second `n` to second `n + 1`.
+    /// Ten segments of 100 bytes and 10 records each. Segment `n` covers the time from second `n` to second `n + 1`.
     fn segments() -> Vec<SegmentFacts> {
         (0..10)
             .map(|n| SegmentFacts { end: Offset::new((n + 1) * 10), bytes: 100, times: Some((at(n), at(n + 1))) })
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_young_stays() {
+    fn young_records_stay() {
         let options = CompactionOptions { lag_min: Duration::from_secs(5), ..CompactionOptions::default() };
         check(options, 0, 10, 100, Some(5));
         check(options, 0, 5, 100, None);

@@ -1,8 +1,9 @@
-//! Writing segments anew without the records that have a newer one. Owns the new file until it is whole; never the old ones.
+//! Rewrites segments without the records that have a newer one. This module writes the new file and does not change
+//! the old ones.
 //!
-//! As long as nothing goes, nothing is written: a segment that is compacted already costs a reading. Small neighbours are written
-//! into one file. No batch of it spans offsets of two of them, so that the file is as good for any first part of them: a crash may
-//! come when only some of the old files are gone.
+//! No file is written as long as no record is removed. So a segment that is already compacted is only read. Small
+//! neighbouring segments are merged into one file. No batch in it covers offsets of two old segments, so the file is
+//! still usable if a crash leaves only some of the old files.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -24,22 +25,23 @@ use crate::segment_walk::{WalkPlan, walk};
 use crate::storage::{Storage, StorageFile};
 use crate::stored_times::StoredTimes;
 
-/// Bytes written at once.
+/// How many bytes are written at once.
 const WRITE_BYTES: usize = 1024 * 1024;
-/// Bytes written between two syncs. Were all of it left to the last one, the log's own syncs would wait behind it.
+/// How many bytes are written between two syncs. With a single sync at the end, the syncs of the log would have to
+/// wait for it.
 const SYNC_BYTES: u64 = 16 * 1024 * 1024;
-/// Most segments merged into one: each costs the log a sync when the new file takes its place.
+/// The most segments merged into one file. Each of them costs the log a sync when the new file is put in place.
 const MERGED_SEGMENTS_MAX: usize = 16;
 
-/// Which records stay.
+/// Decides which records stay.
 pub(crate) struct Rule<'a> {
-    /// Which records have a newer one of their key.
+    /// The records that have a newer one with the same key.
     pub(crate) keys: &'a NewestKeys,
-    /// What time it is.
+    /// The current time.
     pub(crate) now: Timestamp,
-    /// When the records of the segment were stored, which their own times may be ahead of or behind.
+    /// When the records of the segment were stored. Their own times may be wrong.
     pub(crate) stored_times: Option<StoredTimes>,
-    /// Up to where records have nothing left that they replaced.
+    /// All older records that a record before this offset replaced are gone.
     pub(crate) compared_end: Offset,
 }
 
@@ -48,14 +50,14 @@ impl Rule<'_> {
         let has_expired = || batch.may_expire && record.has_expired(self.append_time(batch, record), self.now);
         match record.key {
             Some(key) if self.keys.is_replaced(key, offset) => Fate::Goes,
-            // Another replica may still have what it replaced, and has to hear of that.
+            // Another replica may still have the older value and must learn that it was replaced.
             Some(_) if offset < self.compared_end && has_expired() && !record.is_remains() => Fate::Expires,
             None if has_expired() => Fate::Goes,
             _ => Fate::Stays,
         }
     }
 
-    /// The time of the batch by which the record has the one at which it was stored.
+    /// The append time of the batch, corrected so that the record gets the time when it was stored.
     fn append_time(&self, batch: &BatchHeader, record: &RecordParts<'_>) -> Timestamp {
         let Some(stored_times) = self.stored_times else { return batch.append_time };
         let time = Timestamp::from_nanos(batch.append_time.as_nanos().saturating_add(record.time_delta));
@@ -63,22 +65,22 @@ impl Rule<'_> {
     }
 }
 
-/// One new segment under way.
+/// A new segment that is being written.
 pub(crate) struct Rewrite<'a> {
     storage: &'a dyn Storage,
     limits: OutputLimits,
-    /// The segments it has in it.
+    /// The segments whose records it contains.
     replaced: Vec<Arc<Segment>>,
-    /// The new file; `None` while it would be the same as the first segment's.
+    /// The new file. `None` as long as it would equal the file of the first segment.
     output: Option<Output>,
-    /// Bytes it has, written or not.
+    /// Its size, including bytes that are not written yet.
     bytes: u64,
     condenser: Condenser,
     dropped_count: u64,
 }
 
 struct Output {
-    /// The segment that it takes the name and the key of.
+    /// The segment whose name and key the new file gets.
     first: Arc<Segment>,
     file: Arc<dyn StorageFile>,
     name: String,
@@ -86,13 +88,13 @@ struct Output {
 }
 
 impl<'a> Rewrite<'a> {
-    /// One with nothing in it.
+    /// An empty one.
     pub(crate) fn new(storage: &'a dyn Storage, limits: OutputLimits) -> Self {
         let condenser = Condenser::default();
         Self { storage, limits, replaced: Vec::new(), output: None, bytes: 0, condenser, dropped_count: 0 }
     }
 
-    /// Whether the segment may come next into the same file.
+    /// Whether `segment` can be added to the same file.
     pub(crate) fn has_room_for(&self, segment: &Segment) -> bool {
         let Some(first) = self.replaced.first() else { return true };
         let bytes_max = self.limits.segment_bytes_max.min(u64::from(u32::MAX));
@@ -104,20 +106,20 @@ impl<'a> Rewrite<'a> {
             && !self.goes_back_with(segment)
     }
 
-    /// Whether times would go back, were this segment added: within a segment they increase.
+    /// Whether times would go back if `segment` were added. Within a segment, times must increase.
     fn goes_back_with(&self, segment: &Segment) -> bool {
         let newest = self.replaced.iter().rev().find_map(|replaced| replaced.times()).map(|(_, newest)| newest);
         newest.zip(segment.times()).is_some_and(|(newest, (first, _))| first <= newest)
     }
 
-    /// The time from the first record to the newest one, were this segment added.
+    /// The time between the first and the newest record if `segment` were added.
     fn age_with(&self, segment: &Segment) -> Duration {
         let first = self.replaced.iter().find_map(|replaced| replaced.extent().times).map(|(first, _)| first);
         let newest = segment.extent().times.map(|(_, newest)| newest);
         first.zip(newest).map_or(Duration::ZERO, |(first, newest)| newest.since(first))
     }
 
-    /// Adds what is to stay of a segment; false, and nothing of it, where something in it does not verify.
+    /// Adds the remaining records of a segment. Returns false and adds none of them if some bytes do not verify.
     pub(crate) fn add(
         &mut self,
         segment: &Arc<Segment>,
@@ -164,7 +166,7 @@ impl<'a> Rewrite<'a> {
         Ok(true)
     }
 
-    /// Makes the new file, if there is none, with the first `bytes` of a segment in it.
+    /// Creates the new file if there is none, with the first `bytes` bytes of a segment.
     fn begin_output(&mut self, first: &Arc<Segment>, bytes: u64, watch: &mut Watch<'_>) -> Result<(), CompactionError> {
         if self.output.is_some() {
             return Ok(());
@@ -185,7 +187,7 @@ impl<'a> Rewrite<'a> {
         Ok(())
     }
 
-    /// Writes whole batches.
+    /// Writes complete batches.
     fn write(&mut self, batches: Vec<u8>) -> Result<(), CompactionError> {
         let Some(output) = self.output.as_mut().filter(|_| !batches.is_empty()) else { return Ok(()) };
         let bytes = match output.first.key() {
@@ -202,7 +204,7 @@ impl<'a> Rewrite<'a> {
         Ok(())
     }
 
-    /// Takes back what was written of a segment that began at `begin`.
+    /// Removes what was written of a segment that began at `begin`.
     fn undo(&mut self, begin: u64) -> Result<bool, CompactionError> {
         self.condenser.clear();
         if let Some(output) = &mut self.output {
@@ -213,9 +215,10 @@ impl<'a> Rewrite<'a> {
         Ok(false)
     }
 
-    /// The new segment, durable; `None` when it would hold what the old one holds.
+    /// Returns the new segment, which is durable. `None` if it would equal the old one.
     ///
-    /// What was written is read again, which gives its index, too: a wrong bit is not to cost good old records.
+    /// The file is read again to build its index and to check it, so that a wrong bit does not destroy intact old
+    /// records.
     pub(crate) fn finish(self, watch: &Watch<'_>) -> Result<Option<CompactedSegment>, CompactionError> {
         let is_worth_it = self.replaced.len() > 1 || self.dropped_count > 0;
         let (Some(output), Some(first), Some(last), true) =

@@ -1,4 +1,4 @@
-//! Reading a log for the newest record of each key. Owns which records count; never what becomes of older ones.
+//! Reads a log to find the newest record of each key.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use crate::compaction::{CompactionError, Watch, open};
 use crate::segment::Segment;
 use crate::storage::Storage;
 
-/// Notes the keys of the records in `dirty`, in offset order. Returns up to where they are all noted: before the end where there was
-/// no room for another key.
+/// Notes the keys of the records in `dirty`, in offset order. Returns the offset up to which all keys are noted. It
+/// is before the end of `dirty` if the memory for keys ran out.
 pub(crate) fn survey(
     storage: &dyn Storage,
     segments: &[Arc<Segment>],
@@ -24,7 +24,7 @@ pub(crate) fn survey(
         let file = open(storage, segment)?;
         let mut scanner = BatchScanner::new(&*file, segment.log_name(), 0, segment.log_bytes(), segment.base());
         while let Some(scanned) = scanner.step()? {
-            // What does not verify has no keys; its segment stays as it is.
+            // Bytes that do not verify have no keys. Their segment stays unchanged.
             let Scanned::Batch { batch, .. } = scanned else { continue };
             watch.advance(batch.bytes().len() as u64)?;
             if batch.header().end_offset() <= dirty.start {
@@ -32,7 +32,7 @@ pub(crate) fn survey(
             }
             let Ok(batch) = segment.open_batch(batch) else { continue };
             let mut full_at = None;
-            // Malformed records are met again, and reported, when the segment is written anew.
+            // Malformed records are found again and reported when the segment is rewritten.
             let _ = batch.visit_keys(|offset, key| {
                 if let Some(key) = key
                     && full_at.is_none()

@@ -19,13 +19,13 @@ use crate::scan::log_files;
 use crate::storage::{FaultyVolume, MemoryVolume, Volume};
 use crate::testing::{compact, compact_at};
 
-/// Segments of some five records.
+/// About five records per segment.
 fn options() -> LogOptions {
     let compaction = Some(CompactionOptions { dirty_percent_min: 0, ..CompactionOptions::default() });
     LogOptions { segment_bytes_max: 450, compaction, ..crate::testing::options() }
 }
 
-/// A segment for each record.
+/// One record per segment.
 fn one_by_one() -> LogOptions {
     LogOptions { segment_bytes_max: 1, ..options() }
 }
@@ -34,7 +34,7 @@ fn open(volume: &FaultyVolume, options: LogOptions) -> (CommitLog, RecoveryRepor
     CommitLog::open(volume.directory("log"), options).unwrap()
 }
 
-/// Appends one record; its value says its offset and key.
+/// Appends one record whose value contains its offset and key.
 fn append(log: &mut CommitLog, key: Option<&str>, epoch: u64) {
     let value = format!("{} {}", log.log_end(), key.unwrap_or_default());
     let mut builder = BatchBuilder::new();
@@ -42,7 +42,7 @@ fn append(log: &mut CommitLog, key: Option<&str>, epoch: u64) {
     log.append(&mut builder, LeaderEpoch::new(epoch), Timestamp::EPOCH).unwrap();
 }
 
-/// A log with a record for each word; `-` has no key.
+/// A log with one record for each key in `keys`. `-` = no key.
 fn filled(volume: &FaultyVolume, options: LogOptions, keys: &str) -> CommitLog {
     let (mut log, _) = open(volume, options);
     for key in keys.split_whitespace() {
@@ -52,7 +52,7 @@ fn filled(volume: &FaultyVolume, options: LogOptions, keys: &str) -> CommitLog {
     log
 }
 
-/// The offsets of what readers are shown: no remains of a record that expired, which have no value.
+/// The offsets of the records that readers see. The remains of expired records have no value and are not included.
 fn offsets_of(batches: &[Batch], from: Offset) -> Vec<u64> {
     let records = batches.iter().flat_map(Batch::records).map(Result::unwrap);
     let records = records.filter(|record| record.offset >= from && !record.value.is_empty());
@@ -65,7 +65,7 @@ fn offsets_of(batches: &[Batch], from: Offset) -> Vec<u64> {
     records.map(check).collect()
 }
 
-/// The offsets of what is left, by both readers.
+/// The offsets of the remaining records. Both readers must agree.
 fn left(log: &CommitLog) -> Vec<u64> {
     let mut reader = log.view().reader(Offset::ZERO);
     let mut upward = Vec::new();
@@ -93,7 +93,7 @@ fn files(volume: &FaultyVolume) -> Vec<String> {
     names
 }
 
-/// What is left after one pass, and still after opening the log again, without a look at the files.
+/// Checks the remaining records after one pass, and again after reopening the log without scanning its files.
 #[track_caller]
 fn check(options: LogOptions, keys: &str, high_watermark: u64, expected: &[u64]) {
     let volume = FaultyVolume::new(1);
@@ -110,7 +110,7 @@ fn check(options: LogOptions, keys: &str, high_watermark: u64, expected: &[u64])
     assert_eq!(left(&log), expected);
 }
 
-/// The examples are those of the behaviour spec, section 9.6.
+/// Of each key, only the newest committed record stays. Records without a key stay, too.
 #[test]
 fn the_newest_record_of_each_key_stays() {
     let keys = "foo bar foo foo bar baz baz qux foo baz";
@@ -122,7 +122,7 @@ fn the_newest_record_of_each_key_stays() {
 }
 
 #[test]
-fn what_is_gone_is_not_read_from_memory_either() {
+fn records_that_compaction_removed_are_not_read_from_memory_either() {
     let volume = FaultyVolume::new(1);
     let mut log = filled(&volume, LogOptions { tail_bytes_max: 10_000, ..one_by_one() }, "a b a b c");
     assert_eq!(offsets_of(&log.view().read_tail(Offset::ZERO, Offset::MAX, 10_000).unwrap(), Offset::ZERO).len(), 5);
@@ -133,11 +133,11 @@ fn what_is_gone_is_not_read_from_memory_either() {
 }
 
 #[test]
-fn what_is_not_on_stable_storage_replaces_nothing() {
+fn a_record_that_is_not_on_stable_storage_replaces_nothing() {
     let volume = FaultyVolume::new(1);
     let mut log = filled(&volume, one_by_one(), "a b");
     append(&mut log, Some("a"), 1);
-    // Beginning its segment has made the one before durable, and not this record.
+    // Beginning a segment for this record made the one before durable, but not this record.
     assert_eq!(log.durable_end(), Offset::new(2));
     compact(&mut log, 3).unwrap();
     assert_eq!(left(&log), [0, 1, 2]);
@@ -163,9 +163,10 @@ fn small_neighbours_become_one_segment_and_a_compacted_log_is_left_alone() {
 }
 
 #[test]
-fn where_there_are_more_keys_than_memory_a_pass_goes_on_where_the_last_one_ended() {
+fn with_more_keys_than_memory_a_pass_goes_on_where_the_last_one_ended() {
     let volume = FaultyVolume::new(1);
-    // It is due when half is new, and what the first pass leaves to the others is less at last.
+    // A pass starts when half of the log is new. What the first pass leaves to later ones is less than that in the
+    // end.
     let compaction = CompactionOptions { dirty_percent_min: 50, keys_bytes_max: 100, ..CompactionOptions::default() };
     let options = LogOptions { compaction: Some(compaction), ..one_by_one() };
     let mut log = filled(&volume, options, "a b a b c d c d e f e f a c e x");
@@ -178,9 +179,10 @@ fn where_there_are_more_keys_than_memory_a_pass_goes_on_where_the_last_one_ended
     assert_eq!(left(&log), [3, 7, 11, 12, 13, 14, 15]);
 }
 
-/// Each second a record, a pass and a cleaning. The first key has no second record, and is to go all the same.
+/// Each second, one record is appended and one pass and one cleaning run. The first key has no second record and must
+/// still be removed by its age.
 #[test]
-fn what_is_merged_goes_by_its_age_though_new_records_come_all_the_time() {
+fn merged_records_are_removed_by_their_age_though_new_records_come_all_the_time() {
     let seconds = Duration::from_secs;
     let volume = FaultyVolume::new(1);
     let compaction =
@@ -328,7 +330,7 @@ fn a_damaged_segment_is_left_as_it_is_and_its_neighbours_are_compacted() {
 }
 
 #[test]
-fn what_a_pass_made_for_segments_that_changed_meanwhile_is_thrown_away() {
+fn the_result_of_a_pass_over_segments_that_changed_meanwhile_is_thrown_away() {
     let volume = FaultyVolume::new(1);
     let retention = RetentionLimits { messages: Some(12), ..RetentionLimits::default() };
     let mut log = filled(&volume, LogOptions { retention, ..options() }, "a a a a a a a a a a a a a a a a a a a a");
@@ -399,7 +401,7 @@ fn a_full_disk_ends_a_pass_and_nothing_else() {
 }
 
 #[test]
-fn where_one_segment_has_no_room_for_its_copy_another_one_makes_some() {
+fn when_one_segment_has_no_room_for_its_copy_another_one_makes_some() {
     let volume = FaultyVolume::new(1);
     let mut log = filled(&volume, options(), "a b c d e f x x x x x a x");
     let mut compaction = log.begin_compaction(Timestamp::MAX, Offset::new(13)).unwrap();
@@ -418,7 +420,8 @@ fn where_one_segment_has_no_room_for_its_copy_another_one_makes_some() {
     assert_eq!(left(&log), [1, 2, 3, 4, 5, 11, 12]);
 }
 
-/// What a follower does: it appends what its leader has from its own end on, be it amid a batch there.
+/// Appends the leader's records after the follower's end, as a follower does. This end can lie inside a batch of the
+/// leader.
 fn follow(leader: &CommitLog, follower: &mut CommitLog) {
     let mut reader = leader.view().reader(follower.log_end());
     while follower.log_end() < leader.log_end() {
@@ -459,7 +462,7 @@ fn a_follower_goes_on_in_a_compacted_log_from_wherever_it_is() {
 }
 
 #[test]
-fn what_is_damaged_is_repaired_from_a_log_that_is_compacted_and_the_other_way_round() {
+fn a_damaged_log_is_repaired_from_a_compacted_log_and_the_other_way_round() {
     let keys = "a b c d a b c d a b c d a b c d a b c d x y";
     for (number, compacts_damaged) in (0..20).flat_map(|number| [(number, false), (number, true)]) {
         let volume = FaultyVolume::new(number);
@@ -469,7 +472,7 @@ fn what_is_damaged_is_repaired_from_a_log_that_is_compacted_and_the_other_way_ro
         compact(if compacts_damaged { &mut damaged } else { &mut good }, 22).unwrap();
         let before = left(&damaged);
 
-        // The first batch of some segment, as it is now.
+        // The first batch of one of the segments after compaction.
         let segments = log_files(&*volume.directory("log")).unwrap();
         let segment = &segments[usize::try_from(number).unwrap() % (segments.len() - 1)];
         volume.flip_bit(&format!("log/{}", segment.name), 46, 1).unwrap();

@@ -1,8 +1,8 @@
-//! The one file that a compaction writes aside, and whether it may go on. Owns that neither outlives the log it is for; never what
-//! is written.
+//! Manages the temporary file of a compaction and decides whether the compaction may continue.
 //!
-//! A compaction runs on a thread of its own while the log goes on, and may be closed, deleted and opened again. From the moment its
-//! owner lets go of the log no file is made or removed any more: it could be in the way of whoever uses the directory next.
+//! A compaction runs on its own thread. Meanwhile the log may be closed, deleted and opened again. Once its owner
+//! gives up the log, the compaction must not create or remove files any more, because the next user of the directory
+//! could be affected.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,21 +16,21 @@ use crate::file_names;
 use crate::small_file;
 use crate::storage::{Storage, StorageFile};
 
-/// Shared by a log and the compaction of it.
+/// Shared by a log and its running compaction.
 #[derive(Debug, Default)]
 pub(crate) struct Workbench {
     is_closed: AtomicBool,
-    /// The file that is there, or may be.
+    /// The temporary file, if it may exist.
     file: Mutex<Option<String>>,
 }
 
 impl Workbench {
-    /// Whether the compaction may go on.
+    /// Returns an error if the compaction must stop.
     pub(crate) fn check_open(&self) -> Result<(), CompactionError> {
         if self.is_closed.load(Ordering::Acquire) { Err(CompactionError::Stopped) } else { Ok(()) }
     }
 
-    /// A new file for what is to take the place of the segment at `base`, in the place of the one before.
+    /// Creates the file that will replace the segment at `base`. Replaces an earlier temporary file.
     pub(crate) fn create(&self, storage: &dyn Storage, base: Offset) -> Result<Arc<dyn StorageFile>, CompactionError> {
         let mut file = self.file.lock();
         self.check_open()?;
@@ -41,19 +41,19 @@ impl Workbench {
         Ok(created)
     }
 
-    /// Removes the file, if there is one. One that cannot be removed goes when the log is opened again.
+    /// Removes the temporary file, if there is one. If that fails, the next opening of the log removes it.
     pub(crate) fn discard(&self, storage: &dyn Storage) {
         if let Some(name) = self.file.lock().take() {
             drop(storage.remove(&name));
         }
     }
 
-    /// The file is the log's own from now on.
+    /// The temporary file now belongs to the log.
     pub(crate) fn hand_over(&self) {
         *self.file.lock() = None;
     }
 
-    /// Ends the compaction. Its file is gone when this returns, and there is none after it.
+    /// Ends the compaction. When this returns, its file is removed, and it cannot create another one.
     pub(crate) fn close(&self, storage: &dyn Storage) {
         let mut file = self.file.lock();
         self.is_closed.store(true, Ordering::Release);

@@ -1,4 +1,4 @@
-//! Encrypting batches. Owns what an encrypted batch looks like behind its header; never where its key is stored.
+//! Encrypts batches.
 //!
 //! ```text
 //! header      72   as before, but for its flags, its length and its checksums
@@ -16,16 +16,16 @@ use zeroize::Zeroizing;
 use super::{DATA_KEY_BYTES, KeyError, NONCE_BYTES, TAG_BYTES, random};
 use crate::batch::{Batch, BatchError, BatchHeader, HEADER_BYTES};
 
-/// What an encrypted batch takes beyond the same in the clear.
+/// How many bytes encryption adds to a batch.
 pub(crate) const ENCRYPTION_BYTES: usize = NONCE_BYTES + TAG_BYTES;
 
-/// Where an encrypted batch has its records.
+/// Position of the records in an encrypted batch.
 const RECORDS_AT: usize = HEADER_BYTES + NONCE_BYTES;
 
-/// The key of one segment.
+/// The data key of one segment.
 pub(crate) struct DataKey {
     key: LessSafeKey,
-    /// What it is made of, for a file that has to be written anew.
+    /// The bytes of the key, needed to write its file again.
     bytes: Zeroizing<[u8; DATA_KEY_BYTES]>,
 }
 
@@ -45,7 +45,7 @@ impl DataKey {
         &self.bytes
     }
 
-    /// Appends the batch to `target`, encrypted.
+    /// Encrypts the batch and appends it to `target`.
     pub(crate) fn seal(&self, header: &BatchHeader, batch: &[u8], target: &mut Vec<u8>) -> Result<(), KeyError> {
         let records = batch.get(HEADER_BYTES..).unwrap_or_default();
         let begin = target.len();
@@ -65,7 +65,7 @@ impl DataKey {
         Ok(())
     }
 
-    /// These batches, one after the other, each encrypted.
+    /// Encrypts consecutive batches one by one.
     pub(crate) fn seal_each(&self, batches: &Bytes) -> Result<Vec<u8>, KeyError> {
         let mut sealed = Vec::with_capacity(batches.len() + ENCRYPTION_BYTES);
         let mut rest = batches.clone();
@@ -76,7 +76,7 @@ impl DataKey {
         Ok(sealed)
     }
 
-    /// The batch as it was before it was encrypted.
+    /// The decrypted batch.
     pub(crate) fn open(&self, batch: &Batch) -> Result<Batch, BatchError> {
         let header = batch.header();
         let covered = header.authenticated();
@@ -96,7 +96,7 @@ impl DataKey {
         Ok(Batch::from_sealed(header, Bytes::from(opened)))
     }
 
-    /// Encrypts what is no batch.
+    /// Encrypts bytes that are not a batch.
     pub(super) fn seal_bytes(&self, place: &[u8], body: &[u8]) -> Result<Vec<u8>, KeyError> {
         let nonce: [u8; NONCE_BYTES] = random()?;
         let mut sealed = Vec::with_capacity(body.len() + ENCRYPTION_BYTES);
@@ -108,7 +108,7 @@ impl DataKey {
         Ok(sealed)
     }
 
-    /// What [`DataKey::seal_bytes`] encrypted.
+    /// Decrypts the result of [`DataKey::seal_bytes`].
     pub(super) fn open_bytes(&self, place: &[u8], sealed: &[u8]) -> Result<Vec<u8>, KeyError> {
         let (nonce, sealed) = sealed.split_first_chunk::<NONCE_BYTES>().ok_or(KeyError::Damaged)?;
         let mut opened = sealed.to_vec();

@@ -1,27 +1,27 @@
-//! Master keys as people write them down: one on each line. Owns that form; never where the text comes from, and never shows it.
+//! The text format for master keys: one key per line. Errors never contain the text.
 
 use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::master_keys::{InvalidMasterKey, MasterKey};
 
-/// A line that is no key.
+/// A line is not a valid key.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InvalidKeyLine {
-    /// It does not have the parts of one.
+    /// The line does not have the form of a key.
     #[error("it must be the name of a key, a blank, and 32 or 64 hexadecimal digits")]
     Form,
-    /// Its parts make no key.
+    /// The name or the size of the key is invalid.
     #[error(transparent)]
     Key(#[from] InvalidMasterKey),
 }
 
 impl MasterKey {
-    /// The keys in a text, each on a line of its own: its name, a blank, 32 or 64 hexadecimal digits. Empty lines and those that begin
-    /// with `#` are passed over.
+    /// Parses a list of keys. Each line has a name, a blank, and 32 or 64 hexadecimal digits. Empty lines and lines
+    /// that start with `#` are skipped.
     ///
     /// # Errors
-    /// The first line that is none, by its number from 1, and why.
+    /// The number of the first invalid line, counted from 1, and the reason.
     pub fn parse_list(list: &str) -> Result<Vec<Self>, (usize, InvalidKeyLine)> {
         let lines = list.lines().zip(1..).map(|(line, number)| (line.trim(), number));
         let keys = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));

@@ -1,4 +1,4 @@
-//! The master keys by name. Owns which one new data keys are wrapped by; never where keys come from.
+//! The master keys by name. The last one wraps new data keys.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,46 +12,47 @@ use zeroize::Zeroizing;
 use super::wrapped_key::{KEY_ID_BYTES_MAX, WrappedKey};
 use super::{DATA_KEY_BYTES, KeyError, NONCE_BYTES, TAG_BYTES, random};
 
-/// Bytes that are no master key. Never says what they are.
+/// Why bytes are not a valid master key. The error never contains the bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InvalidMasterKey {
-    /// AES has no keys of that size here.
+    /// The key has an unsupported size.
     #[error("invalid AES key size; want 16 or 32, got {bytes}")]
     Size {
-        /// How many bytes were given.
+        /// The number of bytes given.
         bytes: usize,
     },
-    /// The name is too long, empty, or has characters that would not show.
+    /// The name is empty, too long, or has characters that are not allowed.
     #[error("a key is called by 1 to {KEY_ID_BYTES_MAX} letters, digits, `-`, `_` or `.`")]
     Id,
 }
 
-/// Two keys of one name. What is stored says by name which key it takes, so that one of them would never be found again.
+/// Two different keys have the same name. Stored data refers to its master key by name, so one of the two would never
+/// be found again.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum KeyNameTaken {
-    /// Both were given at once.
+    /// Both keys are in the same list.
     #[error("two different master keys are called `{id}`: give the newer one a name of its own")]
     Twice {
-        /// What they are called.
+        /// The name.
         id: String,
     },
-    /// One is in use already.
+    /// One of the keys is already in use.
     #[error(
         "the master key `{id}` is another one than the `{id}` in use: put that one back, and give the new one a name of its own; \
          or restart the server if the one in use was never the right one"
     )]
     InUse {
-        /// What they are called.
+        /// The name.
         id: String,
     },
 }
 
-/// A key that wraps data keys, with its name. Its bytes are not kept, only what AES makes of them.
+/// A named key that wraps data keys. Its bytes are not kept, only the AES key schedule made from them.
 #[derive(Clone)]
 pub struct MasterKey {
     id: Arc<str>,
     key: Arc<LessSafeKey>,
-    /// Tells it from others of its name.
+    /// Distinguishes the key from others with the same name.
     digest: [u8; SHA256_OUTPUT_LEN],
 }
 
@@ -62,10 +63,10 @@ impl fmt::Debug for MasterKey {
 }
 
 impl MasterKey {
-    /// The key of these 16 or 32 bytes.
+    /// Creates a key from 16 or 32 bytes.
     ///
     /// # Errors
-    /// When they are more or fewer, or the name is none.
+    /// When the number of bytes or the name is invalid.
     pub fn new(id: &str, bytes: &[u8]) -> Result<Self, InvalidMasterKey> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         if !(1..=KEY_ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(is_plain) {
@@ -83,38 +84,39 @@ impl MasterKey {
         Ok(Self { id: id.into(), key: Arc::new(LessSafeKey::new(key)), digest: of_key })
     }
 
-    /// What it is called.
+    /// The name of the key.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Whether the other one has its name and is not the same.
+    /// Whether the other key has the same name but different bytes.
     fn contradicts(&self, other: &Self) -> bool {
         self.id == other.id && self.digest != other.digest
     }
 }
 
-/// The master keys there are. Shared by whoever holds a clone: all see the keys that [`KeyRing::replace`] puts there.
+/// The master keys. Clones share them: after [`KeyRing::replace`], every clone uses the new keys.
 ///
-/// Invariant: each name means one key, for as long as the ring has it.
+/// Invariant: while a name is in the ring, it always refers to the same key.
 #[derive(Clone, Debug, Default)]
 pub struct KeyRing {
     keys: Arc<RwLock<Vec<MasterKey>>>,
 }
 
 impl KeyRing {
-    /// These keys. New data keys are wrapped by the last.
+    /// Creates a ring of these keys. The last one wraps new data keys.
     ///
     /// # Errors
-    /// When a name means two of them.
+    /// When two different keys have the same name.
     pub fn new(keys: Vec<MasterKey>) -> Result<Self, KeyNameTaken> {
         Ok(Self { keys: Arc::new(RwLock::new(distinct(keys)?)) })
     }
 
-    /// Has these keys in the place of those there were.
+    /// Replaces all keys.
     ///
     /// # Errors
-    /// When a name means two of them, or another key than before; then those there were stay.
+    /// When two different keys have the same name, or a name refers to another key than before. The old keys then
+    /// stay.
     pub fn replace(&self, keys: Vec<MasterKey>) -> Result<(), KeyNameTaken> {
         let keys = distinct(keys)?;
         let mut known = self.keys.write();
@@ -125,12 +127,12 @@ impl KeyRing {
         Ok(())
     }
 
-    /// What the keys are called; new data keys are wrapped by the last.
+    /// The names of the keys. The last key wraps new data keys.
     pub fn ids(&self) -> Vec<String> {
         self.keys.read().iter().map(|key| key.id().to_owned()).collect()
     }
 
-    /// Whether there is no key.
+    /// Whether the ring has no key.
     pub fn is_empty(&self) -> bool {
         self.keys.read().is_empty()
     }
@@ -139,12 +141,12 @@ impl KeyRing {
         self.keys.read().last().cloned().ok_or(KeyError::NoMasterKey)
     }
 
-    /// Whether the key that new ones are wrapped by is called so.
+    /// Whether the key with this name wraps new data keys.
     pub fn is_current(&self, id: &str) -> bool {
         self.current().is_ok_and(|key| key.id() == id)
     }
 
-    /// A data key wrapped for `place`.
+    /// Wraps a data key for `place`.
     pub(super) fn wrap(&self, place: &[u8], data_key: &[u8; DATA_KEY_BYTES]) -> Result<WrappedKey, KeyError> {
         let master = self.current()?;
         let nonce: [u8; NONCE_BYTES] = random()?;
@@ -157,7 +159,7 @@ impl KeyRing {
         Ok(WrappedKey { master_id: master.id().to_owned(), nonce, sealed })
     }
 
-    /// The data key that was wrapped for `place`.
+    /// Unwraps a data key that was wrapped for `place`.
     pub(super) fn unwrap(
         &self,
         place: &[u8],
@@ -179,7 +181,7 @@ impl KeyRing {
     }
 }
 
-/// The keys without those that are given again further on.
+/// Removes repeated keys and keeps the last of each.
 fn distinct(keys: Vec<MasterKey>) -> Result<Vec<MasterKey>, KeyNameTaken> {
     let mut distinct: Vec<MasterKey> = Vec::with_capacity(keys.len());
     for key in keys {

@@ -1,4 +1,4 @@
-//! Files that are written as a whole, encrypted. Owns their layout: the wrapped data key, then nonce, content and tag.
+//! Encrypted files that are written as a whole. Layout: the wrapped data key, then nonce, content and tag.
 
 use zeroize::Zeroizing;
 
@@ -7,7 +7,7 @@ use super::wrapped_key::WrappedKey;
 use super::{DATA_KEY_BYTES, KeyError, KeyRing, random};
 
 impl KeyRing {
-    /// Encrypts a file's content under a key of its own. It opens only for the same `place`.
+    /// Encrypts the content of a file with its own data key. It can be decrypted only for the same `place`.
     ///
     /// # Errors
     /// When there is no master key.
@@ -18,15 +18,15 @@ impl KeyRing {
         Ok(sealed)
     }
 
-    /// The name of the master key that a file takes which [`KeyRing::seal_file`] made; `None` for any other file.
+    /// The name of the master key needed to open a file made by [`KeyRing::seal_file`]. `None` for any other file.
     pub fn sealed_by(content: &[u8]) -> Option<String> {
         WrappedKey::decode(content).ok().map(|(key, _)| key.master_id)
     }
 
-    /// The content that [`KeyRing::seal_file`] encrypted.
+    /// Decrypts a file made by [`KeyRing::seal_file`].
     ///
     /// # Errors
-    /// When its master key is not there, or it is not what was written there.
+    /// When its master key is missing, or the content was changed or written for another place.
     pub fn open_file(&self, place: &str, sealed: &[u8]) -> Result<Vec<u8>, KeyError> {
         let (wrapped, rest) = WrappedKey::decode(sealed)?;
         let bytes = self.unwrap(place.as_bytes(), &wrapped)?;

@@ -1,9 +1,10 @@
-//! `<base offset>.key`: the wrapped data key of a segment. Owns when it is there; never what it encrypts.
+//! `<base offset>.key`: the file with the wrapped data key of a segment.
 //!
-//! It is made, durably, before there is anything in the segment, and stays until the segment's log file is gone; one without a log file
-//! counts for nothing. It holds the same key twice, in two blocks of the medium: it is the one small file that cannot be derived from
-//! others. A copy that is damaged is made anew from the other one, and both from the key in memory while the log is open. Wrapping
-//! the key anew replaces the file and touches no data.
+//! The file is created durably before the first record of the segment is written, and it stays until the log file of
+//! the segment is gone. A key file without a log file is ignored. The file is the only small one that cannot be
+//! derived from others. So it holds the key twice, in two blocks of the medium. A damaged copy is restored from the
+//! other one. While the log is open, both can be restored from the key in memory. Wrapping the key with another
+//! master key replaces this file and changes no data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,12 +20,12 @@ use crate::file_names;
 use crate::small_file;
 use crate::storage::Storage;
 
-/// Where the second copy begins.
+/// Position of the second copy.
 const COPY_AT: usize = 4096;
-/// More than a key file takes.
+/// An upper limit for the size of a key file.
 const FILE_BYTES_MAX: u64 = 2 * COPY_AT as u64;
 
-/// Makes the key of the segment at `base`. Durable after the next `sync_directory`.
+/// Creates the key of the segment at `base`. Durable after the next `sync_directory`.
 pub(crate) fn create(storage: &dyn Storage, keys: &LogKeys, base: Offset) -> Result<Arc<DataKey>, KeyFileError> {
     let bytes: Zeroizing<[u8; DATA_KEY_BYTES]> = Zeroizing::new(random().map_err(failed(base))?);
     let wrapped = keys.ring.wrap(&place(keys, base), &bytes).map_err(failed(base))?;
@@ -32,16 +33,16 @@ pub(crate) fn create(storage: &dyn Storage, keys: &LogKeys, base: Offset) -> Res
     Ok(Arc::new(DataKey::new(&bytes)))
 }
 
-/// What a key file holds.
+/// The content of a key file.
 #[derive(Debug)]
 pub(crate) struct StoredKey {
     pub(crate) wrapped: WrappedKey,
-    /// Whether both copies are as they were written.
+    /// Whether both copies are intact.
     pub(crate) is_whole: bool,
 }
 
 impl StoredKey {
-    /// That of the segment at `base`; `None` when neither copy can be read.
+    /// Reads the key file of the segment at `base`. `None` if neither copy is readable.
     pub(crate) fn read(storage: &dyn Storage, base: Offset) -> Result<Option<Self>, LogError> {
         let content = small_file::read(storage, &file_names::key(base), FILE_BYTES_MAX)?;
         Ok(Self::decode(&content.unwrap_or_default()))
@@ -54,19 +55,19 @@ impl StoredKey {
         first.or(second).map(|wrapped| Self { wrapped, is_whole })
     }
 
-    /// Makes both copies anew.
+    /// Writes both copies again.
     pub(crate) fn mend(&self, storage: &dyn Storage, base: Offset) -> Result<(), LogError> {
         write(storage, base, &self.wrapped)
     }
 }
 
-/// The key of the segment at `base`, out of what its file holds.
+/// Unwraps the key of the segment at `base`.
 pub(crate) fn open(keys: &LogKeys, base: Offset, wrapped: &WrappedKey) -> Result<Arc<DataKey>, KeyFileError> {
     let bytes = keys.ring.unwrap(&place(keys, base), wrapped).map_err(failed(base))?;
     Ok(Arc::new(DataKey::new(&bytes)))
 }
 
-/// Whether the medium has both copies of the key of the segment at `base`.
+/// Whether both copies of the key of the segment at `base` are intact on the medium.
 ///
 /// # Errors
 /// When the file cannot be read.
@@ -82,8 +83,8 @@ pub(crate) fn is_whole(storage: &dyn Storage, base: Offset) -> Result<bool, LogE
     Ok(StoredKey::decode(&content).is_some_and(|stored| stored.is_whole))
 }
 
-/// Makes the key file of the segment at `base` anew where it is damaged, from what is left of it or from `key`, which it held. Says
-/// whether it was. Durable after the next `sync_directory`.
+/// Repairs the key file of the segment at `base` if it is damaged, from the remaining copy or from `key`, the key in
+/// memory. Returns whether it was damaged. Durable after the next `sync_directory`.
 pub(crate) fn mend(storage: &dyn Storage, keys: &LogKeys, base: Offset, key: &DataKey) -> Result<bool, KeyFileError> {
     match StoredKey::read(storage, base)? {
         Some(stored) if stored.is_whole => return Ok(false),
@@ -94,11 +95,12 @@ pub(crate) fn mend(storage: &dyn Storage, keys: &LogKeys, base: Offset, key: &Da
 }
 
 impl LogKeys {
-    /// Has every data key of the log in `storage` wrapped by the current master key, durably, so that older ones can go. Returns how
-    /// many were not. Touches no data, and may be done while the log is open, but not while it is written to. What is damaged stays.
+    /// Wraps every data key of the log in `storage` with the current master key, durably. Older master keys are then
+    /// no longer needed. Returns how many data keys were changed. No data is changed. The log may be open, but no
+    /// program may write to it meanwhile. Damaged key files stay as they are.
     ///
     /// # Errors
-    /// When a key cannot be had or written; those before it stay wrapped anew.
+    /// When a key cannot be read or written. The keys that were already changed stay changed.
     pub fn rewrap(&self, storage: &dyn Storage) -> Result<usize, KeyFileError> {
         let mut count = 0;
         for base in keyed(storage)? {
@@ -117,7 +119,8 @@ impl LogKeys {
     }
 }
 
-/// How many data keys of the log in `storage` each master key opens, by the master key's name. None opens what is damaged.
+/// The names of the master keys that the log in `storage` needs, each with the number of data keys that it unwraps.
+/// Damaged key files are not counted.
 ///
 /// # Errors
 /// When the storage fails.
@@ -131,7 +134,7 @@ pub fn master_keys_in_use(storage: &dyn Storage) -> Result<BTreeMap<String, usiz
     Ok(in_use)
 }
 
-/// The segments that have a data key.
+/// The base offsets of the segments with a data key.
 fn keyed(storage: &dyn Storage) -> Result<Vec<Offset>, LogError> {
     let files = storage.list().map_err(|error| LogError::new("list", ".", error))?;
     Ok(files.iter().filter_map(|file| file_names::parse_key(&file.name)).collect())
@@ -145,7 +148,7 @@ fn write(storage: &dyn Storage, base: Offset, wrapped: &WrappedKey) -> Result<()
     small_file::replace(storage, &file_names::key(base), &content)
 }
 
-/// What the data key is bound to.
+/// The place to which the data key is bound.
 fn place(keys: &LogKeys, base: Offset) -> Vec<u8> {
     [keys.place.as_bytes(), &[0], &base.get().to_le_bytes()].concat()
 }

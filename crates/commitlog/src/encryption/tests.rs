@@ -1,4 +1,4 @@
-//! What opens where, and what never shows.
+//! Tests of which data can be decrypted where, and that keys and plain text never appear in files.
 
 use bytes::Bytes;
 use liftbridge_types::{Codec, Compression, LeaderEpoch, Offset, Timestamp};
@@ -37,7 +37,7 @@ fn storage() -> Arc<dyn Storage> {
     MemoryVolume::new().directory("log")
 }
 
-/// Everything in the files of a directory.
+/// The content of all files of a directory.
 fn content(storage: &dyn Storage) -> Vec<u8> {
     let files = storage.list().unwrap().into_iter();
     files.flat_map(|file| small_file::read(storage, &file.name, u64::MAX).unwrap().unwrap()).collect()
@@ -133,7 +133,7 @@ fn a_name_means_one_key_for_as_long_as_it_is_there() {
     assert_eq!(ring.replace(twice), Err(KeyNameTaken::Twice { id: id() }));
     let changed = vec![master("first", 3), master("third", 3)];
     assert_eq!(ring.replace(changed.clone()), Err(KeyNameTaken::InUse { id: id() }));
-    assert_eq!(ring.ids(), ["second", "first"], "what there was stays");
+    assert_eq!(ring.ids(), ["second", "first"], "the former keys stay");
     ring.replace(vec![master("second", 2)]).unwrap();
     ring.replace(changed).unwrap();
 }
@@ -154,7 +154,7 @@ fn k1_a_key_file_survives_the_loss_of_one_copy() {
     }
 }
 
-/// A power cut, or a hand that slipped, may leave a key file empty or short, or take it away.
+/// A power cut or a mistake of the operator can leave a key file empty or short, or remove it.
 #[test]
 fn k2_a_lost_key_costs_its_segment_and_nothing_else_and_another_replica_has_what_was_there() {
     for bytes in [Some(0), Some(50), None] {
@@ -176,7 +176,7 @@ fn k2_a_lost_key_costs_its_segment_and_nothing_else_and_another_replica_has_what
         }
         let (mut log, report) = CommitLog::open_with_keys(Arc::clone(&storage), options(), Some(keys.clone())).unwrap();
         let offsets = lost.base()..lost.end();
-        // That a file is gone shows when what takes it is read.
+        // A missing key file is noticed only when the records that need it are read.
         assert_eq!(report.damaged, bytes.map(|_| offsets.clone()).into_iter().collect::<Vec<_>>());
         let (left, damaged) = survey(&log);
         assert_eq!(left, (0..40).filter(|offset| !offsets.contains(&Offset::new(*offset))).collect::<Vec<_>>());
@@ -228,9 +228,9 @@ fn a_key_that_rots_while_it_is_in_use_is_found_and_made_anew() {
     assert_eq!(survey(&open(&storage, &keys).unwrap()), ((0..40).collect(), vec![]));
 }
 
-/// A batch that was written at another offset, or by somebody who has no key, has a good checksum and does not open.
+/// A batch that was written at another offset, or without the key, has matching checksums but cannot be decrypted.
 #[test]
-fn what_was_moved_or_changed_with_good_checksums_is_damage() {
+fn a_batch_that_was_moved_or_changed_with_good_checksums_is_damage() {
     let mut builder = BatchBuilder::new();
     builder.push(Some(b"key"), b"some value", &[]).unwrap();
     let key = data_key::DataKey::new(&[7; 32]);

@@ -1,4 +1,4 @@
-//! A data key as it is stored. Owns its bytes; never the key that opens it.
+//! A data key in its stored form.
 //!
 //! ```text
 //!  0  magic                       4   "LBW" and the format version, 1
@@ -14,12 +14,12 @@ use super::{DATA_KEY_BYTES, KeyError, NONCE_BYTES, TAG_BYTES};
 use crate::checksum::crc32c;
 use crate::codec::Cursor;
 
-/// Persisted, never reuse.
+/// Stored on disk: never reuse a value.
 const MAGIC: [u8; 4] = *b"LBW\x01";
-/// The longest name of a master key.
+/// The maximum length of the name of a master key.
 pub(super) const KEY_ID_BYTES_MAX: usize = 64;
 
-/// A data key that only its master key opens.
+/// A data key that only its master key can unwrap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct WrappedKey {
     pub(super) master_id: String,
@@ -34,7 +34,7 @@ impl WrappedKey {
         [&MAGIC[..], &crc32c(&body).to_le_bytes(), &body].concat()
     }
 
-    /// The key at the beginning of `bytes`, and what follows it.
+    /// Decodes the key at the beginning of `bytes`. Also returns the bytes after it.
     pub(super) fn decode(bytes: &[u8]) -> Result<(Self, &[u8]), KeyError> {
         Self::read(&mut Cursor::new(bytes)).ok_or(KeyError::Damaged)
     }

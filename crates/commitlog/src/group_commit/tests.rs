@@ -7,7 +7,7 @@ use liftbridge_types::{Offset, Timestamp};
 use super::*;
 use crate::options::{CompactionOptions, LogOptions, RetentionLimits};
 
-/// Longer than any of these tests takes, unless a thread is not woken.
+/// A timeout longer than any of these tests takes, unless a thread is not woken.
 const LONG: Duration = Duration::from_secs(60);
 
 fn open(directory: &std::path::Path, options: LogOptions) -> GroupCommitLog {

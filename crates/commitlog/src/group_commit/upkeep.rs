@@ -1,5 +1,5 @@
-//! What a log that many threads share needs from time to time, and its end. Owns that the log stays free for appends meanwhile where
-//! it can; a program without replicas is assumed, so what is durable counts as committed.
+//! Regular maintenance and closing of a log that threads share. Compaction runs while other threads append. There are
+//! no replicas, so every durable record counts as committed.
 
 use std::ops::ControlFlow;
 
@@ -10,11 +10,11 @@ use crate::compaction::{CompactionError, CompactionTotals};
 use crate::error::AppendError;
 
 impl GroupCommitLog {
-    /// Removes the oldest segments beyond the limits of [`LogOptions::retention`](crate::LogOptions::retention), and returns how many.
-    /// Call it from time to time.
+    /// Removes the oldest segments beyond the limits in [`LogOptions::retention`](crate::LogOptions::retention) and
+    /// returns how many. Call it regularly.
     ///
     /// # Errors
-    /// When the storage fails; the next call removes the rest.
+    /// When the storage fails. The next call removes the rest.
     pub fn clean(&self, now: impl Into<Timestamp>) -> Result<usize, AppendError> {
         let mut log = self.log.lock();
         let durable_end = log.durable_end();
@@ -23,7 +23,7 @@ impl GroupCommitLog {
         Ok(count)
     }
 
-    /// Removes every record before `start`, or before the durable end when that is earlier.
+    /// Removes every record before `start`, but no record that is not durable yet.
     ///
     /// # Errors
     /// As [`CommitLog::trim`](crate::CommitLog::trim).
@@ -34,12 +34,12 @@ impl GroupCommitLog {
         Ok(log.remove_released().map(drop)?)
     }
 
-    /// Compacts the log as [`LogOptions::compaction`](crate::LogOptions::compaction) says, if there is enough to do: of each key only
-    /// the newest record stays. Reads and writes segments while other threads append. Call it from time to time; while one thread is in
-    /// it, others return at once.
+    /// Compacts the log according to [`LogOptions::compaction`](crate::LogOptions::compaction) if there is enough to
+    /// do: only the newest record of each key stays. Other threads can append while it reads and writes segments.
+    /// Call it regularly. If another thread is already compacting the log, the call returns at once.
     ///
     /// # Errors
-    /// When the storage fails. What was compacted before stays so.
+    /// When the storage fails. Segments that were already compacted stay compacted.
     pub fn compact(&self, now: impl Into<Timestamp>) -> Result<CompactionTotals, AppendError> {
         let begun = {
             let mut log = self.log.lock();
@@ -61,8 +61,8 @@ impl GroupCommitLog {
         }
     }
 
-    /// Writes down how far the log is good, so that less of it is scanned when it is opened after a crash. Appending does this by itself
-    /// after every [`LogOptions::checkpoint_interval_bytes`](crate::LogOptions::checkpoint_interval_bytes).
+    /// Writes a checkpoint, so that opening the log after a crash scans less of it. Appends also write one after
+    /// every [`LogOptions::checkpoint_interval_bytes`](crate::LogOptions::checkpoint_interval_bytes).
     ///
     /// # Errors
     /// When the storage fails.
@@ -72,11 +72,11 @@ impl GroupCommitLog {
         log.checkpoint(log_end)
     }
 
-    /// Closes the log for all threads, as [`CommitLog::close`](crate::CommitLog::close) does. Appends under way are stored or refused,
-    /// and threads that wait for a record are woken.
+    /// Closes the log for all threads, as [`CommitLog::close`](crate::CommitLog::close) does. Running appends either
+    /// store their records or fail. Threads that wait for a record wake up.
     ///
     /// # Errors
-    /// When the storage fails; then the log is still open.
+    /// When the storage fails. The log is then still open.
     pub fn close(&self) -> Result<(), AppendError> {
         let log_end = {
             let mut log = self.log.lock();

@@ -1,4 +1,4 @@
-//! Every case of the recovery table, by its label.
+//! Tests of every case in the recovery table, named by its label.
 
 mod crash_histories;
 mod rot;
@@ -20,7 +20,8 @@ use crate::scan::log_files;
 use crate::storage::{FaultyVolume, MemoryVolume, Storage, Volume};
 use crate::testing::{append, append_synced, compact, options, survey};
 
-/// A log of 40 synced records, one batch and one sync each, about 9 to a segment; never parked.
+/// A log of 40 synced records that was never parked. Each record has its own batch and sync. A segment holds about 9
+/// of them.
 fn crashed() -> Arc<dyn Storage> {
     let storage = MemoryVolume::default().directory("log");
     let (mut log, _) = CommitLog::open(storage.clone(), options()).unwrap();
@@ -54,14 +55,14 @@ fn change(storage: &Arc<dyn Storage>, name: &str, change: impl FnOnce(&mut Vec<u
     overwrite(storage, name, &bytes);
 }
 
-/// Appends a record of this value, which is not durable then.
+/// Appends a record with this value. It is not durable yet.
 fn append_value(log: &mut CommitLog, value: &[u8]) {
     let mut builder = BatchBuilder::new();
     builder.push(None, value, &[]).unwrap();
     log.append(&mut builder, LeaderEpoch::new(1), Timestamp::EPOCH).unwrap();
 }
 
-/// Opens a log that must come back whole, and checks that it goes on from there.
+/// Opens a log that must be complete, and checks that it can be continued.
 #[track_caller]
 fn check_whole(storage: &Arc<dyn Storage>, rebuilt: &[&str]) {
     let (mut log, report) = open(storage);
@@ -99,7 +100,8 @@ fn f1_leftover_files_are_removed() {
     assert!(storage.list().unwrap().iter().all(|f| !f.name.ends_with(".tmp") && !f.name.ends_with(".deleted")));
 }
 
-/// Lets retention fail at every operation in turn and opens the log: where it starts then, it starts after a crash too.
+/// Lets retention fail at every operation in turn and opens the log. The log start found then must stay the same
+/// after a crash.
 #[track_caller]
 fn check_log_start_stays(free_bytes: Option<u64>) {
     let retention = crate::options::RetentionLimits { messages: Some(10), ..Default::default() };
@@ -123,7 +125,7 @@ fn check_log_start_stays(free_bytes: Option<u64>) {
     }
 }
 
-/// On a full disk the new log start cannot be announced, so the names of the files are all that says it.
+/// On a full disk, the new log start cannot be stored in a checkpoint. Only the names of the files show it.
 #[test]
 fn f1_segments_that_were_found_renamed_do_not_come_back() {
     check_log_start_stays(Some(0));
@@ -224,8 +226,8 @@ fn s2_an_index_with_damaged_entries_costs_speed_only() {
     check_whole(&storage, &[]);
 }
 
-/// A failed sync cuts the file back, but nothing made that cut durable before the segment was sealed and the offsets were
-/// given to other records.
+/// After a failed sync, the file was truncated, but the truncation was not made durable before the segment was sealed
+/// and its offsets were reused.
 #[test]
 fn s2_what_a_crash_brings_back_behind_a_sealed_segment_is_not_served() {
     let storage = crashed();
@@ -286,7 +288,7 @@ fn s5_a_merge_that_was_not_finished_is_read_up_to_the_next_old_segment() {
         compact(&mut log, 40).unwrap();
         drop(log);
         assert_eq!(log_files(&*storage).unwrap().len(), 2, "the first is all but the newest");
-        // A crash came when the old segments before this one were gone.
+        // A crash came after the old segments before this one were removed.
         for (name, bytes) in &old[finished..] {
             overwrite(&storage, name, bytes);
         }
@@ -369,8 +371,8 @@ fn a3_what_follows_a_torn_batch_without_proof_is_cut_too() {
     assert_eq!(survey(&log), (vec![0], vec![]));
 }
 
-/// A page that was never written reads as zeros. Batches that a publisher put into the torn message's value must not be
-/// taken for batches of the log, nor for proof that the page was written once.
+/// A page that was never written reads as zeros. A publisher may have put batches into the value of the torn record.
+/// They must not count as batches of the log or as proof that the page was once written.
 #[test]
 fn a3_nothing_in_a_batch_whose_header_was_never_written_is_believed() {
     let donor = crashed();
@@ -438,7 +440,7 @@ fn a_log_of_a_newer_format_is_refused_and_left_alone() {
     assert_eq!(bytes_of(&storage, &newest), before);
 }
 
-/// KIP-101 stands on this table: an index that is believed must not hide an epoch.
+/// Followers rely on this table (KIP-101). A trusted index must not hide an epoch.
 #[test]
 fn e1_no_crash_loses_an_epoch_of_what_was_checkpointed() {
     for seed in 0..100 {

@@ -1,14 +1,15 @@
-//! What every volume and every directory does, run on all of them. A new implementation adds one line at the bottom.
+//! The rules for every volume and every directory, checked for all implementations. A new implementation adds one
+//! line at the bottom.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 use crate::storage::{DiskVolume, FaultyVolume, MemoryVolume, OverlayDirectory, Storage, StorageFile, Volume};
 
-/// A rule's name and its check.
+/// The name of a rule and its check.
 type Rule<T> = (&'static str, fn(&T));
 
-/// What every directory does.
+/// The rules for every directory.
 const DIRECTORY_RULES: &[Rule<dyn Storage>] = &[
     ("what is appended is read back", what_is_appended_is_read_back),
     ("many and empty buffers are appended in order", many_and_empty_buffers_are_appended_in_order),
@@ -22,7 +23,7 @@ const DIRECTORY_RULES: &[Rule<dyn Storage>] = &[
     ("names that lead elsewhere are refused", names_that_lead_elsewhere_are_refused),
 ];
 
-/// What every tree of directories does.
+/// The rules for every volume.
 const VOLUME_RULES: &[Rule<dyn Volume>] = &[
     ("a directory is one, by whatever handle", a_directory_is_one_by_whatever_handle),
     ("nothing exists before the first file", nothing_exists_before_the_first_file),
@@ -46,7 +47,7 @@ fn check_all(make: impl Fn() -> Box<dyn Volume>) {
     }
 }
 
-/// Checks a directory, which is there for as long as what it comes with.
+/// Checks a directory. The second value of `make` keeps the directory in existence.
 fn check_directory<T>(make: impl Fn() -> (Arc<dyn Storage>, T)) {
     for (rule, test) in DIRECTORY_RULES {
         let (directory, _place) = make();
@@ -261,7 +262,7 @@ fn paths_that_lead_elsewhere_are_refused(volume: &dyn Volume) {
     check_kind(volume.remove_directory(""), io::ErrorKind::InvalidInput);
 }
 
-/// A volume in a directory that does not exist yet, removed with the value.
+/// A volume in a directory that does not exist yet. It is removed with this value.
 #[derive(Debug)]
 struct Temporary {
     volume: DiskVolume,

@@ -1,4 +1,4 @@
-//! A volume on a file system. Owns system calls, their retries and what has to be synced; never a format.
+//! A volume on a file system.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -13,10 +13,10 @@ use crate::storage::medium_file::MediumFile;
 use crate::storage::path::{check_name, check_path, check_path_below_root};
 use crate::storage::{FileEntry, Storage, StorageFile, Volume};
 
-/// The most buffers one `pwritev` takes on any system in use.
+/// The most buffers that one `pwritev` accepts on all supported systems.
 const BUFFERS_MAX: usize = 1024;
 
-/// A directory of a file system as a volume. The directory is created with the first file.
+/// A volume in a directory of a file system. The directory is created with the first file.
 #[derive(Clone, Debug)]
 pub struct DiskVolume {
     root: PathBuf,
@@ -29,7 +29,7 @@ impl DiskVolume {
         Self { root: non_empty(&root).to_owned() }
     }
 
-    /// Where it is.
+    /// The directory of the volume.
     pub fn root(&self) -> &Path {
         &self.root
     }
@@ -39,8 +39,8 @@ impl DiskVolume {
         Ok(self.root.join(path))
     }
 
-    /// The file system that the root is on. Before the first file the root does not exist; the nearest ancestor that does is on the
-    /// same one.
+    /// The file system of the root directory. The root may not exist before the first file. Its nearest existing
+    /// ancestor is on the same file system then.
     fn medium(&self) -> Option<rustix::fs::StatVfs> {
         self.root.ancestors().find_map(|path| rustix::fs::statvfs(non_empty(path)).ok())
     }
@@ -95,7 +95,7 @@ impl Volume for DiskVolume {
     }
 
     fn free_files(&self) -> Option<u64> {
-        // File systems without a fixed number of inodes say that they have none at all.
+        // File systems without a fixed number of inodes report 0.
         self.medium().filter(|medium| medium.f_files > 0).map(|medium| medium.f_favail)
     }
 }
@@ -143,7 +143,7 @@ impl Storage for DiskDirectory {
             self.ensure_durable()?;
         }
         let file = match options.open(&path) {
-            // The directory was removed or renamed since this handle made it.
+            // The directory was removed or renamed after this handle created it.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.ensure_durable()?;
                 options.open(&path)?
@@ -156,7 +156,8 @@ impl Storage for DiskDirectory {
     fn open(&self, name: &str) -> io::Result<Arc<dyn StorageFile>> {
         let path = self.file(name)?;
         match OpenOptions::new().read(true).write(true).open(&path) {
-            // A file system that a failing disk has made read-only still gives what is on it; so does one that is mounted so to save it.
+            // A file system can be read-only because its disk is failing, or because the operator mounted it that way
+            // to save the data. Its files are still readable.
             Err(error)
                 if matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied) =>
             {
@@ -175,11 +176,11 @@ impl Storage for DiskDirectory {
         for entry in read_directory(&self.directory()?)? {
             let entry = entry?;
             let metadata = match entry.metadata() {
-                // Removed since the directory was read.
+                // The file was removed after the directory was read.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 metadata => metadata?,
             };
-            // A name that is no text is none of ours.
+            // This library creates no files whose names are not valid text.
             if let (true, Ok(name)) = (metadata.is_file(), entry.file_name().into_string()) {
                 files.push(FileEntry { name, bytes: metadata.len() });
             }
@@ -205,7 +206,7 @@ impl Storage for DiskDirectory {
     fn lock(&self) -> Result<Option<LogLock>, DirectoryLockError> {
         let directory = self.directory_to_lock()?;
         match LogLock::acquire(&directory, || self.ensure_durable()) {
-            // Where nothing can be made there is only an empty log that stays empty.
+            // If nothing can be created there, the log is empty and stays empty.
             Err(DirectoryLockError::Storage { source, .. })
                 if matches!(source.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied) =>
             {
@@ -223,7 +224,7 @@ impl Storage for DiskDirectory {
 #[derive(Debug)]
 struct DiskFile {
     file: File,
-    /// Why it can only be read, where that is so.
+    /// If the file is read-only: the error for changes.
     refuses_changes: Option<io::ErrorKind>,
 }
 
@@ -238,7 +239,7 @@ impl StorageFile for DiskFile {
         self.check_changeable()?;
         let mut position = position;
         let mut rest = buffers;
-        IoSlice::advance_slices(&mut rest, 0); // Leaves out empty buffers, so that 0 bytes written is always an error.
+        IoSlice::advance_slices(&mut rest, 0); // Skips empty buffers, so that 0 bytes written is always an error.
         while !rest.is_empty() {
             let some = rest.get(..BUFFERS_MAX).unwrap_or(rest);
             match rustix::io::pwritev(&self.file, some, position) {
@@ -290,8 +291,8 @@ impl StorageFile for DiskFile {
     }
 }
 
-/// The entries of a directory; none when it does not exist. One behind a link that leads nowhere may well exist, on a disk that is not
-/// mounted.
+/// The entries of a directory. Empty if the directory does not exist. A broken link on the way is an error, because
+/// the directory may exist on a disk that is not mounted.
 fn read_directory(path: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::DirEntry>>> {
     match fs::read_dir(path) {
         Ok(entries) => Ok(Some(entries).into_iter().flatten()),
@@ -308,10 +309,10 @@ fn is_behind_broken_link(path: &Path) -> bool {
     nearest.is_some_and(|nearest| nearest.is_symlink() && !nearest.exists())
 }
 
-/// Makes `directory` exist and durable, with its parents.
+/// Creates `directory` and its parents if necessary, and makes them durable.
 ///
-/// Parents up to the root of the volume are synced even when they are there: whoever made them may not have come to syncing
-/// them yet. The root and what is above it are when they are made.
+/// Parents up to the root of the volume are synced even if they exist, because the process that created them may not
+/// have synced them. The root and the directories above it are synced only when they are created.
 fn create_directory(root: &Path, directory: &Path) -> io::Result<()> {
     let is_below_root = directory != root && directory.starts_with(root);
     if !is_below_root && directory.try_exists()? {
@@ -325,12 +326,12 @@ fn create_directory(root: &Path, directory: &Path) -> io::Result<()> {
     }
 }
 
-/// The directory `path` is in.
+/// The directory that contains `path`.
 fn parent(path: &Path) -> &Path {
     non_empty(path.parent().unwrap_or(path))
 }
 
-/// The current directory has an empty path as a parent, which no system call takes.
+/// The parent of a relative path can be the empty path, which system calls do not accept. Replaces it with `.`.
 fn non_empty(path: &Path) -> &Path {
     if path.as_os_str().is_empty() { Path::new(".") } else { path }
 }
@@ -355,10 +356,10 @@ mod tests {
         assert!(volume.directory("linked/0").list().unwrap().is_empty());
     }
 
-    /// Not even the superuser may write there, on any Linux.
+    /// On Linux, not even the superuser can write to this file.
     #[cfg(target_os = "linux")]
     #[test]
-    fn what_cannot_be_written_can_still_be_read() {
+    fn a_file_that_cannot_be_written_can_still_be_read() {
         let file = DiskVolume::new("/sys/kernel").directory("").open("uevent_seqnum").unwrap();
         assert!(file.read_at(&mut [0; 64], 0).unwrap() > 0);
         let refused = file.append(0, &mut [IoSlice::new(b"1")]).unwrap_err();

@@ -1,15 +1,16 @@
-//! A volume that fails on purpose: it loses what was not synced, tears writes, flips bits, fills up and returns errors, all
-//! from one seed. For tests of everything that stands on a [`Volume`]; simulations build on it too.
+//! A volume that fails on purpose: it loses unsynced data, tears writes, flips bits, fills up and returns errors. One
+//! seed determines all faults. It is meant for tests and simulations of code that uses a [`Volume`].
 //!
 //! It is as adversarial as the contracts of [`Storage`] and [`StorageFile`] allow, and no more:
-//! - a crash keeps any subset of the truncations and directory changes that no sync covered; a rename happens whole or not
-//!   at all; what was synced is all there;
-//! - of what was written since, each aligned sector of 512 bytes is as it was at some moment, whatever became of the others, and so
-//!   is the file's length, which may be one amid the last write; where nothing arrived there are zeros. No sector is torn, and nothing comes to stand in a file that
-//!   was not written there: media correct or refuse what they read, and file systems give out only blocks that read as zeros;
-//! - a failed sync leaves the same and makes later syncs pass over the rest;
-//! - a failed append leaves the beginning of its bytes, up to anywhere;
-//! - creating a directory, and renaming or removing one, is durable as soon as it returns.
+//! - After a crash, everything that was synced is intact. Of the truncations and directory changes since the last
+//!   sync, any subset survives. A rename happens completely or not at all.
+//! - Of the unsynced writes, each aligned sector of 512 bytes has its content of some moment, independently of the
+//!   other sectors. The same holds for the length of the file, which may also end inside the last write. Places that
+//!   no write reached are zeros. No sector is torn, and no foreign bytes appear in a file: real media correct or
+//!   refuse such reads, and file systems only provide blocks that read as zeros.
+//! - A failed sync leaves the same state, and later syncs skip the remaining writes.
+//! - A failed append leaves any part of its bytes, counted from the beginning.
+//! - Creating, renaming or removing a directory is durable as soon as the call returns.
 
 mod content;
 mod faults;
@@ -33,8 +34,8 @@ use crate::storage::memory::{MemoryVolume, copy_at, file_position};
 use crate::storage::path::{check_name, check_path, check_path_below_root, child_of, renamed};
 use crate::storage::{FileEntry, Storage, StorageFile, Volume};
 
-/// A volume in memory with faults. Clones share it. Used from one thread, the same seed and the same calls have the same
-/// outcome.
+/// A volume in memory with faults. Clones share it. If it is used from one thread, the same seed and the same calls
+/// have the same outcome.
 #[derive(Clone, Debug)]
 pub struct FaultyVolume {
     medium: Arc<Mutex<Medium>>,
@@ -46,19 +47,19 @@ struct Medium {
     faults: Faults,
     random: Random,
     inode_count: u64,
-    /// Grows with every crash; handles of an earlier life are dead.
+    /// Grows with every crash. Handles from before a crash no longer work.
     life: u64,
 }
 
 impl FaultyVolume {
-    /// An empty volume without faults so far.
+    /// An empty volume without planned faults.
     pub fn new(seed: u64) -> Self {
         let (directories, faults, random) = (BTreeMap::new(), Faults::default(), Random::new(seed));
         Self { medium: Arc::new(Mutex::new(Medium { directories, faults, random, inode_count: 0, life: 0 })) }
     }
 
-    /// Cuts the power. Afterwards every directory and file handle from before answers errors, and new ones see what survived.
-    /// Planned faults stay planned.
+    /// Simulates a power cut. Handles of directories and files from before it return errors, and new handles show the
+    /// data that survived. Planned faults stay planned, except for [`FaultyVolume::cut_power`].
     pub fn crash(&self) {
         let Medium { directories, random, life, faults, .. } = &mut *self.medium.lock();
         *life += 1;
@@ -73,40 +74,43 @@ impl FaultyVolume {
         }
     }
 
-    /// How many operations there were so far, of all kinds. With [`FaultyVolume::fail_operation`] a test visits each.
+    /// The number of operations of all kinds so far. With [`FaultyVolume::fail_operation`], a test can let each of
+    /// them fail.
     pub fn operation_count(&self) -> u64 {
         self.medium.lock().faults.operation_count()
     }
 
-    /// Makes one operation fail: the next one for `after` = 0, else the one after so many others.
+    /// Makes one operation fail: the next one if `after` is 0, otherwise the one after `after` others.
     pub fn fail_operation(&self, after: u64, kind: io::ErrorKind) {
         self.medium.lock().faults.plan_operation(after, kind);
     }
 
-    /// Lets so many more operations happen; from then on none does, and all answer errors, until [`FaultyVolume::crash`] ends
-    /// it. So a test visits every instruction that a power cut can fall on. `None` = the power stays on.
+    /// Cuts the power after `after` more operations. From then on, every operation fails and changes nothing, until
+    /// [`FaultyVolume::crash`] is called. With this, a test can check a power cut at every operation. `None` = the
+    /// power stays on.
     pub fn cut_power(&self, after: Option<u64>) {
         self.medium.lock().faults.plan_power_cut(after);
     }
 
-    /// Makes all syncs of files and directories fail, or none any more.
+    /// Makes all syncs of files and directories fail with this error. `None` = they succeed again.
     pub fn fail_syncs(&self, kind: Option<io::ErrorKind>) {
         self.medium.lock().faults.plan_syncs(kind);
     }
 
-    /// Leaves room for so many more bytes, after which appends fail with `StorageFull`; `None` = no limit any more. Truncating
-    /// and removing files makes room.
+    /// Leaves room for `bytes` more bytes. After that, appends fail with `StorageFull`. `None` = no limit. Truncating
+    /// and removing files frees room.
     pub fn limit_free_bytes(&self, bytes: Option<u64>) {
         self.medium.lock().faults.limit_free_bytes(bytes);
     }
 
-    /// Lets so many more operations happen; from then on there is no descriptor to open a file or a directory with, as `EMFILE`
-    /// says. What is open stays open. `None` = there are descriptors.
+    /// After `after` more operations, no file or directory can be opened any more: the error is `EMFILE`. Open files
+    /// stay open. `None` = files can be opened again.
     pub fn exhaust_files(&self, after: Option<u64>) {
         self.medium.lock().faults.plan_exhaustion(after);
     }
 
-    /// Does `work` with descriptors to spare, whatever was planned: for who looks on and is no part of the process that has none.
+    /// Runs `work` as if file descriptors were available. For code that only observes and does not belong to the
+    /// simulated process.
     pub fn with_spare_files<T>(&self, work: impl FnOnce() -> T) -> T {
         let planned = self.medium.lock().faults.put_exhaustion(None);
         let done = work();
@@ -114,14 +118,14 @@ impl FaultyVolume {
         done
     }
 
-    /// Makes reads that touch `range` of the file at `path` (`<directory>/<name>`) fail, until another file takes its name; `None` = none
-    /// any more.
+    /// Makes reads in `range` of the file at `path` (`<directory>/<name>`) fail, until another file gets this name.
+    /// `None` = reads succeed again.
     pub fn fail_reads(&self, path: &str, range: Option<Range<u64>>) {
         self.medium.lock().faults.plan_unreadable(path, range);
     }
 
-    /// A copy of what syncs have brought to the medium of a directory: what is there of it whatever becomes of the rest. Past all
-    /// caches, and no operation: nothing planned strikes it.
+    /// A copy of the synced content of a directory: the data that survives any crash. It does not count as an
+    /// operation, so planned faults do not affect it.
     pub fn synced(&self, directory: &str) -> MemoryVolume {
         let medium = self.medium.lock();
         let files = medium.directories.get(directory).into_iter().flat_map(Names::synced);
@@ -134,7 +138,7 @@ impl FaultyVolume {
     /// Flips one bit of the file at `path` (`<directory>/<name>`), on the medium and for every reader.
     ///
     /// # Errors
-    /// `NotFound` when there is no such file; `UnexpectedEof` when it is not that long.
+    /// `NotFound` when the file does not exist. `UnexpectedEof` when `position` is beyond its end.
     pub fn flip_bit(&self, path: &str, position: u64, bit: u8) -> io::Result<()> {
         let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
         let mut medium = self.medium.lock();
@@ -143,7 +147,8 @@ impl FaultyVolume {
         if is_there { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
 
-    /// Starts one operation of a handle from the given life. One that is planned to fail does nothing else.
+    /// Starts an operation of a handle. `life` is the crash count when the handle was created. An operation that is
+    /// planned to fail has no effect.
     fn operate<T>(&self, life: u64, work: impl FnOnce(&mut Medium) -> io::Result<T>) -> io::Result<T> {
         self.operate_partly(life, |medium, fault| {
             fault?;
@@ -151,7 +156,7 @@ impl FaultyVolume {
         })
     }
 
-    /// Like `operate`, for operations that leave something behind when they fail.
+    /// Like `operate`, for operations that have an effect even if they fail.
     fn operate_partly<T>(
         &self,
         life: u64,
@@ -319,7 +324,7 @@ impl Storage for FaultyDirectory {
         check_name(to)?;
         self.operate(|medium| {
             medium.names(&self.path)?.rename(from, to)?;
-            // What has the name now lies elsewhere on the medium.
+            // The file that now has this name is at another place on the medium.
             medium.faults.plan_unreadable(&format!("{}/{to}", self.path), None);
             Ok(())
         })
@@ -350,14 +355,15 @@ impl Storage for FaultyDirectory {
 struct FaultyFile {
     volume: FaultyVolume,
     life: u64,
-    /// The name it was opened under, by which read faults are planned.
+    /// The path when the file was opened. Planned read errors refer to it.
     path: String,
     inode: Arc<Inode>,
 }
 
 impl StorageFile for FaultyFile {
     fn append(&self, position: u64, buffers: &mut [IoSlice<'_>]) -> io::Result<()> {
-        let bytes: Vec<u8> = buffers.iter().flat_map(|buffer| buffer.iter().copied()).collect();
+        let mut bytes = Vec::new();
+        buffers.iter().for_each(|buffer| bytes.extend_from_slice(buffer));
         let position = file_position(position)?;
         self.volume.operate_partly(self.life, |medium, fault| medium.append(&self.inode, position, &bytes, fault))
     }

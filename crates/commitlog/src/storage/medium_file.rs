@@ -1,7 +1,7 @@
-//! A file read past the cache of the operating system. Owns what such reads ask of memory and places; never what is read, or why.
+//! A file that is read past the cache of the operating system. Such reads need aligned memory and positions.
 //!
-//! Whoever reads whole blocks into memory that begins with one is given them as they come from the medium. Anything else is copied. A
-//! file system that has no such reads is read through its cache.
+//! If a caller reads whole blocks into aligned memory, the bytes come directly from the medium. Otherwise they are
+//! copied. If the file system does not support such reads, the file is read through the cache.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -14,11 +14,11 @@ use rustix::io::Errno;
 
 use crate::storage::{BLOCK_BYTES, StorageFile};
 
-/// A file that is only read.
+/// A read-only file.
 #[derive(Debug)]
 pub(super) struct MediumFile {
     file: File,
-    /// Whether reads go past the cache.
+    /// Whether reads bypass the cache.
     is_direct: AtomicBool,
 }
 
@@ -33,7 +33,7 @@ impl MediumFile {
         Ok(Self { file, is_direct: AtomicBool::new(is_direct) })
     }
 
-    /// Fills whole blocks, but for the last one of the file.
+    /// Fills whole blocks, except for the last one of the file.
     fn read_blocks(&self, blocks: &mut [u8], position: u64) -> io::Result<usize> {
         let mut count = 0;
         while count < blocks.len() {
@@ -52,7 +52,8 @@ impl MediumFile {
         Ok(count)
     }
 
-    /// Whether that is new: the file system takes the flag and not the reads.
+    /// Switches to reads through the cache, because the file system accepts the flag but not the reads. Returns false
+    /// if this was already done.
     fn go_through_cache(&self) -> io::Result<bool> {
         let was_direct = self.is_direct.swap(false, Ordering::Relaxed);
         if was_direct {
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_through_the_cache_a_moment_ago_is_seen() {
+    fn bytes_written_through_the_cache_a_moment_ago_are_seen() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
         std::fs::write(&path, [7; 5000]).unwrap();

@@ -1,4 +1,5 @@
-//! A volume in memory, for tests and for logs that need not outlive the process. Nothing in it fails or is ever lost.
+//! A volume in memory, for tests and for logs that need not outlive the process. Its operations do not fail, and it
+//! loses no data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
@@ -14,7 +15,7 @@ type Files = BTreeMap<String, Arc<MemoryFile>>;
 /// A volume in memory. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryVolume {
-    /// By path. A directory is here once a file was created in it or below it.
+    /// The files of each directory, by its path. A directory exists once a file was created in it or below it.
     directories: Arc<Mutex<BTreeMap<String, Files>>>,
 }
 
@@ -24,7 +25,7 @@ impl MemoryVolume {
         Self::default()
     }
 
-    /// A volume with one directory, which holds these files.
+    /// A volume with one directory that holds these files.
     pub(super) fn of_files(directory: &str, files: impl Iterator<Item = (String, Vec<u8>)>) -> Self {
         let files = files.map(|(name, bytes)| (name, Arc::new(MemoryFile { bytes: RwLock::new(bytes) }))).collect();
         Self { directories: Arc::new(Mutex::new([(directory.to_owned(), files)].into())) }
@@ -178,13 +179,17 @@ impl StorageFile for MemoryFile {
     }
 }
 
-/// A position as memory counts it.
+/// Converts a file position to an index in memory.
 pub(super) fn file_position(position: u64) -> io::Result<usize> {
     usize::try_from(position).map_err(|_| io::ErrorKind::FileTooLarge.into())
 }
 
-/// Writes `source` over `bytes` at `position`; a gap before it reads as zeros.
+/// Writes `source` over `bytes` at `position`. A gap before it is filled with zeros.
 pub(super) fn write_at(bytes: &mut Vec<u8>, position: usize, source: &[u8]) {
+    if position == bytes.len() {
+        // Without optimisation, `resize` fills byte by byte. That took a quarter of a simulation's time.
+        return bytes.extend_from_slice(source);
+    }
     let end = position.saturating_add(source.len());
     if bytes.len() < end {
         bytes.resize(end, 0);
@@ -194,7 +199,7 @@ pub(super) fn write_at(bytes: &mut Vec<u8>, position: usize, source: &[u8]) {
     }
 }
 
-/// Copies what `bytes` has from `position` on into `buffer` and returns how much that was.
+/// Copies the bytes from `position` on into `buffer` and returns how many.
 pub(super) fn copy_at(bytes: &[u8], buffer: &mut [u8], position: u64) -> usize {
     let available = usize::try_from(position).ok().and_then(|start| bytes.get(start..)).unwrap_or_default();
     let count = available.len().min(buffer.len());

@@ -1,8 +1,8 @@
-//! A directory with changes on top that only this process sees. Owns that nothing below ever changes; never why somebody
-//! wants to change it all the same.
+//! A directory with changes that only this process sees. The directory below never changes.
 //!
-//! What is written, cut, renamed or removed is kept in memory and forgotten with the last handle. What is not is read from
-//! below when it is asked for, so a log file of any size costs nothing but what is appended to it.
+//! Everything that is written, truncated, renamed or removed is kept in memory until the last handle is dropped.
+//! Unchanged data is read from below on demand. So even a huge log file takes memory only for the bytes appended to
+//! it.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -14,35 +14,36 @@ use crate::storage::memory::{copy_at, file_position, write_at};
 use crate::storage::path::check_name;
 use crate::storage::{FileEntry, Storage, StorageFile};
 
-/// A directory as it was when this was made, with changes on top.
+/// A snapshot of a directory with changes on top.
 ///
 /// Invariants:
-/// - nothing is written, cut, renamed, created or removed below;
-/// - which files there are, and how long, does not change with what others do below: what they append is not seen.
+/// - Nothing in the directory below is written, truncated, renamed, created or removed.
+/// - The list of files and their lengths do not change when other processes change the directory below. Their later
+///   appends are not visible.
 #[derive(Debug)]
 pub(crate) struct OverlayDirectory {
     below: Arc<dyn Storage>,
     files: Mutex<BTreeMap<String, Overlaid>>,
 }
 
-/// A file under the name it has here.
+/// A file in the overlay.
 #[derive(Clone, Debug)]
 struct Overlaid {
-    /// The name it has below; `None` when it was created here.
+    /// The name of the file below. `None` if it was created in the overlay.
     name_below: Option<String>,
     content: Arc<RwLock<Content>>,
 }
 
-/// The beginning of the file below, and what was appended to it here.
+/// The beginning of the file below, and the bytes appended here.
 #[derive(Debug, Default)]
 struct Content {
-    /// Bytes of the file below that are still shown.
+    /// How many bytes of the file below are still visible.
     kept_bytes: u64,
     appended: Vec<u8>,
 }
 
 impl OverlayDirectory {
-    /// What is in `below` now.
+    /// A snapshot of the current content of `below`.
     pub(crate) fn new(below: Arc<dyn Storage>) -> io::Result<Self> {
         let files = below.list()?.into_iter().map(|FileEntry { name, bytes }| {
             let content = Content { kept_bytes: bytes, appended: Vec::new() };
@@ -128,7 +129,7 @@ struct OverlayFile {
 impl StorageFile for OverlayFile {
     fn append(&self, position: u64, buffers: &mut [IoSlice<'_>]) -> io::Result<()> {
         let mut content = self.content.write();
-        // An appender knows the end, and what is below stays as it is.
+        // The appender must append at the end. The bytes below cannot be overwritten.
         let position = position.checked_sub(content.kept_bytes).ok_or(io::ErrorKind::InvalidInput)?;
         let mut position = file_position(position)?;
         for buffer in buffers.iter() {
@@ -148,7 +149,7 @@ impl StorageFile for OverlayFile {
             _ => 0,
         };
         if read < count {
-            // Somebody has cut the file below since.
+            // Another process has truncated the file below.
             return Ok(read);
         }
         let position = position.saturating_add(read as u64).saturating_sub(content.kept_bytes);
@@ -193,7 +194,7 @@ mod tests {
         file.append(file.bytes().unwrap(), &mut [IoSlice::new(bytes)]).unwrap();
     }
 
-    /// A directory of the files `f` and `g`.
+    /// A directory with the files `f` and `g`.
     fn below() -> Arc<dyn Storage> {
         let below = MemoryVolume::new().directory("d");
         for name in ["f", "g"] {
@@ -204,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_that_is_done_to_it_changes_what_is_below() {
+    fn no_change_of_an_overlay_changes_the_directory_below() {
         let below = below();
         let overlay = OverlayDirectory::new(Arc::clone(&below)).unwrap();
         append(&overlay, "f", b" and above");
@@ -238,11 +239,11 @@ mod tests {
             assert_eq!(&buffer[..count], expected.as_bytes(), "at {position}");
         }
         let refused = file.append(4, &mut [IoSlice::new(b"x")]).unwrap_err();
-        assert_eq!(refused.kind(), io::ErrorKind::InvalidInput, "that would change what is below");
+        assert_eq!(refused.kind(), io::ErrorKind::InvalidInput, "that would change the directory below");
     }
 
     #[test]
-    fn what_others_append_and_create_below_is_not_seen() {
+    fn bytes_and_files_that_others_add_below_are_not_seen() {
         let below = below();
         let overlay = OverlayDirectory::new(Arc::clone(&below)).unwrap();
         append(&*below, "f", b" grows");
@@ -251,6 +252,6 @@ mod tests {
         assert_eq!(overlay.list().unwrap().len(), 2);
         assert_eq!(overlay.open("new").unwrap_err().kind(), io::ErrorKind::NotFound);
         below.open("f").unwrap().truncate(2).unwrap();
-        assert_eq!(content(&overlay, "f"), b"be", "what is gone cannot be read");
+        assert_eq!(content(&overlay, "f"), b"be", "truncated bytes cannot be read");
     }
 }

@@ -1,8 +1,8 @@
-//! Which names a storage accepts. Owns the rule that no name leads out of the volume; never what a name stands for.
+//! Checks the names that a storage accepts, so that no name leads out of the volume.
 
 use std::io;
 
-/// Whether `name` can name a file in a directory.
+/// Checks that `name` is valid for a file in a directory.
 pub(super) fn check_name(name: &str) -> io::Result<()> {
     if name.is_empty() || name == "." || name == ".." || name.contains(['/', '\\', '\0']) {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("`{name}` cannot be the name of a file")));
@@ -10,23 +10,23 @@ pub(super) fn check_name(name: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether `path` can be that of a directory below the root of a volume; the root itself is empty.
+/// Checks that `path` is valid for a directory in a volume. The root is the empty path.
 pub(super) fn check_path(path: &str) -> io::Result<()> {
     if path.is_empty() { Ok(()) } else { path.split('/').try_for_each(check_name) }
 }
 
-/// Like [`check_path`], without the root, which is neither renamed nor removed.
+/// Like [`check_path`], but refuses the root, which cannot be renamed or removed.
 pub(super) fn check_path_below_root(path: &str) -> io::Result<()> {
     path.split('/').try_for_each(check_name)
 }
 
-/// What `path` is called below the directory `parent`: its first name there. `None` when it lies elsewhere.
+/// The first name of `path` below the directory `parent`. `None` if `path` is not below it.
 pub(super) fn child_of<'a>(parent: &str, path: &'a str) -> Option<&'a str> {
     let below = if parent.is_empty() { path } else { path.strip_prefix(parent)?.strip_prefix('/')? };
     below.split('/').next().filter(|name| !name.is_empty())
 }
 
-/// `path` after `source` was renamed to `target`; `None` when it lies elsewhere.
+/// The new `path` after `source` was renamed to `target`. `None` if `path` is not affected.
 pub(super) fn renamed(path: &str, source: &str, target: &str) -> Option<String> {
     let below = path.strip_prefix(source)?;
     (below.is_empty() || below.starts_with('/')).then(|| format!("{target}{below}"))

@@ -1,4 +1,4 @@
-//! What is noted of a change for those who follow what happens to the cluster.
+//! Records changes of the cluster that are to be published as activity events.
 
 use crate::cluster_event::{ClusterEvent, ReassignedPartitions};
 use crate::cluster_state::ClusterState;
@@ -10,7 +10,7 @@ use crate::state::{
 };
 
 impl ClusterState {
-    /// From now on what happens is noted, or it is not, and what was noted is forgotten.
+    /// Starts or stops recording activity. Stopping drops what was recorded.
     pub(crate) fn record_activity(&mut self, is_recorded: bool) -> Result<Vec<ClusterEvent>, Rejection> {
         match (is_recorded, &self.activity) {
             (true, Some(_)) | (false, None) => return Err(Rejection::Stale),
@@ -20,13 +20,14 @@ impl ClusterState {
         Ok(Vec::new())
     }
 
-    /// What was noted up to `index` is published.
+    /// Drops the activity up to `index`, which is published.
     pub(crate) fn pass_activity(&mut self, index: LogIndex) -> Result<Vec<ClusterEvent>, Rejection> {
         self.activity.as_mut().ok_or(Rejection::Stale)?.pass(index);
         Ok(Vec::new())
     }
 
-    /// Notes what the command at `index` changed. What a consumer did is not among the events, and so comes with them.
+    /// Records what the command at `index` changed. The events do not say what a consumer did, so the caller passes
+    /// it in `of_consumer`.
     pub(crate) fn note_activity(&mut self, index: LogIndex, of_consumer: Option<Activity>, events: &[ClusterEvent]) {
         let Some(backlog) = &mut self.activity else { return };
         let activity = of_consumer.or_else(|| events.iter().find_map(|event| activity_of(event, &self.streams)));
@@ -49,7 +50,7 @@ impl ClusterState {
     }
 }
 
-/// What a consumer does with this command, if it is one of a consumer.
+/// What a consumer does with this command. `None` for commands that do not come from a consumer.
 pub(crate) fn activity_of_consumer(command: &Command) -> Option<Activity> {
     match command {
         Command::JoinGroup(join) => Some(Activity::ConsumerJoined {
@@ -91,7 +92,7 @@ fn activity_of(event: &ClusterEvent, streams: &Streams) -> Option<Activity> {
         ClusterEvent::BrokerUnfenced(id) => of_broker(id.clone(), BrokerChange::Serving),
         ClusterEvent::BrokerFenced(id) => of_broker(id.clone(), BrokerChange::Left),
         ClusterEvent::BrokerRemoved(id) => of_broker(id.clone(), BrokerChange::Removed),
-        // The first is told with the partitions, the others are the cluster's own affairs.
+        // The event lists the reassigned partitions themselves. The other changes are internal.
         ClusterEvent::PartitionsReassigned(_)
         | ClusterEvent::PartitionTrimmed(_)
         | ClusterEvent::StreamAltered(_)
@@ -120,7 +121,7 @@ mod tests {
     use crate::command::ChangeInSync;
     use crate::test_commands::*;
 
-    /// What waits to be published, as `index: what happened, partition: leader / in-sync replicas`.
+    /// Checks what waits to be published, written as `index: what happened, partition: leader / in-sync replicas`.
     #[track_caller]
     fn check(cluster: &Cluster, expected: &[&str]) {
         let waiting = cluster.state.activity().into_iter().flat_map(ActivityBacklog::iter).map(|event| {
@@ -157,7 +158,7 @@ mod tests {
         }
     }
 
-    /// Two servers and whatever happened to them, which nobody has noted. The last index is 6.
+    /// Two servers that record activity from now on. The last index is 6.
     fn recorded() -> Cluster {
         let mut cluster = Cluster::of(2);
         assert_eq!(cluster.apply(Command::RecordActivity(true)), Ok(Vec::new()));
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happens_to_streams_and_groups_waits_in_order() {
+    fn events_of_streams_and_groups_wait_in_order() {
         let mut cluster = recorded();
         cluster.create("s", 2, 1);
         cluster.done(pause("s", &[1], true, 1));

@@ -1,4 +1,4 @@
-//! The coming and going of brokers, and what it does to the partitions they keep.
+//! Brokers start, stop and are removed, and their partitions get other leaders and replicas.
 
 use std::collections::BTreeSet;
 
@@ -7,19 +7,22 @@ use liftbridge_types::{BrokerId, BrokerIncarnation};
 use crate::cluster_event::ClusterEvent;
 use crate::cluster_state::{ClusterState, FEATURE_LEVEL};
 use crate::command::{BrokerLife, RegisterBroker, RemoveBroker};
-use crate::failover::{Seats, all_but, led_uncleanly, unclean_leader, with_serving_leader, without, without_log_of};
+use crate::failover::{
+    ReplicaRoles, all_but, led_uncleanly, unclean_leader, with_serving_leader, without, without_log_of,
+};
 use crate::log_index::LogIndex;
 use crate::placement::{Load, replacement};
 use crate::preferred_leaders::PreferredLeaders;
 use crate::rejection::Rejection;
 use crate::state::{Broker, Brokers, Partition, Stream};
 
-/// The feature level of software that did not say which one it understands.
+/// The feature level of software that does not report one.
 const FIRST_FEATURE_LEVEL: u32 = 1;
 
 impl ClusterState {
-    /// A broker starts. Its former life ends: what that led and was in sync with is for others, until this one is heard of.
-    /// The only broker there is has nobody to wait for: it goes on as if it had never been away.
+    /// Registers a broker that starts. This ends its former incarnation: other replicas take over its leaderships and
+    /// its place among the in-sync replicas until it sends heartbeats. The only broker of a cluster has no other to
+    /// wait for. It continues as if it had never stopped.
     pub(crate) fn register_broker(
         &mut self,
         index: LogIndex,
@@ -62,20 +65,21 @@ impl ClusterState {
         events.push(ClusterEvent::BrokerRegistered { id: id.clone(), incarnation });
         events.extend(self.seat_all(index, |stream, number, partition, brokers| {
             if !partition.replicas.contains(&id) {
-                Seats::of(partition)
+                ReplicaRoles::of(partition)
             } else if !kept_log || lost.contains(&(stream.id, number)) {
                 without_log_of(partition, &id, brokers)
             } else if fenced {
                 without(partition, &id, brokers)
             } else {
-                with_serving_leader(Seats::of(partition), brokers)
+                with_serving_leader(ReplicaRoles::of(partition), brokers)
             }
         }));
         events.extend(self.replace_coordinators(index));
         Ok(events)
     }
 
-    /// A broker is not heard of any more: its leaderships go to others and it leaves every in-sync set that can do without.
+    /// Fences a broker that no longer sends heartbeats. Other replicas take over its leaderships. It leaves the
+    /// in-sync replicas of every partition that has others.
     pub(crate) fn fence_broker(&mut self, index: LogIndex, life: BrokerLife) -> Result<Vec<ClusterEvent>, Rejection> {
         let BrokerLife { id, .. } = self.of_present_life(life)?;
         match self.brokers.get_mut(&id) {
@@ -85,13 +89,14 @@ impl ClusterState {
         let mut events = vec![ClusterEvent::BrokerFenced(id.clone())];
         events.extend(self.seat_all(index, |_, _, partition, brokers| match partition.isr.contains(&id) {
             true => without(partition, &id, brokers),
-            false => Seats::of(partition),
+            false => ReplicaRoles::of(partition),
         }));
         events.extend(self.replace_coordinators(index));
         Ok(events)
     }
 
-    /// A broker is heard of: it leads what nobody else can, and keeps what has too few replicas.
+    /// Unfences a broker that sends heartbeats. It leads partitions that no other replica can lead, and gets a
+    /// replica of those that have too few.
     pub(crate) fn unfence_broker(&mut self, index: LogIndex, life: BrokerLife) -> Result<Vec<ClusterEvent>, Rejection> {
         let BrokerLife { id, .. } = self.of_present_life(life)?;
         match self.brokers.get_mut(&id) {
@@ -102,17 +107,17 @@ impl ClusterState {
         let mut preferred = PreferredLeaders::default();
         let is_drained = self.brokers.get(&id).is_some_and(|broker| broker.drained);
         events.extend(self.seat_all(index, |stream, _, partition, brokers| {
-            let seats = match is_drained {
-                true => Seats::of(partition),
+            let roles = match is_drained {
+                true => ReplicaRoles::of(partition),
                 false => filled_up(stream, partition, &id, &mut preferred),
             };
-            with_serving_leader(seats, brokers)
+            with_serving_leader(roles, brokers)
         }));
         events.extend(self.replace_coordinators(index));
         Ok(events)
     }
 
-    /// A broker will never come back: other brokers keep what it kept, where there are others.
+    /// Removes a broker that will never come back. Other brokers take over its replicas if there are others.
     pub(crate) fn remove_broker(
         &mut self,
         index: LogIndex,
@@ -120,7 +125,7 @@ impl ClusterState {
     ) -> Result<Vec<ClusterEvent>, Rejection> {
         let RemoveBroker { id, forced } = command;
         let Some(broker) = self.brokers.get(&id) else {
-            // A server that was let in and never got as far as registering its broker has to be able to go, too.
+            // A server may have joined without ever registering its broker. It must be possible to remove it, too.
             return self.mark_leaving(&id).map(|event| vec![event]).ok_or(Rejection::BrokerNotFound);
         };
         if !broker.fenced {
@@ -139,7 +144,7 @@ impl ClusterState {
         let mut events = vec![ClusterEvent::BrokerRemoved(id.clone())];
         events.extend(self.seat_all(index, |_, _, partition, brokers| match partition.replicas.contains(&id) {
             true => replaced(partition, &id, brokers),
-            false => Seats::of(partition),
+            false => ReplicaRoles::of(partition),
         }));
         self.brokers.remove(&id);
         events.extend(self.mark_leaving(&id));
@@ -167,45 +172,46 @@ impl ClusterState {
     }
 }
 
-/// The places with `id` among the replicas, if there are fewer than the stream was made with.
-fn filled_up(stream: &Stream, partition: &Partition, id: &BrokerId, preferred: &mut PreferredLeaders) -> Seats {
-    let mut seats = Seats::of(partition);
-    let count = seats.replicas.len() - seats.leaving.len();
+/// Adds `id` to the replicas if the partition has fewer than its stream should have.
+fn filled_up(stream: &Stream, partition: &Partition, id: &BrokerId, preferred: &mut PreferredLeaders) -> ReplicaRoles {
+    let mut roles = ReplicaRoles::of(partition);
+    let count = roles.replicas.len() - roles.leaving.len();
     let wanted = usize::try_from(stream.replica_count).unwrap_or(usize::MAX);
-    if count < wanted && !seats.replicas.contains(id) {
-        seats.replicas = preferred.with_another(stream, &seats.replicas, id.clone()).into();
+    if count < wanted && !roles.replicas.contains(id) {
+        roles.replicas = preferred.with_another(stream, &roles.replicas, id.clone()).into();
     }
-    seats
+    roles
 }
 
-/// The places with another broker instead of `gone`: a new one, or else one that was about to leave, or else one replica less. Where only
-/// `gone` had everything, what the other replicas have is all there is: they are eligible from now on, and one that has nothing leads
-/// only where there is no other.
-fn replaced(partition: &Partition, gone: &BrokerId, brokers: &Brokers) -> Seats {
+/// Replaces `gone` by another broker. If no broker is free, a replica that was about to leave stays instead. If there
+/// is no such replica either, the partition has one replica less. If only `gone` had every committed record, the
+/// records of the other replicas are all that is left, so those become eligible. A replica without any records leads
+/// only if there is no other.
+fn replaced(partition: &Partition, gone: &BrokerId, brokers: &Brokers) -> ReplicaRoles {
     let was_leaving = partition.leaving.contains(gone);
     let instead = replacement(brokers, &partition.replicas).filter(|_| !was_leaving);
     let has_all = |id: &&BrokerId| partition.isr.contains(id) || partition.eligible.contains(id);
     let returning = partition.leaving.iter().find(has_all).or(partition.leaving.first());
     let returning = returning.filter(|_| !was_leaving && instead.is_none());
     let replicas = partition.replicas.iter().filter_map(|id| if id == gone { instead.as_ref() } else { Some(id) });
-    let seats = Seats {
+    let roles = ReplicaRoles {
         replicas: replicas.cloned().collect(),
         leader: partition.leader.clone().filter(|leader| leader != gone),
         leaving: all_but(&partition.leaving, returning.unwrap_or(gone)),
-        ..Seats::of(partition).lose(gone)
+        ..ReplicaRoles::of(partition).lose(gone)
     };
     let had_any = !partition.isr.is_empty() || !partition.eligible.is_empty();
-    let has_any = !seats.isr.is_empty() || !seats.eligible.is_empty();
+    let has_any = !roles.isr.is_empty() || !roles.eligible.is_empty();
     if has_any || !had_any {
-        return with_serving_leader(seats, brokers);
+        return with_serving_leader(roles, brokers);
     }
     let rest = all_but(&partition.replicas, gone);
     if !rest.is_empty() {
-        return with_serving_leader(Seats { eligible: rest, ..seats }, brokers);
+        return with_serving_leader(ReplicaRoles { eligible: rest, ..roles }, brokers);
     }
-    match unclean_leader(&seats.replicas, None, brokers) {
-        Some(leader) => led_uncleanly(seats, leader),
-        None => seats,
+    match unclean_leader(&roles.replicas, None, brokers) {
+        Some(leader) => led_uncleanly(roles, leader),
+        None => roles,
     }
 }
 

@@ -1,4 +1,5 @@
-//! Joining and leaving consumer groups, who coordinates them, and what becomes of them when streams and brokers come and go.
+//! Consumers join and leave groups, and groups get coordinators. Groups are updated when streams and brokers come and
+//! go.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::rejection::Rejection;
 use crate::state::{Brokers, CoordinatorReports, Group, GroupMember, Streams};
 
 impl ClusterState {
-    /// A consumer joins a group, or begins one.
+    /// Adds a consumer to a group. The first consumer creates the group.
     pub(crate) fn join_group(&mut self, index: LogIndex, command: JoinGroup) -> Result<Vec<ClusterEvent>, Rejection> {
         let JoinGroup { group: id, consumer, streams, timeout, replaces } = command;
         let known = self.groups.get(id.as_str());
@@ -22,7 +23,8 @@ impl ClusterState {
         if former.is_some() && !replaces {
             return Err(Rejection::AlreadyInGroup);
         }
-        // Who comes back reads what it has read, also where that is gone and may come again.
+        // A consumer that joins again may name the streams it read before, even if they are deleted. They may be
+        // created again.
         let before = former.or(self.groups.put_out(&id, &consumer).map(|join| &join.streams));
         let can_be_read = |stream: &StreamName| {
             self.streams.get(stream.as_str()).is_some() || before.is_some_and(|before| before.contains(stream))
@@ -59,14 +61,16 @@ impl ClusterState {
         Ok(vec![ClusterEvent::GroupChanged(id)])
     }
 
-    /// A consumer leaves its group, and the group ends with its last one. Who is put out may come back.
+    /// Removes a consumer from its group. The group ends with its last member. A consumer that was removed because it
+    /// was silent may join again.
     pub(crate) fn leave_group(
         &mut self,
         index: LogIndex,
         command: &LeaveGroup,
     ) -> Result<Vec<ClusterEvent>, Rejection> {
         let LeaveGroup { group: id, consumer, silent_at, joined_at } = command;
-        // Of who says when it has joined nobody waits for a comeback, and what is remembered may be another one's.
+        // A consumer that sends `joined_at` does not wait until the server lets it join again. The remembered request
+        // may belong to a later consumer with the same id, so it is kept.
         if silent_at.is_none() && joined_at.is_none() && self.groups.forget_put_out(id, consumer) {
             return Ok(Vec::new());
         }
@@ -99,7 +103,8 @@ impl ClusterState {
         Ok(vec![ClusterEvent::GroupChanged(id.clone())])
     }
 
-    /// A member does not reach its coordinator, which another broker replaces when more than half of the members say so.
+    /// Notes that a member cannot reach its coordinator. When more than half of the members report this, another
+    /// broker becomes coordinator.
     pub(crate) fn report_coordinator(
         &mut self,
         index: LogIndex,
@@ -133,7 +138,8 @@ impl ClusterState {
         Ok(vec![ClusterEvent::GroupChanged(id)])
     }
 
-    /// A stream has come, gone or changed its partitions: who reads it shares the partitions there are now.
+    /// Updates the assignments of all groups that read a stream, after the stream was created, deleted or got other
+    /// partitions.
     pub(crate) fn rebalance_readers(&mut self, index: LogIndex, stream: &StreamName) -> Vec<ClusterEvent> {
         let mut events = Vec::new();
         for group in self.groups.iter_mut().filter(|group| group.reads(stream)) {
@@ -148,7 +154,8 @@ impl ClusterState {
         events
     }
 
-    /// Brokers have come or gone: groups whose coordinator is not heard of get another one.
+    /// Gives another coordinator to each group whose coordinator sends no heartbeats, after brokers have come or
+    /// gone.
     pub(crate) fn replace_coordinators(&mut self, index: LogIndex) -> Vec<ClusterEvent> {
         let mut counts = self.groups.coordinated();
         let mut events = Vec::new();
@@ -184,7 +191,8 @@ fn assigned(group: &Group, streams: &Streams) -> Assignment {
     assign(group.readers(), partition_count, &group.assignment)
 }
 
-/// The broker that is heard of and coordinates the fewest groups, the first by id where that is equal.
+/// The broker that coordinates the fewest groups among those that send heartbeats. If several are equal, the first by
+/// id.
 fn least_coordinating(
     brokers: &Brokers,
     coordinated: &BTreeMap<BrokerId, usize>,

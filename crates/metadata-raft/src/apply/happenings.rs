@@ -1,4 +1,4 @@
-//! Whatever happens to a cluster, in whatever order: what always holds about its partitions.
+//! Applies random sequences of events to a cluster and checks the invariants of its partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use crate::rejection::Rejection;
 use crate::state::{Partition, Stream};
 use crate::test_commands::*;
 
-/// What can happen to a cluster, by numbers that only mean something when it is applied.
+/// An event in a cluster. Its numbers get a meaning only when it is applied.
 #[derive(Clone, Debug)]
 enum Happening {
     Start {
@@ -26,7 +26,7 @@ enum Happening {
         kept_log: bool,
         in_sync_min: u32,
     },
-    /// What was appended is on all who are in sync, and so committed, if they are enough.
+    /// A record is written to all in-sync replicas. It is committed if they are enough.
     Commit(u8),
     Join,
     Fence(u64),
@@ -48,7 +48,7 @@ enum Happening {
         to: u64,
     },
     Elect(u8),
-    /// So many have to be in sync from now on, or as many as the leader says.
+    /// Sets the minimum of in-sync replicas. 0 = the leader's configuration decides.
     Demand {
         stream: u8,
         minimum: u8,
@@ -57,7 +57,7 @@ enum Happening {
         number: u64,
         forced: bool,
     },
-    /// These brokers are to keep its first partition, as many as there are replicas.
+    /// Moves the first partition of a stream to a row of brokers, as many as it has replicas.
     Assign {
         stream: u8,
         first: u64,
@@ -181,7 +181,7 @@ fn assign(cluster: &Cluster, stream: &str, first: u64) -> Command {
     Command::AssignReplicas(AssignReplicas { partition: cluster.in_sync(stream, 0, &[]).partition, replicas })
 }
 
-/// The invariants of [`ClusterState`].
+/// Checks the invariants of [`ClusterState`].
 #[track_caller]
 fn check_invariants(state: &ClusterState) {
     for stream in state.streams.iter() {
@@ -196,18 +196,21 @@ fn check_invariants(state: &ClusterState) {
                 assert!(partition.isr.contains(leader) && serving(leader), "the leader is in sync and serves: {shown}");
                 let minimum = minimum(state, stream, partition);
                 let is_settled = partition.eligible.is_empty() || partition.isr.len() < minimum;
-                assert!(is_settled, "nobody is eligible where things are committed without it: {shown}");
+                assert!(is_settled, "no replica is eligible where the others commit without it: {shown}");
             } else {
-                assert!(!partition.isr.iter().any(serving), "whoever can lead does: {shown}");
-                assert!(!partition.eligible.iter().any(serving), "whoever can lead does: {shown}");
+                assert!(!partition.isr.iter().any(serving), "without a leader no replica in sync serves: {shown}");
+                assert!(!partition.eligible.iter().any(serving), "without a leader no eligible one serves: {shown}");
             }
             let stays = |id: &BrokerId| !partition.leaving.contains(id);
-            assert!(partition.leaving.iter().all(|id| partition.replicas.contains(id)), "who leaves is there: {shown}");
+            assert!(
+                partition.leaving.iter().all(|id| partition.replicas.contains(id)),
+                "leaving replicas are still replicas: {shown}"
+            );
             let in_sync_count = partition.isr.iter().filter(|id| stays(id)).count();
             let counted = in_sync_count..=partition.staying().count();
-            assert!(counted.contains(&partition.majority_of), "whoever has everything counts: {shown}");
+            assert!(counted.contains(&partition.majority_of), "each replica in sync that stays counts: {shown}");
             let is_lost = partition.replicas.is_empty();
-            assert!(is_lost || partition.replicas.iter().any(stays), "somebody stays: {shown}");
+            assert!(is_lost || partition.replicas.iter().any(stays), "a replica stays: {shown}");
             let is_apart = |id: &BrokerId| partition.replicas.contains(id) && !partition.isr.contains(id);
             assert!(partition.eligible.iter().all(is_apart), "eligible are replicas out of sync: {shown}");
             assert!(partition.isr.len() < 2 || partition.isr.iter().all(serving), "of several all serve: {shown}");
@@ -215,27 +218,29 @@ fn check_invariants(state: &ClusterState) {
     }
 }
 
-/// How many in-sync replicas it takes to commit, as the leader counts them.
+/// How many in-sync replicas a commit needs, as the leader counts them.
 fn minimum(state: &ClusterState, stream: &Stream, partition: &Partition) -> usize {
     let leader = partition.leader.as_ref().and_then(|leader| state.brokers.get(leader)).unwrap();
     let configured = stream.overrides.min_isr.or(leader.in_sync_min.map(Into::into));
     partition.minimum_in_sync(configured)
 }
 
-/// Who has what was committed in the first partition of each stream; nobody is in it whose word would not be enough.
+/// The replicas that have every committed record of the first partition of each stream. A replica is listed only if
+/// that is certain.
 #[derive(Default)]
 struct Holders {
     of: BTreeMap<StreamId, BTreeSet<BrokerId>>,
 }
 
 impl Holders {
-    /// Takes in what has happened to `before`, and holds what is agreed on now to it.
+    /// Updates the replicas after `happening`. Checks that every in-sync or eligible replica has every committed
+    /// record.
     #[track_caller]
     fn check(&mut self, happening: &Happening, before: &ClusterState, after: &ClusterState) {
         for stream in after.streams.iter() {
             let partition = &stream.partitions[0];
-            let everybody = || partition.replicas.iter().cloned().collect();
-            let holders = self.of.entry(stream.id).or_insert_with(everybody);
+            let all_replicas = || partition.replicas.iter().cloned().collect();
+            let holders = self.of.entry(stream.id).or_insert_with(all_replicas);
             let is_named = |number: u8| stream.name.as_str() == format!("s{number}");
             let had_leader =
                 before.streams.get(stream.name.as_str()).is_some_and(|was| was.partitions[0].leader.is_some());
@@ -250,9 +255,9 @@ impl Holders {
                 {
                     *holders = partition.isr.iter().cloned().collect();
                 }
-                // Its leader has seen that whoever comes in has everything.
+                // The leader has checked that the new in-sync replicas have everything.
                 Happening::InSync { stream, .. } if is_named(*stream) => holders.extend(partition.isr.iter().cloned()),
-                // Something is given up, knowingly.
+                // An unclean election gives up records on purpose.
                 Happening::Elect(number) if is_named(*number) && !had_leader => {
                     *holders = partition.isr.iter().cloned().collect();
                 }
@@ -274,7 +279,7 @@ impl Holders {
     }
 }
 
-/// Which leader each partition had in each leadership.
+/// The leader of each partition in each leader epoch.
 type Leaderships = BTreeMap<(StreamId, usize, LeaderEpoch), Option<BrokerId>>;
 
 fn check_leaderships(state: &ClusterState, known: &mut Leaderships) {
@@ -311,7 +316,7 @@ proptest! {
             }
         }
         prop_assert_eq!(&cluster.state, &again.state);
-        // A restored state counts loads anew, so this also says that they were counted right along the way.
+        // A restored state counts the loads anew. So this also checks that they were counted correctly along the way.
         let bytes = encode_snapshot(LogIndex::new(9), 1, &[1], &[], &cluster.state);
         prop_assert_eq!(decode_snapshot(&bytes).unwrap().state, cluster.state);
     }

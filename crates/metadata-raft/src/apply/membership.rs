@@ -1,5 +1,5 @@
-//! Who takes part in the agreement. The changes are raft's own entries, which change raft's quorum and this table at the same
-//! index.
+//! Changes the members of the raft group. The changes are raft's own log entries. They change raft's quorum and this
+//! table at the same index.
 
 use liftbridge_types::BrokerId;
 
@@ -10,28 +10,28 @@ use crate::node_id::{DirectoryId, RaftId};
 use crate::rejection::Rejection;
 use crate::state::Node;
 
-/// A change of who takes part; one is made at a time.
+/// A change of the members. Only one is made at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MembershipChange {
-    /// A server takes part and listens; it votes later, when it has what the others have.
+    /// A server joins as a learner. It votes later, when it has caught up.
     Add {
-        /// Raft's number for it.
+        /// Its raft id.
         id: RaftId,
-        /// The broker it is.
+        /// Its broker id.
         broker: BrokerId,
         /// Its data directory.
         directory: DirectoryId,
-        /// Where other servers reach it.
+        /// The address where other servers reach it.
         peer_address: String,
     },
-    /// A server that listened votes from now on.
+    /// A learner votes from now on.
     Promote(RaftId),
-    /// A server takes no part any more.
+    /// A server leaves the raft group.
     Remove(RaftId),
 }
 
 impl MembershipChange {
-    /// Whom it is about.
+    /// The raft id of the server that the change is about.
     pub(crate) fn id(&self) -> RaftId {
         match self {
             Self::Add { id, .. } | Self::Promote(id) | Self::Remove(id) => *id,
@@ -40,7 +40,7 @@ impl MembershipChange {
 }
 
 impl ClusterState {
-    /// Applies a change of who takes part, which raft has agreed on.
+    /// Applies a committed change of the members.
     pub(crate) fn change_membership(&mut self, change: MembershipChange) -> Vec<ClusterEvent> {
         match change {
             MembershipChange::Add { id, broker, directory, peer_address } => {
@@ -61,8 +61,8 @@ impl ClusterState {
         }
     }
 
-    /// Checks that a broker speaks from a data directory that takes part, and notes where it is reached. The founder takes
-    /// part without having been added.
+    /// Checks that a broker runs on the data directory of a member, and notes its address. The founder becomes a
+    /// member here, without having been added before.
     pub(crate) fn register_node(
         &mut self,
         broker: &BrokerId,
@@ -90,7 +90,8 @@ impl ClusterState {
         Ok(Some(ClusterEvent::NodeChanged { id: *raft_id, node }))
     }
 
-    /// Marks a removed broker's server as one that has to go; `None` when there is none, or it is marked.
+    /// Marks the server of a removed broker as leaving the raft group. `None` if there is no such server or it is
+    /// marked already.
     pub(crate) fn mark_leaving(&mut self, broker: &BrokerId) -> Option<ClusterEvent> {
         let (id, _) = self.nodes.of_broker(broker)?;
         let node = self.nodes.get_mut(id).filter(|node| !node.leaving)?;

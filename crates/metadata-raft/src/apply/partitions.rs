@@ -1,5 +1,5 @@
-//! Who leads a partition, who keeps it and who is in sync: single decisions, and what the coming and going of brokers does
-//! to all of them.
+//! Changes the leader, the replicas and the in-sync replicas of partitions: of one by a command, or of all when
+//! brokers come and go.
 
 use std::sync::Arc;
 
@@ -10,13 +10,14 @@ use crate::cluster_state::ClusterState;
 use crate::command::{
     BrokerLife, ChangeInSync, ElectUnclean, GiveWay, MoveLeader, PartitionName, PreferLeader, TrimPartition,
 };
-use crate::failover::{Seats, led_uncleanly, unclean_leader};
+use crate::failover::{ReplicaRoles, led_uncleanly, unclean_leader};
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
 use crate::state::{Brokers, Partition, Stream};
 
 impl ClusterState {
-    /// Sets the in-sync replicas, if the proposer knew the present ones and every new one can be believed.
+    /// Sets the in-sync replicas. The proposer must know the present ones. Every new one must send heartbeats and
+    /// still be in the incarnation that the proposer names.
     pub(crate) fn change_in_sync(
         &mut self,
         index: LogIndex,
@@ -37,11 +38,11 @@ impl ClusterState {
         if !is_in_sync(leader) || damaged.contains(leader) {
             return Err(Rejection::NotEligible { id: leader.clone() });
         }
-        let seats = Seats::of(partition).with_in_sync(is_in_sync);
-        self.seat_one(index, &name, damaged.iter().fold(seats, Seats::lose))
+        let roles = ReplicaRoles::of(partition).with_in_sync(is_in_sync);
+        self.seat_one(index, &name, damaged.iter().fold(roles, ReplicaRoles::lose))
     }
 
-    /// Gives the leadership to another in-sync replica.
+    /// Gives the leadership to another replica that has every committed record.
     pub(crate) fn move_leader(&mut self, index: LogIndex, command: MoveLeader) -> Result<Vec<ClusterEvent>, Rejection> {
         let MoveLeader { partition: name, epoch, to, leaves } = command;
         let partition = self.partition(&name)?;
@@ -52,11 +53,11 @@ impl ClusterState {
         if !has_all || !self.brokers.is_serving(&to) {
             return Err(Rejection::NotEligible { id: to });
         }
-        let seats = led_by(partition, &to, leaves);
-        self.seat_one(index, &name, seats)
+        let roles = led_by(partition, &to, leaves);
+        self.seat_one(index, &name, roles)
     }
 
-    /// Gives the leadership to a replica that has more than the leader.
+    /// Gives the leadership to a replica whose log is longer than the leader's.
     pub(crate) fn give_way(&mut self, index: LogIndex, command: &GiveWay) -> Result<Vec<ClusterEvent>, Rejection> {
         let GiveWay { partition: name, epoch, to } = command;
         let partition = self.partition(name)?;
@@ -66,11 +67,12 @@ impl ClusterState {
         if !self.brokers.is_serving(&to.id) || !is_in_life(partition, to, &self.brokers) {
             return Err(Rejection::NotEligible { id: to.id.clone() });
         }
-        let seats = led_by(partition, &to.id, true);
-        self.seat_one(index, name, seats)
+        let roles = led_by(partition, &to.id, true);
+        self.seat_one(index, name, roles)
     }
 
-    /// Gives the leadership to a replica that may lack what is committed, because nobody is left who has it.
+    /// Gives the leadership to a replica that may lack committed records, because no replica that has them all is
+    /// left.
     pub(crate) fn elect_unclean(
         &mut self,
         index: LogIndex,
@@ -82,11 +84,12 @@ impl ClusterState {
         }
         let leader = unclean_leader(&partition.replicas, command.to.as_ref(), &self.brokers);
         let leader = leader.ok_or(Rejection::NoCandidate)?;
-        let seats = led_uncleanly(Seats::of(partition), leader);
-        self.seat_one(index, &command.partition, seats)
+        let roles = led_uncleanly(ReplicaRoles::of(partition), leader);
+        self.seat_one(index, &command.partition, roles)
     }
 
-    /// Puts a replica first, which is to lead whenever it can. That it does now is up to the present leader, which gives leaderships back.
+    /// Puts the preferred leader first among the replicas. The present leader gives the leadership to it later, when
+    /// it returns leaderships.
     pub(crate) fn prefer_leader(
         &mut self,
         index: LogIndex,
@@ -103,11 +106,12 @@ impl ClusterState {
         let others = partition.replicas.iter().filter(|id| *id != leader);
         let replicas = std::iter::once(leader).chain(others).cloned().collect();
         let in_sync = partition.isr.clone();
-        let seats = Seats { replicas, ..Seats::of(partition) }.with_in_sync(|id| in_sync.contains(id));
-        self.seat_one(index, name, seats)
+        let roles = ReplicaRoles { replicas, ..ReplicaRoles::of(partition) }.with_in_sync(|id| in_sync.contains(id));
+        self.seat_one(index, name, roles)
     }
 
-    /// Has a partition begin at a later offset. An earlier one changes nothing: what is gone is gone.
+    /// Makes a partition start at a later offset. An earlier offset changes nothing, because removed records do not
+    /// come back.
     pub(crate) fn trim_partition(&mut self, command: &TrimPartition) -> Result<Vec<ClusterEvent>, Rejection> {
         let TrimPartition { partition: name, start } = command;
         if self.partition(name)?.trimmed_to >= *start {
@@ -121,29 +125,29 @@ impl ClusterState {
         Ok(vec![ClusterEvent::PartitionTrimmed(trimmed)])
     }
 
-    /// Gives partitions the places `seats` decides on, looking at each with the loads that the ones before it left.
+    /// Gives all partitions the roles that `roles` returns. Each decision sees the loads that the earlier ones left.
     pub(crate) fn seat_all(
         &mut self,
         index: LogIndex,
-        mut seats: impl FnMut(&Stream, PartitionId, &Partition, &Brokers) -> Seats,
+        mut roles: impl FnMut(&Stream, PartitionId, &Partition, &Brokers) -> ReplicaRoles,
     ) -> Vec<ClusterEvent> {
         let brokers = &mut self.brokers;
-        let reassigned = self.streams.iter_mut().filter_map(|stream| seat_stream(index, stream, brokers, &mut seats));
+        let reassigned = self.streams.iter_mut().filter_map(|stream| seat_stream(index, stream, brokers, &mut roles));
         reassigned.collect()
     }
 
-    /// The same for the partitions of one stream. Those that stay as they are get settled all the same: after a change of settings fewer may
-    /// commit, without whoever was eligible.
+    /// Does the same for the partitions of one stream. Unchanged partitions are settled, too: after a change of
+    /// settings the in-sync replicas may suffice to commit, and then no other replica stays eligible.
     pub(crate) fn seat_named(
         &mut self,
         index: LogIndex,
         name: &StreamName,
-        mut seats: impl FnMut(&Stream, &Partition, &Brokers) -> Seats,
+        mut roles: impl FnMut(&Stream, &Partition, &Brokers) -> ReplicaRoles,
     ) -> Vec<ClusterEvent> {
         let Some(stream) = self.streams.get_shared_mut(name) else { return Vec::new() };
-        let mut seats =
-            |stream: &Stream, _, partition: &Partition, brokers: &Brokers| seats(stream, partition, brokers);
-        seat_stream(index, stream, &mut self.brokers, &mut seats).into_iter().collect()
+        let mut roles =
+            |stream: &Stream, _, partition: &Partition, brokers: &Brokers| roles(stream, partition, brokers);
+        seat_stream(index, stream, &mut self.brokers, &mut roles).into_iter().collect()
     }
 
     pub(super) fn partition(&self, name: &PartitionName) -> Result<&Partition, Rejection> {
@@ -155,33 +159,33 @@ impl ClusterState {
         &mut self,
         index: LogIndex,
         name: &PartitionName,
-        seats: Seats,
+        roles: ReplicaRoles,
     ) -> Result<Vec<ClusterEvent>, Rejection> {
         let stream = self.streams.get_mut(&name.stream).ok_or(Rejection::StreamNotFound)?;
-        let seats = seats.settled(&stream.overrides, &self.brokers);
+        let roles = roles.settled(&stream.overrides, &self.brokers);
         let partition = stream.partition_mut(name.partition).ok_or(Rejection::PartitionNotFound)?;
-        seat(index, partition, seats, &mut self.brokers);
+        seat(index, partition, roles, &mut self.brokers);
         let partitions = vec![(name.partition, partition.clone())];
         let reassigned = ReassignedPartitions { stream: stream.id, name: stream.name.clone(), partitions };
         Ok(vec![ClusterEvent::PartitionsReassigned(reassigned)])
     }
 }
 
-/// What [`ClusterState::seat_all`] does with one stream.
+/// Does the work of [`ClusterState::seat_all`] for one stream.
 fn seat_stream(
     index: LogIndex,
     stream: &mut Arc<Stream>,
     brokers: &mut Brokers,
-    seats: &mut impl FnMut(&Stream, PartitionId, &Partition, &Brokers) -> Seats,
+    roles: &mut impl FnMut(&Stream, PartitionId, &Partition, &Brokers) -> ReplicaRoles,
 ) -> Option<ClusterEvent> {
     let mut changed = Vec::new();
     for (at, number) in (0..stream.partitions.len()).zip((0..).filter_map(PartitionId::new)) {
         let Some(partition) = stream.partitions.get(at) else { break };
-        let wanted = seats(stream, number, partition, brokers).settled(&stream.overrides, brokers);
-        if wanted == Seats::of(partition) {
+        let wanted = roles(stream, number, partition, brokers).settled(&stream.overrides, brokers);
+        if wanted == ReplicaRoles::of(partition) {
             continue;
         }
-        // Only a stream that changes is copied, and only if somebody else holds on to it.
+        // A stream is copied only if it changes, and only if a reader shares it.
         let Some(partition) = Arc::make_mut(stream).partitions.get_mut(at) else { break };
         seat(index, partition, wanted, brokers);
         changed.push(at);
@@ -189,36 +193,40 @@ fn seat_stream(
     reassigned(stream, &changed)
 }
 
-/// Whether this is the present life of a replica: neither its process nor its place is another one by now.
+/// Whether this is the present incarnation of a replica: neither has its broker restarted since, nor was the replica
+/// added anew.
 fn is_in_life(partition: &Partition, life: &BrokerLife, brokers: &Brokers) -> bool {
     let present = brokers.get(&life.id).map(|broker| partition.life_of(&life.id, broker.incarnation));
     partition.replicas.contains(&life.id) && present == Some(life.incarnation)
 }
 
-/// The places with `to` as the leader, which is in sync from then on; whether the one before `leaves` the in-sync replicas.
-fn led_by(partition: &Partition, to: &BrokerId, leaves: bool) -> Seats {
+/// The roles with `to` as the leader, which is in sync from then on. `leaves` tells whether the old leader leaves the
+/// in-sync replicas.
+fn led_by(partition: &Partition, to: &BrokerId, leaves: bool) -> ReplicaRoles {
     let leaver = partition.leader.as_ref().filter(|_| leaves);
     let stays = |id: &BrokerId| partition.isr.contains(id) && Some(id) != leaver;
-    let seats = Seats::of(partition).with_in_sync(|id| stays(id) || id == to);
-    Seats { leader: Some(to.clone()), ..seats }
+    let roles = ReplicaRoles::of(partition).with_in_sync(|id| stays(id) || id == to);
+    ReplicaRoles { leader: Some(to.clone()), ..roles }
 }
 
-/// Every change of places is a new version; every change of leader, to nobody as well, a new leadership. So is the end of a sole replica that
-/// led on over a restart: among several, nobody leads in a leadership of an earlier life.
-fn seat(index: LogIndex, partition: &mut Partition, seats: Seats, brokers: &mut Brokers) {
+/// Sets new roles. Every change starts a new partition epoch. Every change of the leader starts a new leader epoch,
+/// also when no leader is left. There is one more case: a sole replica keeps its leader epoch when it restarts. When
+/// other replicas join it, a new leader epoch starts, because among several replicas a leader must not use the leader
+/// epoch of an earlier incarnation.
+fn seat(index: LogIndex, partition: &mut Partition, roles: ReplicaRoles, brokers: &mut Brokers) {
     if !partition.paused {
         brokers.count_closed(partition);
     }
-    let life = seats.leader.as_ref().and_then(|leader| brokers.get(leader)).map(|leader| leader.incarnation);
-    let is_outlived = seats.replicas.len() > 1 && life.is_some_and(|life| life.get() >= partition.leader_epoch.get());
-    if partition.leader != seats.leader || is_outlived {
+    let life = roles.leader.as_ref().and_then(|leader| brokers.get(leader)).map(|leader| leader.incarnation);
+    let is_outlived = roles.replicas.len() > 1 && life.is_some_and(|life| life.get() >= partition.leader_epoch.get());
+    if partition.leader != roles.leader || is_outlived {
         partition.leader_epoch = LeaderEpoch::new(index.get());
     }
     partition.epoch = PartitionEpoch::new(index.get());
-    if seats.replicas != partition.replicas {
-        partition.joined = joined(partition, &seats.replicas);
+    if roles.replicas != partition.replicas {
+        partition.joined = joined(partition, &roles.replicas);
     }
-    let Seats { leader, replicas, isr, eligible, leaving, majority_of } = seats;
+    let ReplicaRoles { leader, replicas, isr, eligible, leaving, majority_of } = roles;
     (partition.leader, partition.replicas, partition.leaving) = (leader, replicas, leaving);
     (partition.isr, partition.eligible, partition.majority_of) = (isr, eligible, majority_of);
     if !partition.paused {
@@ -226,7 +234,7 @@ fn seat(index: LogIndex, partition: &mut Partition, seats: Seats, brokers: &mut 
     }
 }
 
-/// Which of these replicas came later than the partition, with those that come now.
+/// The replicas that were added after the partition was created, with the epoch of each. Includes those added now.
 fn joined(partition: &Partition, replicas: &[BrokerId]) -> Arc<[(BrokerId, PartitionEpoch)]> {
     let since = |id: &BrokerId| match partition.replicas.contains(id) {
         true => partition.joined.iter().find(|(of, _)| of == id).map(|(_, version)| *version),

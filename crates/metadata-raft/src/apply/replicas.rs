@@ -1,14 +1,15 @@
-//! Who keeps what when somebody wants it changed: one partition, a whole stream, everything on one broker, everything anywhere.
+//! Moves replicas on request: of one partition, of a whole stream, of one broker or of the whole cluster.
 //!
-//! Replicas that come and replicas that go are there side by side until those that come have everything, see
-//! [`Seats::kept_by`](crate::failover::Seats::kept_by). So nothing depends on how many partitions move at once.
+//! The old replicas stay beside the new ones until the new ones have every record, see
+//! [`ReplicaRoles::kept_by`](crate::failover::ReplicaRoles::kept_by). So any number of partitions can move at the same
+//! time without risk.
 
 use liftbridge_types::BrokerId;
 
 use crate::cluster_event::ClusterEvent;
 use crate::cluster_state::ClusterState;
 use crate::command::{AssignReplicas, DrainBroker, ReplicaCount, SetReplicaCount};
-use crate::failover::Seats;
+use crate::failover::ReplicaRoles;
 use crate::log_index::LogIndex;
 use crate::placement::{neighbours, relief, replacement};
 use crate::preferred_leaders::PreferredLeaders;
@@ -17,7 +18,7 @@ use crate::state::{Brokers, Partition, Stream};
 use crate::stream_counts::StreamCounts;
 
 impl ClusterState {
-    /// Has these brokers keep a partition.
+    /// Moves a partition to these brokers.
     pub(crate) fn assign_replicas(
         &mut self,
         index: LogIndex,
@@ -30,20 +31,20 @@ impl ClusterState {
             return Err(Rejection::ReplicaCount { wanted });
         }
         for (at, id) in replicas.iter().enumerate() {
-            // One that is not heard of would be waited for.
+            // The partition would wait for a new replica that sends no heartbeats.
             let can_keep = partition.replicas.contains(id) || self.brokers.is_serving(id);
             if !can_keep || replicas.iter().take(at).any(|earlier| earlier == id) {
                 return Err(Rejection::NotEligible { id: id.clone() });
             }
         }
-        let seats = Seats::of(partition).kept_by(replicas);
-        if seats == Seats::of(partition) {
+        let roles = ReplicaRoles::of(partition).kept_by(replicas);
+        if roles == ReplicaRoles::of(partition) {
             return Ok(Vec::new());
         }
-        self.seat_one(index, name, seats)
+        self.seat_one(index, name, roles)
     }
 
-    /// Gives each partition of a stream more replicas, or takes some.
+    /// Changes the number of replicas of each partition of a stream.
     pub(crate) fn set_replica_count(
         &mut self,
         index: LogIndex,
@@ -66,7 +67,7 @@ impl ClusterState {
         }))
     }
 
-    /// Has others keep what a broker keeps, where there are others; or lets it be given something again.
+    /// Moves a broker's replicas to other brokers, if there are others. Or allows the broker to keep replicas again.
     pub(crate) fn drain_broker(
         &mut self,
         index: LogIndex,
@@ -80,36 +81,38 @@ impl ClusterState {
         Ok(self.seat_all(index, |_, _, partition, brokers| relieved_of(partition, id, brokers)))
     }
 
-    /// Has brokers that keep less than others take over replicas from them, of each stream and of all together.
+    /// Moves replicas from brokers that keep more to brokers that keep fewer, first within each stream, then over all
+    /// streams.
     pub(crate) fn rebalance_replicas(&mut self, index: LogIndex) -> Vec<ClusterEvent> {
         let mut preferred = PreferredLeaders::default();
         let mut kept = StreamCounts::default();
         self.seat_all(index, |stream, _, partition, brokers| {
             kept.turn_to(stream, Partition::staying);
-            let seats = Seats::of(partition);
-            let staying = seats.staying();
-            // One thing after the other.
+            let roles = ReplicaRoles::of(partition);
+            let staying = roles.staying();
+            // One move of a partition must end before the next begins.
             let is_still = partition.leaving.is_empty() && !partition.paused && partition.leader.is_some();
             if !is_still {
-                return seats;
+                return roles;
             }
-            let Some((from, to)) = relief(brokers, &staying, |id| kept.of(id)) else { return seats };
-            kept.hand_over(&from, &to);
-            seats.kept_by(&preferred.with_instead(stream, &staying, &from, to))
+            let Some((from, to)) = relief(brokers, &staying, |id| kept.of(id)) else { return roles };
+            kept.transfer(&from, &to);
+            roles.kept_by(&preferred.with_instead(stream, &staying, &from, to))
         })
     }
 }
 
-/// The places with `wanted` replicas that stay: the leader, then those that have everything, then those on racks of their own.
+/// Changes the number of staying replicas to `wanted`. The leader is kept first, then in-sync replicas, then replicas
+/// that share their rack with the fewest others.
 fn resized(
     stream: &Stream,
     partition: &Partition,
     wanted: usize,
     brokers: &Brokers,
     preferred: &mut PreferredLeaders,
-) -> Seats {
-    let seats = Seats::of(partition);
-    let mut staying = seats.staying();
+) -> ReplicaRoles {
+    let roles = ReplicaRoles::of(partition);
+    let mut staying = roles.staying();
     while staying.len() > wanted {
         let dispensable = |id: &BrokerId| {
             (partition.leader.as_ref() != Some(id), !partition.isr.contains(id), neighbours(brokers, id, &staying))
@@ -118,22 +121,22 @@ fn resized(
         staying.remove(at);
     }
     while staying.len() < wanted {
-        // Whoever was about to leave has most of it already.
+        // A replica that was about to leave has most of the records already.
         let returning = partition.leaving.iter().find(|id| !staying.contains(id)).cloned();
         let Some(next) = returning.or_else(|| replacement(brokers, &staying)) else { break };
         staying = preferred.with_another(stream, &staying, next);
     }
-    seats.kept_by(&staying)
+    roles.kept_by(&staying)
 }
 
-/// The places with another broker instead of `id`, if there is one.
-fn relieved_of(partition: &Partition, id: &BrokerId, brokers: &Brokers) -> Seats {
-    let seats = Seats::of(partition);
-    let mut staying = seats.staying();
-    let Some(place) = staying.iter_mut().find(|staying| *staying == id) else { return seats };
-    let Some(instead) = replacement(brokers, &partition.replicas) else { return seats };
+/// Replaces `id` by another broker, if there is one.
+fn relieved_of(partition: &Partition, id: &BrokerId, brokers: &Brokers) -> ReplicaRoles {
+    let roles = ReplicaRoles::of(partition);
+    let mut staying = roles.staying();
+    let Some(place) = staying.iter_mut().find(|staying| *staying == id) else { return roles };
+    let Some(instead) = replacement(brokers, &partition.replicas) else { return roles };
     *place = instead;
-    seats.kept_by(&staying)
+    roles.kept_by(&staying)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Making, changing, deleting, pausing and resuming streams, and making them read-only.
+//! Creates, changes, deletes, pauses and resumes streams, and makes them read-only.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::command::{
     AlterStream, CreateStream, DeleteStream, PARTITIONS_PER_STREAM_MAX, PauseStream, ReplicaCount, ResumeStream,
     SetReadonly,
 };
-use crate::failover::Seats;
+use crate::failover::ReplicaRoles;
 use crate::log_index::LogIndex;
 use crate::placement::{Placement, place};
 use crate::rejection::Rejection;
@@ -52,8 +52,8 @@ impl ClusterState {
         Ok([ClusterEvent::StreamCreated(stream)].into_iter().chain(rebalanced).collect())
     }
 
-    /// How many replicas each partition begins with. The order is that of the API: a taken name shows only when everything else is
-    /// right (behaviour spec 2.1).
+    /// The number of replicas each partition starts with. The order of the checks is part of the API: a client learns
+    /// that the name is taken only if everything else is valid.
     fn check_create(&self, command: &CreateStream) -> Result<u32, Rejection> {
         let brokers = self.brokers.count();
         let factor = match command.replicas {
@@ -137,7 +137,8 @@ impl ClusterState {
         Ok(changed.map(|partitions| ClusterEvent::ReadonlyChanged { partitions, readonly }).into_iter().collect())
     }
 
-    /// Who is in sync and who leads does not change: fewer may commit from now on, or more have to.
+    /// Changes settings. The leader and the in-sync replicas stay the same, but the number of in-sync replicas that a
+    /// commit needs may change.
     pub(crate) fn alter_stream(
         &mut self,
         index: LogIndex,
@@ -153,11 +154,11 @@ impl ClusterState {
             ClusterEvent::StreamAltered(AlteredStream { id: stream.id, name: stream.name.clone(), overrides });
         Ok([altered]
             .into_iter()
-            .chain(self.seat_named(index, &command.name, |_, partition, _| Seats::of(partition)))
+            .chain(self.seat_named(index, &command.name, |_, partition, _| ReplicaRoles::of(partition)))
             .collect())
     }
 
-    /// The partitions a command means, where naming none means all.
+    /// The partitions that a command means. An empty list means all.
     fn named_or_all(&self, name: &StreamName, partitions: Vec<PartitionId>) -> Result<Vec<PartitionId>, Rejection> {
         if !partitions.is_empty() {
             return self.existing(name, partitions);
@@ -165,7 +166,7 @@ impl ClusterState {
         self.streams.get(name.as_str()).map(|stream| every_partition(stream)).ok_or(Rejection::NotFoundForAll)
     }
 
-    /// These partitions, ascending and each once, if all of them exist.
+    /// These partitions, ascending and without duplicates, if all of them exist.
     fn existing(&self, name: &StreamName, mut partitions: Vec<PartitionId>) -> Result<Vec<PartitionId>, Rejection> {
         let stream = self.streams.get(name.as_str()).ok_or(Rejection::StreamNotFound)?;
         partitions.sort_unstable();
@@ -177,8 +178,9 @@ impl ClusterState {
     }
 }
 
-/// A partition begins empty, so everybody has everything: who is heard of is in sync, the others are eligible while too few are. Where
-/// nobody is heard of, the first to come leads.
+/// Creates a partition. It is empty, so every replica has every record. Replicas whose brokers send heartbeats are in
+/// sync. The others are eligible as long as too few are in sync. If no broker sends heartbeats, the first one to come
+/// back leads.
 fn new_partition(index: LogIndex, place: Placement, overrides: &SettingOverrides, brokers: &Brokers) -> Partition {
     let Placement { replicas } = place;
     let first = replicas.first().filter(|_| !replicas.iter().any(|id| brokers.is_serving(id)));
@@ -187,16 +189,16 @@ fn new_partition(index: LogIndex, place: Placement, overrides: &SettingOverrides
     let leader = isr.first().filter(|id| brokers.is_serving(id)).cloned();
     let isr = if isr.len() == replicas.len() { replicas.clone() } else { isr.into() };
     let (eligible, majority_of) = (eligible.into(), replicas.len());
-    let seats = Seats { leader, isr, eligible, replicas, leaving: Arc::default(), majority_of };
-    let seats = seats.settled(overrides, brokers);
+    let roles = ReplicaRoles { leader, isr, eligible, replicas, leaving: Arc::default(), majority_of };
+    let roles = roles.settled(overrides, brokers);
     Partition {
-        leader: seats.leader,
-        replicas: seats.replicas,
-        isr: seats.isr,
-        eligible: seats.eligible,
-        leaving: seats.leaving,
+        leader: roles.leader,
+        replicas: roles.replicas,
+        isr: roles.isr,
+        eligible: roles.eligible,
+        leaving: roles.leaving,
         joined: Arc::default(),
-        majority_of: seats.majority_of,
+        majority_of: roles.majority_of,
         leader_epoch: LeaderEpoch::new(index.get()),
         epoch: PartitionEpoch::new(index.get()),
         paused: false,
@@ -222,7 +224,7 @@ fn every_partition(stream: &Stream) -> Vec<PartitionId> {
     stream.numbered_partitions().map(|(id, _)| id).collect()
 }
 
-/// Changes partitions and names those for which `change` says that it matters to who carries it out.
+/// Changes partitions. Returns those for which `change` returns true, because brokers must act on them.
 fn change_partitions(
     stream: &mut Stream,
     meant: &[PartitionId],

@@ -10,7 +10,7 @@ use crate::rejection::Rejection;
 use crate::state::Partition;
 use crate::test_commands::*;
 
-/// Servers `1`, `2`, ... that are heard of, and the index of the last command.
+/// The servers `1`, `2` and so on, which all send heartbeats, and the index of the last command.
 pub(crate) struct Cluster {
     pub(crate) state: ClusterState,
     pub(crate) index: u64,
@@ -44,7 +44,7 @@ impl Cluster {
         self.done(create(stream, partitions, ReplicaCount::Exactly(replicas)));
     }
 
-    /// A stream of one partition in which one in-sync replica may commit.
+    /// Creates a stream with one partition in which a single in-sync replica may commit.
     #[track_caller]
     pub(crate) fn create_committing_alone(&mut self, stream: &str, replicas: u32) {
         let Command::CreateStream(mut command) = create(stream, 1, ReplicaCount::Exactly(replicas)) else {
@@ -66,7 +66,7 @@ impl Cluster {
         self.done(Command::UnfenceBroker(self.life(id)))
     }
 
-    /// What the partition's leader would propose.
+    /// The change of the in-sync replicas that the partition's leader would propose.
     pub(crate) fn in_sync(&self, stream: &str, number: u32, ids: &[&str]) -> ChangeInSync {
         let id = self.state.streams.get(stream).unwrap().id.get();
         let partition = self.partition(stream, number);
@@ -87,7 +87,8 @@ impl Cluster {
         self.state.streams.get(stream).unwrap().partitions.get(usize::try_from(number).unwrap()).unwrap()
     }
 
-    /// Partition 0 as `leader: replicas / in-sync replicas`, and ` + eligible ones` where there are any.
+    /// Checks partition 0, written as `leader: replicas / in-sync replicas`. Eligible replicas follow as ` + eligible
+    /// ones`.
     #[track_caller]
     pub(crate) fn check(&self, stream: &str, expected: &str) {
         let partition = self.partition(stream, 0);

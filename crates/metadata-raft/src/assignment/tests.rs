@@ -8,7 +8,7 @@ fn consumer(id: &str) -> ConsumerId {
     ConsumerId::new(id).unwrap()
 }
 
-/// Members as `a: s t, b: t`.
+/// Parses members written as `a: s t, b: t`.
 fn members(text: &str) -> Members {
     let listed = text.split(", ").filter_map(|member| member.split_once(": "));
     let streams = |names: &str| names.split(' ').map(|name| StreamName::new(name).unwrap()).collect();
@@ -22,7 +22,7 @@ fn assigned(members: &Members, counts: &[(&str, u32)], so_far: &Assignment) -> A
     assign(members, count, so_far)
 }
 
-/// What everybody reads, as `s: a b b; t: a`: the readers of each stream by partition.
+/// Checks an assignment, written as `s: a b b; t: a`: the readers of each stream, by partition.
 #[track_caller]
 fn check(assignment: &Assignment, expected: &str) {
     let shown = assignment.streams().map(|(stream, readers)| {
@@ -32,7 +32,7 @@ fn check(assignment: &Assignment, expected: &str) {
     assert_eq!(shown.collect::<Vec<_>>().join("; "), expected);
 }
 
-/// How many partitions have another reader.
+/// How many partitions have another reader than before.
 fn moved(before: &Assignment, after: &Assignment) -> usize {
     let readers_before =
         before.streams().flat_map(|(stream, readers)| (0..).zip(readers).map(move |one| (stream, one)));
@@ -47,9 +47,9 @@ fn load(assignment: &Assignment, id: &ConsumerId) -> usize {
     assignment.of(id).map(|(_, partitions)| partitions.len()).sum()
 }
 
-/// The reference's own example (behaviour spec 7.7).
+/// The example of the original Liftbridge server.
 #[test]
-fn who_reads_one_stream_gets_it_from_who_reads_two() {
+fn a_member_that_reads_one_stream_gets_it_from_a_member_that_reads_two() {
     let counts = [("foo", 2), ("bar", 2)];
     let alone = assigned(&members("cons1: foo bar"), &counts, &Assignment::default());
     check(&alone, "bar: cons1 cons1; foo: cons1 cons1");
@@ -82,14 +82,14 @@ fn streams_that_come_go_grow_or_shrink_disturb_no_other() {
 }
 
 #[test]
-fn nobody_and_nothing_give_nothing() {
+fn without_members_or_without_streams_no_partition_is_assigned() {
     check(&assigned(&members(""), &[("s", 1)], &Assignment::default()), "");
     check(&assigned(&members("a: s"), &[], &Assignment::default()), "");
 }
 
-/// What issue 5 asks for.
+/// With one more consumer among a hundred, only the partitions it gets move.
 #[test]
-fn one_more_among_a_hundred_takes_one_from_some() {
+fn one_more_consumer_among_a_hundred_takes_one_partition_from_some() {
     let member = |number: u32| (consumer(&format!("consumer-{number}")), ["a", "b", "c", "d"]);
     let streams = |names: [&str; 4]| names.into_iter().map(|name| StreamName::new(name).unwrap()).collect();
     let hundred: Members = (0..100).map(member).map(|(id, names)| (id, streams(names))).collect();
@@ -116,7 +116,8 @@ fn any_counts() -> impl Strategy<Value = Vec<(&'static str, u32)>> {
     proptest::collection::vec(0..12u32, 4).prop_map(|counts| NAMES.into_iter().zip(counts).collect())
 }
 
-/// Who can give somebody a partition, directly or by way of others, has at most one more; by a way of its own to find that out.
+/// Checks that an assignment is even: a member that can give another one a partition, directly or through others, has
+/// at most one partition more. The search for such chains is written independently of the tested code.
 #[track_caller]
 fn check_even(members: &Members, assignment: &Assignment) {
     let can_give = |from: &ConsumerId, to: &ConsumerId| {
@@ -152,7 +153,7 @@ proptest! {
     }
 
     #[test]
-    fn it_is_even_whatever_it_was_before(
+    fn an_assignment_is_even_whatever_it_was_before(
         before in any_members(),
         counts_before in any_counts(),
         after in any_members(),
@@ -162,11 +163,11 @@ proptest! {
         check_even(&before, &so_far);
         let assignment = assigned(&after, &counts, &so_far);
         check_even(&after, &assignment);
-        prop_assert_eq!(assigned(&after, &counts, &assignment), assignment, "what is even stays as it is");
+        prop_assert_eq!(assigned(&after, &counts, &assignment), assignment, "an even assignment stays as it is");
     }
 
     #[test]
-    fn who_reads_the_same_gives_the_newcomer_its_share_and_no_more(
+    fn members_that_read_the_same_give_the_newcomer_its_share_and_no_more(
         count in 1..20usize,
         counts in any_counts(),
         streams in any_streams(),
@@ -178,7 +179,7 @@ proptest! {
         let before = assigned(&group(count), &counts, &Assignment::default());
         let after = assigned(&group(count + 1), &counts, &before);
         prop_assert_eq!(moved(&before, &after), all / (count + 1));
-        // The newcomer goes again: nobody gives up anything but it.
+        // When the new consumer leaves, only its partitions move.
         let again = assigned(&group(count), &counts, &after);
         prop_assert_eq!(moved(&after, &again), all / (count + 1));
     }

@@ -32,7 +32,7 @@ fn changed(stream: u64, name_text: &str, numbers: &[u32]) -> ChangedPartitions {
 use ReplicaCount::{EveryBroker, Exactly};
 
 #[test]
-fn what_a_stream_presupposes_is_checked_in_the_order_of_the_api() {
+fn the_conditions_for_a_new_stream_are_checked_in_the_order_of_the_api() {
     let existing = |command| vec![register("a"), create("s", 1, Exactly(1)), command];
     check_rejected(existing(create("s", 0, Exactly(9))), Rejection::NoPartitions);
     let too_many = Rejection::TooManyPartitions { partitions: 10_001, limit: 10_000 };
@@ -184,7 +184,7 @@ proptest! {
         }
     }
 
-    /// Also that loads counted along the way are those counted anew, because a restored state counts them anew.
+    /// A restored state counts the loads anew. So this also checks that they were counted correctly along the way.
     #[test]
     fn a_state_read_back_from_a_snapshot_is_the_same(commands in proptest::collection::vec(any_command(), 0..40)) {
         let (state, _) = after(commands);

@@ -1,4 +1,4 @@
-//! Commands as bytes: the data of one entry of the metadata log.
+//! Encodes commands as the data of log entries.
 
 mod groups;
 mod replicas;
@@ -24,10 +24,10 @@ use crate::log_index::LogIndex;
 
 pub(super) use groups::{decode_join, encode_join};
 
-/// The version of commands written here, and the newest one understood.
+/// The version of commands written here, and the newest one that can be read.
 const VERSION: u32 = 1;
 
-/// The command as the data of an entry.
+/// Encodes the command as the data of an entry.
 pub(crate) fn encode_command(command: Command) -> Vec<u8> {
     let command = match command {
         Command::RegisterBroker(RegisterBroker { id, host, port, member }) => {
@@ -98,7 +98,7 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
     v1::MetadataCommand { version: VERSION, command: Some(command) }.encode_to_vec()
 }
 
-/// The command an entry's data holds.
+/// Decodes the data of an entry.
 pub(crate) fn decode_command(data: &[u8]) -> Result<Command, DecodeError> {
     let message = v1::MetadataCommand::decode(data)?;
     check_version("MetadataCommand", message.version, VERSION)?;
@@ -242,7 +242,8 @@ fn decode_member(wire: v1::BrokerMember) -> Result<Member, DecodeError> {
     })
 }
 
-/// Whole milliseconds, rather one more: nobody is to be fenced while it still trusts its session. 0 = `None`.
+/// The timeout in whole milliseconds, rounded up: a broker must not be fenced while it still relies on its session.
+/// `None` becomes 0.
 pub(super) fn encode_timeout(timeout: Option<Duration>) -> u32 {
     let Some(timeout) = timeout else { return 0 };
     u32::try_from(timeout.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX)

@@ -1,6 +1,6 @@
-//! Who takes part in the agreement, as bytes: the context of entries that change it, and what a joined directory remembers.
+//! Encodes changes of the members as the context of log entries, and the contents of the member file.
 //!
-//! Raft has a message of its own for such changes; it stands in the same entries and is never read.
+//! Raft has its own message for such changes. Raft puts it into the same entries, but it is never read.
 
 use liftbridge_proto::v1::{self, membership_change::Change as Wire};
 use prost::Message;
@@ -9,19 +9,19 @@ use super::{DecodeError, broker_id, check_version, directory_id, raft_id};
 use crate::apply::MembershipChange;
 use crate::node_id::RaftId;
 
-/// The version of the member file written here, and the newest one understood.
+/// The version of the member file written here, and the newest one that can be read.
 const VERSION: u32 = 1;
 
-/// What a data directory that joined a cluster was told.
+/// The raft id and the cluster that a server got when it joined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct JoinedMember {
-    /// Raft's number for it.
+    /// The server's raft id.
     pub(crate) raft_id: RaftId,
     /// The cluster it joined.
     pub(crate) cluster_id: String,
 }
 
-/// The change as the context of an entry.
+/// Encodes the change as the context of an entry.
 pub(crate) fn encode_membership_change(change: &MembershipChange) -> Vec<u8> {
     let change = match change {
         MembershipChange::Add { id, broker, directory, peer_address } => Wire::Add(v1::AddedNode {
@@ -36,7 +36,7 @@ pub(crate) fn encode_membership_change(change: &MembershipChange) -> Vec<u8> {
     v1::MembershipChange { change: Some(change) }.encode_to_vec()
 }
 
-/// The change an entry's context holds.
+/// Decodes the context of an entry.
 pub(crate) fn decode_membership_change(context: &[u8]) -> Result<MembershipChange, DecodeError> {
     let message = v1::MembershipChange::decode(context)?;
     Ok(match message.change.ok_or(DecodeError::UnknownKind { message: "membership change" })? {
@@ -51,13 +51,13 @@ pub(crate) fn decode_membership_change(context: &[u8]) -> Result<MembershipChang
     })
 }
 
-/// What a joined directory remembers, without a checksum.
+/// Encodes the contents of the member file, without a checksum.
 pub(crate) fn encode_member(member: &JoinedMember) -> Vec<u8> {
     let (raft_id, cluster_id) = (member.raft_id.get(), member.cluster_id.clone());
     v1::RaftMember { version: VERSION, raft_id, cluster_id }.encode_to_vec()
 }
 
-/// What a joined directory was told.
+/// Decodes the contents of the member file.
 pub(crate) fn decode_member(bytes: &[u8]) -> Result<JoinedMember, DecodeError> {
     let wire = v1::RaftMember::decode(bytes)?;
     check_version("RaftMember", wire.version, VERSION)?;
@@ -100,10 +100,10 @@ mod tests {
     }
 
     #[test]
-    fn what_names_nobody_is_refused() {
-        let nobody = DecodeError::OutOfRange { field: "raft id", value: 0 };
-        assert_eq!(decode_membership_change(b"\x10\x00"), Err(nobody.clone()));
-        assert_eq!(decode_member(b"\x08\x01"), Err(nobody));
+    fn a_raft_id_of_zero_and_an_unknown_kind_of_change_are_refused() {
+        let out_of_range = DecodeError::OutOfRange { field: "raft id", value: 0 };
+        assert_eq!(decode_membership_change(b"\x10\x00"), Err(out_of_range.clone()));
+        assert_eq!(decode_member(b"\x08\x01"), Err(out_of_range));
         let unknown = DecodeError::UnknownKind { message: "membership change" };
         assert_eq!(decode_membership_change(b"\x28\x01"), Err(unknown));
     }

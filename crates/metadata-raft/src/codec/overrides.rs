@@ -1,4 +1,4 @@
-//! A stream's own settings as bytes. Owns the mapping of each field; never its meaning.
+//! Encodes the settings that a stream overrides.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ fn encode_span(duration: Duration) -> v1::Span {
     v1::Span { seconds: duration.as_secs(), nanos: duration.subsec_nanos() }
 }
 
-/// `Duration::new` panics when nanoseconds carry over into too many seconds, so they may not carry at all.
+/// Checks the nanoseconds first. `Duration::new` panics if they carry over into too many seconds.
 fn decode_span(span: v1::Span) -> Result<Duration, DecodeError> {
     match span.nanos {
         0..1_000_000_000 => Ok(Duration::new(span.seconds, span.nanos)),

@@ -1,5 +1,5 @@
-//! What raft nodes say to each other, as bytes. Bytes from the network never meet raft's own protobuf decoder, and what
-//! raft would answer with a panic is refused here.
+//! Encodes the messages between raft nodes. Raft's own protobuf decoder never sees bytes from the network. Messages
+//! that would make raft panic are refused here.
 
 use liftbridge_proto::v1;
 use prost::Message as _;
@@ -10,7 +10,7 @@ use super::raft_record::{decode_entry, wire_entry};
 use crate::digest::{Digest, Stamp};
 use crate::log_index::LogIndex;
 
-/// The kinds of messages and their numbers; never reuse one.
+/// The kinds of messages and their numbers. Never reuse a number.
 const KINDS: [(u32, MessageType); 10] = [
     (1, MessageType::MsgAppend),
     (2, MessageType::MsgAppendResponse),
@@ -24,7 +24,8 @@ const KINDS: [(u32, MessageType); 10] = [
     (10, MessageType::MsgRequestPreVoteResponse),
 ];
 
-/// The message as bytes, and with a heartbeat what its sender came to; `None` for a kind that stays on its server.
+/// Encodes a message. A heartbeat also carries the sender's digest. `None` for messages that a server sends only to
+/// itself.
 pub(crate) fn encode_message(message: Message, stamp: Option<Stamp>) -> Option<Vec<u8>> {
     let kind = KINDS.iter().find(|(_, kind)| *kind == message.get_msg_type()).map(|(number, _)| *number)?;
     let snapshot = message.has_snapshot().then(|| {
@@ -60,7 +61,7 @@ pub(crate) fn encode_message(message: Message, stamp: Option<Stamp>) -> Option<V
     Some(wire.encode_to_vec())
 }
 
-/// The message these bytes hold, and what its sender came to.
+/// Decodes a message and the sender's digest, if there is one.
 pub(crate) fn decode_message(bytes: &[u8]) -> Result<(Message, Option<Stamp>), DecodeError> {
     let wire = v1::RaftMessage::decode(bytes)?;
     let kind = KINDS.iter().find(|(number, _)| *number == wire.kind).map(|(_, kind)| *kind);
@@ -73,7 +74,7 @@ pub(crate) fn decode_message(bytes: &[u8]) -> Result<(Message, Option<Stamp>), D
     (message.request_snapshot, message.reject, message.reject_hint) =
         (wire.request_snapshot, wire.reject, wire.reject_hint);
     (message.context, message.priority) = (wire.context, wire.priority);
-    // A message of term 0 is one that a node sends to itself.
+    // A term of 0 marks a message that a node sends to itself.
     for (field, value) in [("term", message.term), ("from", message.from), ("to", message.to)] {
         if value == 0 {
             return Err(DecodeError::OutOfRange { field, value });
@@ -158,7 +159,7 @@ mod tests {
             assert_eq!(
                 decode_message(&bytes),
                 Ok((message.clone(), stamp)),
-                "who applied something says so in heartbeats"
+                "a server that applied something says so in heartbeats"
             );
             let bytes = encode_message(message.clone(), None).unwrap();
             assert_eq!(decode_message(&bytes), Ok((message, None)));
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_raft_would_panic_at_is_refused() {
+    fn messages_that_would_make_raft_panic_are_refused() {
         check_refused(|wire| wire.kind = 0, append());
         check_refused(|wire| wire.kind = 11, append());
         check_refused(|wire| wire.term = 0, append());

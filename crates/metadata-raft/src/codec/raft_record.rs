@@ -1,7 +1,7 @@
-//! Raft's entries and hard state as bytes: the records of the log under `raft/`.
+//! Encodes raft's entries and hard state as the records of the log in `raft/`.
 //!
-//! Raft brings protobuf types of its own; what stands on disk is this project's message, so that bytes from a disk never
-//! meet that old decoder.
+//! Raft has its own protobuf types, with an old decoder. The records use this project's messages, so that bytes from
+//! a disk never reach that decoder.
 
 use bytes::Bytes;
 use liftbridge_proto::v1::{self, raft_record::Record as Wire};
@@ -14,31 +14,31 @@ use crate::log_index::LogIndex;
 /// One record of the raft log.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum RaftRecord {
-    /// An entry; it takes the place of any earlier one with its index, and of all that follow that one.
+    /// An entry. It replaces any earlier entry with its index and all entries after that one.
     Entry(Entry),
-    /// The hard state, in place of any earlier one.
+    /// The hard state. It replaces any earlier one.
     HardState(HardState),
-    /// A snapshot came from elsewhere: every entry before is void, and the next one follows the snapshot.
+    /// Another server sent a snapshot. All entries before are void, and the next one follows the snapshot.
     Reset(LogIndex),
 }
 
-/// The record of an entry.
+/// Encodes an entry.
 pub(crate) fn encode_entry(entry: &Entry) -> Vec<u8> {
     v1::RaftRecord { record: Some(Wire::Entry(wire_entry(entry))) }.encode_to_vec()
 }
 
-/// The record that voids all entries before it.
+/// Encodes the record that voids all entries before it.
 pub(crate) fn encode_reset(snapshot: LogIndex) -> Vec<u8> {
     v1::RaftRecord { record: Some(Wire::Reset(v1::RaftReset { index: snapshot.get() })) }.encode_to_vec()
 }
 
-/// The record of a hard state.
+/// Encodes a hard state.
 pub(crate) fn encode_hard_state(state: &HardState) -> Vec<u8> {
     let wire = v1::RaftHardState { term: state.term, vote: state.vote, commit: state.commit };
     v1::RaftRecord { record: Some(Wire::HardState(wire)) }.encode_to_vec()
 }
 
-/// The record these bytes hold.
+/// Decodes a record.
 pub(crate) fn decode_record(bytes: Bytes) -> Result<RaftRecord, DecodeError> {
     let message = v1::RaftRecord::decode(bytes)?;
     match message.record.ok_or(DecodeError::UnknownKind { message: "raft record" })? {
@@ -53,7 +53,7 @@ pub(crate) fn decode_record(bytes: Bytes) -> Result<RaftRecord, DecodeError> {
 }
 
 pub(super) fn wire_entry(entry: &Entry) -> v1::RaftEntry {
-    // Persisted, never reuse.
+    // These numbers are persisted. Never reuse one.
     let kind = match entry.get_entry_type() {
         EntryType::EntryNormal => 0,
         EntryType::EntryConfChange => 1,

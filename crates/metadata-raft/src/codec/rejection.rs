@@ -1,4 +1,4 @@
-//! Rejections as bytes: what a server is answered that had another one propose a command.
+//! Encodes rejections for a server that had another one propose a command.
 
 use liftbridge_proto::v1::{self, metadata_rejection::Reason as Wire};
 use liftbridge_types::GroupEpoch;
@@ -9,7 +9,7 @@ use crate::rejection::Rejection;
 
 const NOTHING: v1::RejectedEmpty = v1::RejectedEmpty {};
 
-/// The rejection as bytes.
+/// Encodes a rejection.
 pub(crate) fn encode_rejection(rejection: Rejection) -> Vec<u8> {
     let number = |asked, given| v1::RejectedNumber { asked, given };
     let reason = match rejection {
@@ -46,7 +46,7 @@ pub(crate) fn encode_rejection(rejection: Rejection) -> Vec<u8> {
     v1::MetadataRejection { reason: Some(reason) }.encode_to_vec()
 }
 
-/// The rejection these bytes hold.
+/// Decodes a rejection.
 pub(crate) fn decode_rejection(bytes: &[u8]) -> Result<Rejection, DecodeError> {
     let message = v1::MetadataRejection::decode(bytes)?;
     Ok(match message.reason.ok_or(DecodeError::UnknownKind { message: "rejection" })? {

@@ -1,7 +1,7 @@
-//! The whole agreed state as bytes: what a snapshot file holds.
+//! Encodes the whole committed state as the contents of a snapshot file.
 //!
-//! Deterministic: equal states have equal bytes. Brokers come before the partitions that name them by position, so that ten
-//! thousand partitions do not repeat their names.
+//! Equal states have equal bytes. Brokers come before the partitions, which refer to them by position. So ten
+//! thousand partitions do not repeat the brokers' names.
 
 mod activity;
 mod groups;
@@ -28,25 +28,25 @@ use crate::node_id::RaftId;
 use crate::placement::Load;
 use crate::state::{Broker, Brokers, ChangeTimes, Groups, Node, Nodes, Partition, Stream, Streams};
 
-/// The version of snapshots written here, and the newest one understood.
+/// The version of snapshots written here, and the newest one that can be read.
 const VERSION: u32 = 1;
 
-/// A state and where in the log it belongs.
+/// A state and its position in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SnapshotContents {
-    /// The last entry it contains.
+    /// The last entry in the state.
     pub(crate) index: LogIndex,
     /// That entry's term.
     pub(crate) term: u64,
-    /// Who votes, by raft's numbers.
+    /// The raft ids of the voters.
     pub(crate) voters: Vec<u64>,
-    /// Who only listens.
+    /// The raft ids of the learners.
     pub(crate) learners: Vec<u64>,
     /// The state after that entry.
     pub(crate) state: ClusterState,
 }
 
-/// The snapshot as bytes, without a checksum.
+/// Encodes a snapshot, without a checksum.
 pub(crate) fn encode_snapshot(
     index: LogIndex,
     term: u64,
@@ -90,7 +90,7 @@ pub(crate) fn encode_snapshot(
     message.encode_to_vec()
 }
 
-/// The snapshot these bytes hold.
+/// Decodes a snapshot.
 pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotContents, DecodeError> {
     let message = v1::MetadataSnapshot::decode(bytes)?;
     check_version("MetadataSnapshot", message.version, VERSION)?;
@@ -302,7 +302,7 @@ fn decode_joined(
     Ok((broker_at(wire.broker, brokers)?, PartitionEpoch::new(wire.version)))
 }
 
-/// Equal lists of brokers are kept once.
+/// Reuses the list `known` if it is equal.
 fn shared(brokers: Vec<BrokerId>, known: Option<&Arc<[BrokerId]>>) -> Arc<[BrokerId]> {
     match known {
         Some(known) if **known == *brokers => known.clone(),

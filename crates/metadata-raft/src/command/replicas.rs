@@ -1,32 +1,34 @@
-//! What can be decided about who keeps what.
+//! The commands that choose which brokers keep which replicas.
 
 use liftbridge_types::{BrokerId, StreamName};
 
 use crate::command::PartitionName;
 
-/// Other brokers keep a partition. Those that leave do so once all the others are in sync: until then nothing is lost with one that fails.
+/// Chooses which brokers keep a partition. Replicas that leave do so only when all the new ones are in sync, so the
+/// partition stays as safe as before in the meantime.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignReplicas {
     /// The partition.
     pub partition: PartitionName,
-    /// Its replicas from now on, as many as its stream has of each; the first is to lead.
+    /// The new replicas, as many as the stream has for each partition. The first one is the preferred leader.
     pub replicas: Vec<BrokerId>,
 }
 
-/// Each partition of a stream has more replicas than before, or fewer.
+/// Changes the number of replicas of each partition of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetReplicaCount {
     /// The stream.
     pub name: StreamName,
-    /// How many, at most one on every broker.
+    /// The new number, at most one for every broker.
     pub count: u32,
 }
 
-/// Others keep what a broker keeps, as far as there are others, and it gets nothing new. Or it does again.
+/// Moves a broker's replicas to other brokers, as far as there are others, and places no new ones on it. Or allows
+/// the broker to keep replicas again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DrainBroker {
     /// The broker.
     pub id: BrokerId,
-    /// Whether it is to keep nothing.
+    /// True to move its replicas away, false to allow it replicas again.
     pub drained: bool,
 }

@@ -20,7 +20,7 @@ fn options(snapshot_threshold: u64) -> MetadataOptions {
     MetadataOptions { snapshot_threshold, ..MetadataOptions::new("test".to_owned()) }
 }
 
-/// Metadata, with its events.
+/// Opened metadata with its events.
 struct Opened {
     metadata: Metadata,
     recovery: Recovery,
@@ -55,7 +55,7 @@ impl Opened {
 }
 
 #[test]
-fn what_was_agreed_on_is_there_after_a_restart() {
+fn the_agreed_state_is_there_after_a_restart() {
     let volume = MemoryVolume::new();
     let first = Opened::on(&volume, 1000);
     assert!(first.recovery.founded);
@@ -212,6 +212,6 @@ fn ten_thousand_streams_are_restored_quickly() {
     let took = begun.elapsed();
     assert_eq!(second.streams().len(), 10_000);
     println!("10,000 streams restored in {took:?}");
-    // An optimised build takes milliseconds; this bound only catches work that grows with the square.
+    // An optimised build takes milliseconds. This limit only catches work that grows with the square.
     assert!(took.as_secs() < 5, "{took:?}");
 }

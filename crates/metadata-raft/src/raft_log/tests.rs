@@ -100,7 +100,7 @@ fn compaction_keeps_what_is_needed_and_the_hard_state() {
 }
 
 #[test]
-fn more_than_a_batch_holds_becomes_several() {
+fn more_entries_than_a_batch_holds_become_several_batches() {
     let volume = MemoryVolume::new();
     let (mut log, _) = open(&volume);
     let many: Vec<Entry> = (2..40)

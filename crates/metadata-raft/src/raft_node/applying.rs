@@ -1,4 +1,4 @@
-//! What raft has agreed on, applied: commands, changes of membership, whole states sent by others.
+//! Applies committed entries: commands, changes of membership, and snapshots from other servers.
 
 use raft::Ready;
 use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType};
@@ -31,9 +31,10 @@ impl RaftNode {
 
     fn apply_command(&mut self, entry: &Entry) -> Result<(), NodeFailure> {
         let index = LogIndex::new(entry.index);
-        // A new leader's first entry is empty; a command never is.
+        // A new leader's first entry is empty. A command never is.
         if entry.data.is_empty() {
-            // Whoever waits until a server has carried out everything would wait for the next command.
+            // Some callers wait until a server has carried out everything. Without this event they would wait for the
+            // next command.
             (self.ports.deliver)(Applied { index, events: Vec::new() });
             return Ok(());
         }
@@ -54,7 +55,7 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Changes raft's quorum and the table of servers at the same index.
+    /// Changes raft's quorum and the table of members at the same index.
     fn apply_membership_change(&mut self, entry: &Entry) -> Result<(), NodeFailure> {
         let index = LogIndex::new(entry.index);
         let change = decode_membership_change(&entry.context).map_err(|source| NodeFailure::Entry { index, source })?;
@@ -71,11 +72,11 @@ impl RaftNode {
         });
         self.note_entry(index, entry.term);
         if was_alone && self.controls {
-            // Nobody had to give a sign of life before.
+            // With a single server no broker had to send heartbeats, so all sessions start now.
             self.controller.begin(self.now, &self.state.read(), None);
         }
         if is_new {
-            // Whoever is new needs a state that it occurs in.
+            // A new server needs a snapshot that lists it as a member.
             self.raw.mut_store().offer(index, entry.term, &self.state.read());
             if self.raw.raft.state == raft::StateRole::Leader {
                 self.contacts.insert(id.get(), self.now);
@@ -87,7 +88,8 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Takes in the whole state that another server sent; `false` when there is too little of something to store it now.
+    /// Installs a snapshot from another server. Returns `false` if space or file descriptors are missing, so that it
+    /// must be tried again.
     pub(super) fn take_in(&mut self, ready: &Ready) -> Result<bool, NodeFailure> {
         let snapshot = ready.snapshot();
         let contents = decode_snapshot(&snapshot.data).map_err(NodeFailure::Snapshot)?;
@@ -99,7 +101,7 @@ impl RaftNode {
                 return if self.shortage.is_some() { Ok(false) } else { Err(NodeFailure::TakeIn(error)) };
             }
         }
-        tracing::info!(index = %contents.index, "metadata was sent whole by another server");
+        tracing::info!(index = %contents.index, "received a metadata snapshot from another server");
         self.digests.begin(contents.index, contents.state.digest);
         self.state.change(contents.index, |state| *state = contents.state);
         (self.applied, self.applied_term) = (contents.index, contents.term);
@@ -110,8 +112,8 @@ impl RaftNode {
         Ok(true)
     }
 
-    /// Whoever proposed this entry. Those that waited for another one in its place hear that it is unknown what became of
-    /// theirs.
+    /// Returns the reply for the proposer of this entry. Proposers of other entries that were replaced by it learn
+    /// that the outcome is unknown.
     fn waiting_for(&mut self, entry: &Entry) -> Option<ProposalReply> {
         self.drop_waiting_before(entry.index);
         let first = self.waiting.pop_front_if(|first| first.index == entry.index)?;
@@ -140,7 +142,7 @@ impl RaftNode {
         }
     }
 
-    /// The state is that after the entry at `index`: it is to be written down.
+    /// Encodes a snapshot to be written later. The present state must be the one after the entry at `index`.
     pub(super) fn prepare_snapshot(&mut self, index: LogIndex, term: u64) {
         let body = self.raw.store().encode_snapshot(index, term, &self.state.read());
         let membership = self.raw.store().membership().clone();

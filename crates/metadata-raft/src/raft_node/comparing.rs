@@ -1,9 +1,10 @@
-//! Whether this server and the controller know the same as agreed on. Owns how a difference is noticed; never what mends it:
-//! whoever notices one takes no part any more and says so.
+//! Checks that this server and the controller have the same committed entries. A server that finds a difference stops
+//! taking part and reports it.
 //!
-//! Raft's promise, that a leader has everything that was agreed on, is broken where most servers were set back, as by a
-//! directory `raft` that was restored from a backup. Raft itself does not notice: whoever knows more answers with what it
-//! knows as agreed on, the leader takes that for what both have, and this server is sent nothing any more.
+//! Raft promises that a leader has every committed entry. The promise is broken if most servers were set back, for
+//! example by directories `raft` that were restored from a backup. Raft does not notice this. A server with more
+//! committed entries answers with its own commit index, the leader believes that both have these entries, and the
+//! server gets nothing more.
 
 use liftbridge_types::BrokerId;
 use raft::eraftpb::{Message, MessageType};
@@ -13,20 +14,20 @@ use crate::digest::{Differs, Stamp};
 use crate::log_index::LogIndex;
 
 impl RaftNode {
-    /// What this server came to, if it knows a digest of it.
+    /// The last applied index and its digest, if this server knows the digest.
     pub(super) fn stamp(&self) -> Option<Stamp> {
         let digest = self.state.read().digest?;
         Some(Stamp { index: self.applied, digest })
     }
 
-    /// Compares what the leader says is in its log, and what it came to, with what is here.
+    /// Compares the entries and the digest in a leader's message with those of this server.
     pub(super) fn check_agreement(
         &mut self,
         from: &BrokerId,
         message: &Message,
         stamp: Option<Stamp>,
     ) -> Result<(), NodeFailure> {
-        // What was said by a leader of the past need not be so any more.
+        // The entries of a former leader may have been replaced since.
         if message.term < self.raw.raft.term {
             return Ok(());
         }
@@ -39,13 +40,13 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Compares what a leader said of entries that were not applied here then.
+    /// Compares the digest that a leader sent for an entry that was not applied here at that time.
     pub(super) fn check_what_was_awaited(&mut self) -> Result<(), NodeFailure> {
         self.digests.reach(self.applied).map_err(diverged)
     }
 
-    /// Whether an entry of this term at this index is another one than what is agreed on there. Of what is in a snapshot only
-    /// the last entry's term is known; no entry before it has a later one.
+    /// Whether this server has a committed entry with another term at this index. For entries within the snapshot
+    /// only the last one's term is known, and no earlier entry has a later term.
     fn contradicts(&self, index: u64, term: u64) -> bool {
         let log = &self.raw.raft.raft_log;
         if index > log.committed {
@@ -60,7 +61,7 @@ impl RaftNode {
     }
 }
 
-/// Which entries a leader says it has: index and term.
+/// The index and term of each entry that the leader claims to have.
 fn entries_of(message: &Message) -> impl Iterator<Item = (u64, u64)> {
     let snapshot = message.get_snapshot().get_metadata();
     let before = match message.get_msg_type() {

@@ -1,4 +1,5 @@
-//! Being the controller: knowing whether this server is, doing what is due, letting servers in, hearing brokers.
+//! The controller role: notices whether this server has it, does the controller's duties, lets servers join and
+//! accepts heartbeats.
 
 use raft::StateRole;
 use raft::eraftpb::{ConfChange, ConfChangeType};
@@ -15,12 +16,12 @@ use crate::proposal::Unavailable;
 use crate::sessions::{Heartbeat, HeartbeatAnswer};
 use crate::standing::{ControllerAddress, Part, Standing};
 
-/// Servers that may wait to be let in.
+/// The most servers that may wait to join.
 const JOINS_WAITING_MAX: usize = 64;
-/// How many entries a server may lack and count as having caught up.
+/// A server has caught up if it lacks at most this many entries.
 const CAUGHT_UP_ENTRIES: u64 = 64;
 
-/// A server that waits to be let in.
+/// A server that waits to join.
 #[derive(Debug)]
 pub(super) struct PendingJoin {
     join: Join,
@@ -28,7 +29,7 @@ pub(super) struct PendingJoin {
 }
 
 impl RaftNode {
-    /// Lets a server in, which takes an agreement, or says why not.
+    /// Lets a server join, which needs a committed change of membership, or answers why it cannot.
     pub(crate) fn join(&mut self, join: Join, reply: CallReply<JoinAnswer>) -> Result<(), NodeFailure> {
         if was_removed(&self.state.read(), &join) {
             reply.answer(JoinAnswer::Removed);
@@ -46,7 +47,7 @@ impl RaftNode {
         self.let_in()
     }
 
-    /// Hears a broker. Only a controller that is sure to be the only one promises anything.
+    /// Accepts a heartbeat. Only a controller that is certain to be the only one renews sessions.
     pub(crate) fn on_heartbeat(&mut self, beat: &Heartbeat) -> HeartbeatAnswer {
         if !self.controls || !self.is_in_contact() {
             return HeartbeatAnswer::NotController;
@@ -54,7 +55,8 @@ impl RaftNode {
         self.controller.on_heartbeat(self.now, beat, &self.state.read())
     }
 
-    /// Hands the leadership to whoever is furthest, if this server leads and there is anybody.
+    /// Transfers the leadership to the voter that has the most entries, if this server leads and has recently heard
+    /// from another voter.
     pub(crate) fn resign(&mut self) {
         if self.raw.raft.state != StateRole::Leader || self.unstored.is_some() {
             return;
@@ -69,7 +71,7 @@ impl RaftNode {
         }
     }
 
-    /// Notices whether this server has become the controller or ceased to be it, and tells its part if that has changed.
+    /// Notices whether this server has become the controller or no longer is. Reports its role if that has changed.
     pub(super) fn follow_leadership(&mut self) {
         let leads = self.raw.raft.state == StateRole::Leader;
         if self.controls && !leads {
@@ -84,7 +86,8 @@ impl RaftNode {
             self.controller.begin(now, &self.state.read(), predecessor.as_ref());
         }
         let leader = self.raw.raft.leader_id;
-        // Who was elected and has had nothing agreed on yet may still trust what the controller before it has answered.
+        // A leader counts as predecessor only once an entry of its term is applied. Until then the controller before
+        // it may still rely on the answers it has given.
         if leader != self.id()
             && self.applied_term == self.raw.raft.term
             && let Some(broker) = self.broker_of(leader)
@@ -94,7 +97,7 @@ impl RaftNode {
         self.tell_standing();
     }
 
-    /// Proposes what is due, unless something that was due before is still on the way.
+    /// Proposes the controller's duties, unless earlier ones are still under way.
     pub(super) fn do_duties(&mut self) -> Result<(), NodeFailure> {
         if !self.controls || self.waiting.iter().any(|waiting| waiting.reply.is_none()) {
             return Ok(());
@@ -116,7 +119,8 @@ impl RaftNode {
         Ok(())
     }
 
-    /// What is due as soon as something was applied: to let servers in, and what a server without peers does by itself.
+    /// Does what is due as soon as entries are applied: lets servers join, and raises the feature level of a server
+    /// without peers.
     pub(super) fn do_what_needs_no_clock(&mut self) -> Result<(), NodeFailure> {
         if !self.controls {
             return Ok(());
@@ -134,7 +138,7 @@ impl RaftNode {
         }
     }
 
-    /// Who is the controller, as far as this server knows.
+    /// The controller, as far as this server knows.
     pub(super) fn controller_address(&self) -> Option<ControllerAddress> {
         let leader = self.raw.raft.leader_id;
         let broker = self.broker_of(leader)?;
@@ -146,7 +150,7 @@ impl RaftNode {
     pub(super) fn tell_standing(&mut self) {
         let membership = self.raw.store().membership();
         let takes_part = membership.voters.contains(&self.id()) || membership.learners.contains(&self.id());
-        // A server that was sent nothing yet takes part: it was let in.
+        // A server that has joined but received nothing yet is a member.
         let part = match (self.controls, takes_part || membership.voters.is_empty()) {
             (true, _) => Part::Controller,
             (false, true) => Part::Member,
@@ -159,7 +163,8 @@ impl RaftNode {
         }
     }
 
-    /// Answers those who wait to be let in, one after the other: the first who has to be added waits until that is agreed on.
+    /// Answers the servers that wait to join, one after the other. If one has to be added, it and the ones after it
+    /// wait until that is committed.
     fn let_in(&mut self) -> Result<(), NodeFailure> {
         while let Some(PendingJoin { join, reply }) = self.joins.pop_front() {
             let decided = admission(&self.state.read(), &join);
@@ -184,12 +189,14 @@ impl RaftNode {
         Admitted { raft_id, cluster_id: state.cluster_id().to_owned(), peers }
     }
 
-    /// Proposes a change of membership, unless one is on the way: it is due again when that one is applied.
+    /// Proposes a change of membership. If another one is under way, this one becomes due again after that one is
+    /// applied.
     fn propose_change(&mut self, change: &MembershipChange) -> Result<(), NodeFailure> {
         if self.raw.raft.has_pending_conf() || self.unstored.is_some() {
             return Ok(());
         }
-        // Raft wants to know that it is one; what it is stands in the context.
+        // Raft only needs to know that this entry changes the membership. The change itself is in the entry's
+        // context.
         let mut marker = ConfChange { node_id: change.id().get(), ..ConfChange::default() };
         marker.set_change_type(ConfChangeType::AddLearnerNode);
         match self.raw.propose_conf_change(encode_membership_change(change), marker) {
@@ -198,7 +205,7 @@ impl RaftNode {
         }
     }
 
-    /// Whether most voters were heard of so recently that nobody else can have been elected.
+    /// Whether most voters were heard from so recently that they cannot have elected another leader.
     fn is_in_contact(&self) -> bool {
         let recent = self.now.saturating_sub(SURE_FOR);
         let voters = &self.raw.store().membership().voters;

@@ -1,4 +1,4 @@
-//! The other servers: ticks, messages in and out, elections without chance, states that are sent whole.
+//! Handles the other servers: ticks, incoming and outgoing messages, election timeouts and snapshots sent to peers.
 
 use std::time::Duration;
 
@@ -10,24 +10,25 @@ use super::{ELECTION_TICKS, NodeFailure, RaftNode, TICK};
 use crate::codec::{decode_message, decode_snapshot, encode_message};
 use crate::node_id::RaftId;
 
-/// Ticks that are made up for after a pause. Whoever was not running for long has no right to hurry afterwards.
+/// The most ticks made up for after a pause. A server that did not run for a while must not start an election at
+/// once.
 const TICKS_AT_ONCE_MAX: u32 = 2;
-/// How long a state may be on its way to a server before it is sent again.
+/// How long a snapshot may be under way to a server before it is sent again.
 const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(10);
 
 impl RaftNode {
-    /// Whether time means anything here: whether there is anybody else.
+    /// Whether the node needs ticks, which is so if there are other members.
     pub(crate) fn needs_ticks(&self) -> bool {
         let membership = self.raw.store().membership();
         membership.voters != [self.id()] || !membership.learners.is_empty()
     }
 
-    /// When the next tick is due; `None` when there are none.
+    /// When the next tick is due. `None` if the node needs no ticks.
     pub(crate) fn next_tick(&self) -> Option<Duration> {
         self.needs_ticks().then(|| self.ticked.saturating_add(TICK))
     }
 
-    /// It is now this late: ticks that are due come, and the controller does what is due.
+    /// Sets the current time. Runs the ticks that are due, and the controller's duties.
     pub(crate) fn advance_to(&mut self, now: Duration) -> Result<(), NodeFailure> {
         self.now = self.now.max(now);
         if !self.needs_ticks() {
@@ -42,7 +43,7 @@ impl RaftNode {
                 break;
             }
             ticks += 1;
-            // While something waits for room raft must not be told anything.
+            // While entries wait for room on the medium, raft must get no input.
             if self.unstored.is_none() {
                 self.raw.tick();
                 self.set_election_timeout();
@@ -55,7 +56,8 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Takes in a message that the server of `from` has sent. What makes no sense is dropped, as the network may do, too.
+    /// Accepts a message from the server of broker `from`. Invalid messages are dropped, as the network may drop
+    /// them, too.
     pub(crate) fn receive(&mut self, from: &BrokerId, bytes: &[u8]) -> Result<(), NodeFailure> {
         if self.unstored.is_some() {
             return Ok(());
@@ -78,7 +80,7 @@ impl RaftNode {
         self.check_memory(&message)?;
         self.check_agreement(from, &message, stamp)?;
         match self.raw.step(message) {
-            // Whom it is from has left, or is not known yet.
+            // The sender has left the raft group, or is not known yet.
             Err(raft::Error::StepPeerNotFound) => {}
             Err(raft::Error::StepLocalMsg) => tracing::warn!(%from, "a raft message was dropped"),
             other => other?,
@@ -87,8 +89,9 @@ impl RaftNode {
         Ok(())
     }
 
-    /// A leader says only what this server has confirmed to it is committed here. If that is not in the log any more, the log
-    /// has lost its end, and what else this server promised is not known either.
+    /// Checks that this server still has all entries that it has confirmed. A leader's heartbeat names a commit index
+    /// only up to what this server has confirmed to it. If the log ends before that, it has lost its end, and other
+    /// promises of this server may be lost, too.
     fn check_memory(&self, message: &Message) -> Result<(), NodeFailure> {
         let last = self.raw.raft.raft_log.last_index();
         let is_of_leader = message.get_msg_type() == MessageType::MsgHeartbeat && message.term >= self.raw.raft.term;
@@ -98,7 +101,7 @@ impl RaftNode {
         }
     }
 
-    /// Hands messages to the port, each to the broker that has the number it is for.
+    /// Passes each message to the port, with the broker that has the target's raft id.
     pub(super) fn send(&mut self, messages: Vec<Message>) {
         for message in messages {
             let to = message.to;
@@ -112,7 +115,7 @@ impl RaftNode {
         }
     }
 
-    /// Gives raft the election timeout that follows from the seed, this server and the term, in place of what it drew.
+    /// Replaces raft's random election timeout by one computed from the seed, this server and the term.
     pub(super) fn set_election_timeout(&mut self) {
         let raft = &mut self.raw.raft;
         let drawn = mixed(self.options.seed ^ mixed(raft.id ^ mixed(raft.term)));
@@ -120,7 +123,7 @@ impl RaftNode {
         raft.set_randomized_election_timeout(ELECTION_TICKS + spread);
     }
 
-    /// Keeps the present state for somebody who needs a newer one than the newest on the medium.
+    /// Keeps a snapshot of the present state for a server that needs a newer one than the newest on the medium.
     pub(super) fn offer_newer_snapshot(&mut self) {
         if self.raw.mut_store().take_newer_wanted() && self.applied_term > 0 {
             let (index, term) = (self.applied, self.applied_term);
@@ -128,24 +131,25 @@ impl RaftNode {
         }
     }
 
-    /// The broker that has this number.
+    /// The broker with this raft id.
     pub(super) fn broker_of(&self, id: u64) -> Option<BrokerId> {
         let state = self.state.read();
         let known = RaftId::new(id).and_then(|id| state.nodes().get(id)).map(|node| node.broker.clone());
         known.or_else(|| self.introduced.get(&id).cloned())
     }
 
-    /// Whether a number is that of the broker that speaks under it.
+    /// Whether the raft id belongs to the broker that sent a message under it.
     fn is_of(&self, from: &BrokerId, id: u64) -> bool {
         let state = self.state.read();
         match RaftId::new(id).and_then(|id| state.nodes().get(id)) {
             Some(node) => node.broker == *from,
-            // The founder is not in the table before it has registered, and a new server has no table.
+            // The founder is not in the table before it has registered, and a new server has no table yet.
             None => RaftId::new(id).is_some_and(|id| id > state.nodes().last_id()) || state.nodes().iter().len() == 0,
         }
     }
 
-    /// Whether a message with a state carries one that can be taken in; raft asks no more.
+    /// Whether a snapshot in a message can be decoded and fits this cluster. Raft does not check that. True for
+    /// messages without a snapshot.
     fn can_take_in(&self, from: &BrokerId, message: &Message) -> bool {
         if message.get_msg_type() != MessageType::MsgSnapshot {
             return true;
@@ -165,8 +169,8 @@ impl RaftNode {
         }
     }
 
-    /// Who has committed what its state was sent for has it, though the word of that got lost. Raft itself would wait for that
-    /// word, and send nothing meanwhile.
+    /// Ends the wait for a snapshot if the server reports a commit index that includes it. The confirmation itself
+    /// was lost. Raft would wait for it and send the server nothing in the meantime.
     fn maybe_finish_snapshot(&mut self, message: &Message) {
         let is_awaited = self.raw.raft.prs().get(message.from).is_some_and(|progress| {
             progress.state == ProgressState::Snapshot && message.commit >= progress.pending_snapshot
@@ -179,7 +183,7 @@ impl RaftNode {
         }
     }
 
-    /// A state that got lost on its way would be waited for for ever.
+    /// Sends snapshots again that were under way for too long. Raft would wait forever for a lost one.
     fn send_snapshots_again(&mut self) {
         if self.raw.raft.state != StateRole::Leader {
             self.snapshots_under_way.clear();
@@ -197,7 +201,7 @@ impl RaftNode {
     }
 }
 
-/// A number that follows from another one and has nothing in common with it (the finaliser of SplitMix64).
+/// Turns a number into a seemingly unrelated one (the finaliser of SplitMix64).
 pub(super) fn mixed(number: u64) -> u64 {
     let mut mixed = number.wrapping_add(0x9E37_79B9_7F4A_7C15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);

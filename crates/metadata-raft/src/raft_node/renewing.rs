@@ -1,4 +1,4 @@
-//! Writing down what was agreed on anew, where the files that say it are damaged. Owns when that is safe; never how damage is found.
+//! Rewrites damaged metadata files from memory as soon as that is safe. Module `scrub` finds the damage.
 
 use liftbridge_commitlog::KeyFileError;
 use liftbridge_types::Offset;
@@ -9,23 +9,23 @@ use crate::log_index::LogIndex;
 use crate::raft_storage::InstallSnapshotError;
 
 impl RaftNode {
-    /// Has a snapshot written as soon as it can be, and a log without the entries in it where the log is damaged, too.
+    /// Asks for a new snapshot. If the log is damaged, too, it is emptied, because the snapshot replaces its entries.
     pub(crate) fn renew(&mut self, log_is_damaged: bool) {
         self.renewal = Some(log_is_damaged || self.renewal == Some(true));
     }
 
-    /// Has everything stored take the current master key. Returns how many files did not.
+    /// Encrypts all stored data keys with the current master key. Returns how many files had used another one.
     pub(crate) fn rewrap_keys(&mut self) -> Result<usize, KeyFileError> {
         self.raw.mut_store().rewrap_keys()
     }
 
-    /// The first record of the log that a start would need.
+    /// The first log record that a start would need.
     pub(crate) fn log_needed_from(&self) -> Offset {
         self.raw.store().log_needed_from()
     }
 
-    /// Does that if everything in the log is applied, and was carried out as far as that takes anything. True when it is done. For want
-    /// of room it is not tried again before the damage is found again.
+    /// Rewrites the damaged files if every entry in the log is applied and all events were carried out. Returns true
+    /// when it is done. If there is no room, it is tried again only after the damage is found again.
     pub(crate) fn maybe_renew(&mut self, carried_out: LogIndex) -> Result<bool, NodeFailure> {
         let is_settled = self.unstored.is_none()
             && self.raw.store().last_stored() == self.applied

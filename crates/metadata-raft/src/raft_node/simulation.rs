@@ -1,8 +1,10 @@
-//! Several raft nodes in one thread, on virtual time, over storage that loses what was not synced and a network that loses,
-//! delays, doubles and reorders. Owns the faults and what is checked after each step; never what is tried.
+//! Runs several raft nodes in one thread, on virtual time. The storage loses everything that was not synced. The
+//! network loses, delays, duplicates and reorders messages.
 //!
-//! Checked: what was applied at an index is the same on every server and in every life; there is one controller in a term; what
-//! was answered as agreed on stays agreed on.
+//! Each step checks that:
+//! - the entry applied at an index is the same on every server and after every restart,
+//! - each term has only one controller,
+//! - entries that were answered as committed stay committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,10 +36,10 @@ use crate::test_commands::{broker, directory, life, start};
 
 /// How far time moves in one step.
 const STEP: Duration = Duration::from_millis(10);
-/// How often a broker gives a sign of life.
+/// The time between a broker's heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(300);
 
-/// Chance, from a seed.
+/// Random numbers from a seed.
 #[derive(Debug)]
 pub(crate) struct Chance(u64);
 
@@ -52,10 +54,10 @@ impl Chance {
     }
 }
 
-/// A message and whom it is for.
+/// The receiver of a message, and the message.
 type Outgoing = (BrokerId, Vec<u8>);
 
-/// One server: its disk stays, its process comes and goes.
+/// One server. Its disk stays, and its process starts and ends.
 pub(crate) struct Server {
     pub(crate) number: u64,
     pub(crate) volume: FaultyVolume,
@@ -64,11 +66,11 @@ pub(crate) struct Server {
     applied: Arc<Mutex<Vec<Applied>>>,
     outgoing: Arc<Mutex<Vec<Outgoing>>>,
     next_heartbeat: Duration,
-    /// Whether this life has registered.
+    /// Whether the broker has registered since the last start.
     registered: bool,
-    /// What was carried out in this life.
+    /// The last entry carried out since the last start.
     carried_out: crate::LogIndex,
-    /// Whether it is still to ask to be let in.
+    /// Whether the server has not joined yet.
     joining: bool,
 }
 
@@ -79,43 +81,43 @@ struct Flight {
     bytes: Vec<u8>,
 }
 
-/// How bad the network is.
+/// The faults of the network.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Weather {
-    /// One message in so many is lost; 0 = none.
+    /// One message in this many is lost. 0 = none.
     pub(crate) lost_one_in: u64,
-    /// One message in so many comes twice; 0 = none.
+    /// One message in this many arrives twice. 0 = none.
     pub(crate) doubled_one_in: u64,
-    /// The longest a message is under way, in steps.
+    /// The longest time a message is under way, in steps.
     pub(crate) delay_max: u64,
 }
 
-/// Everything.
+/// The simulated cluster.
 pub(crate) struct World {
     pub(crate) chance: Chance,
     pub(crate) now: Duration,
     pub(crate) servers: BTreeMap<u64, Server>,
     pub(crate) weather: Weather,
-    /// Who cannot reach whom.
+    /// The pairs of sender and receiver whose messages do not arrive.
     pub(crate) cut: BTreeSet<(u64, u64)>,
     pub(crate) snapshot_threshold: u64,
     pub(crate) voters_max: usize,
-    /// The server that was given another past than the others, which is not checked, and what it failed with.
+    /// The server that was given other metadata than the rest. It is not checked. `failure` is its error.
     pub(crate) doubted: Option<u64>,
     pub(crate) failure: Option<String>,
     flights: Vec<Flight>,
-    /// What was applied at each index, as text.
+    /// The events applied at each index, as text.
     agreed: BTreeMap<u64, String>,
-    /// Who controlled in each term.
+    /// The controller of each term.
     controllers: BTreeMap<u64, u64>,
-    /// Where and with what each answered proposal was agreed on.
+    /// The outcomes of all answered proposals.
     answered: Arc<Mutex<Vec<ProposalOutcome>>>,
-    /// A line for everything that happened, for comparing runs.
+    /// One line for each event, to compare runs.
     pub(crate) trace: Vec<String>,
 }
 
 impl World {
-    /// Nobody yet.
+    /// A cluster without servers.
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             chance: Chance(mixed(seed)),
@@ -135,7 +137,7 @@ impl World {
         }
     }
 
-    /// A founder and servers that joined it, all of them voting where there is room.
+    /// A founder and servers that have joined it. All vote if `voters_max` allows it.
     pub(crate) fn of(seed: u64, servers: u64) -> Self {
         let mut world = Self::new(seed);
         world.populate(servers);
@@ -146,9 +148,9 @@ impl World {
         self.found();
         for number in 2..=servers {
             self.begin_joining(number);
-            self.run_until("everybody has joined", |world| world.is_member(number));
+            self.run_until("all servers have joined", |world| world.is_member(number));
         }
-        self.run_until("everybody serves", |world| world.is_settled(servers));
+        self.run_until("all servers serve", |world| world.is_settled(servers));
     }
 
     pub(crate) fn found(&mut self) {
@@ -156,7 +158,7 @@ impl World {
         self.start(1);
     }
 
-    /// An empty server begins to ask to be let in.
+    /// Adds an empty server that asks to join.
     pub(crate) fn begin_joining(&mut self, number: u64) {
         self.add_server(number, true);
     }
@@ -190,7 +192,7 @@ impl World {
         }
     }
 
-    /// Starts a server's process; its metadata has to open.
+    /// Starts a server's process. Its metadata must open.
     pub(crate) fn start(&mut self, number: u64) {
         let options = self.options(number);
         let server = self.servers.get_mut(&number).unwrap();
@@ -211,7 +213,7 @@ impl World {
         self.trace.push(format!("{:?} start {number}", self.now));
     }
 
-    /// Ends a server's process; what it had not synced may be lost.
+    /// Ends a server's process. Everything it has not synced may be lost.
     pub(crate) fn crash(&mut self, number: u64) {
         let server = self.servers.get_mut(&number).unwrap();
         server.node = None;
@@ -219,13 +221,13 @@ impl World {
         self.trace.push(format!("{:?} crash {number}", self.now));
     }
 
-    /// What was agreed on is not any more: most servers were set back.
+    /// Forgets what was committed, because most servers were set back.
     pub(crate) fn forget(&mut self) {
         self.agreed.clear();
         self.controllers.clear();
     }
 
-    /// Lets nothing through between two groups.
+    /// Cuts the network between these servers and all others.
     pub(crate) fn part(&mut self, some: &[u64]) {
         let all: Vec<u64> = self.servers.keys().copied().collect();
         for from in &all {
@@ -237,7 +239,7 @@ impl World {
         }
     }
 
-    /// The server that acts as the controller, if there is exactly one that is in touch.
+    /// The server that acts as the controller. If there are several, the one with the highest term.
     pub(crate) fn controller(&self) -> Option<u64> {
         let controls = |server: &&Server| server.node.as_ref().is_some_and(|node| node.controls);
         let furthest = self
@@ -256,13 +258,13 @@ impl World {
         self.servers.get(&number).unwrap().state.read().clone()
     }
 
-    /// Whether the controller knows this server.
+    /// Whether the controller lists this server as a member.
     pub(crate) fn is_member(&self, number: u64) -> bool {
         let controller = self.controller().map(|controller| self.state_of(controller));
         controller.is_some_and(|state| state.nodes.of_broker(&broker(&number.to_string())).is_some())
     }
 
-    /// Whether so many brokers serve and vote, as the controller sees it.
+    /// Whether this many brokers serve and vote, according to the controller.
     pub(crate) fn is_settled(&self, servers: u64) -> bool {
         let Some(state) = self.controller().map(|controller| self.state_of(controller)) else { return false };
         let serving = state.brokers.iter().filter(|(_, broker)| !broker.fenced).count() as u64;
@@ -271,7 +273,7 @@ impl World {
         serving == servers && voting == servers.min(voters_max)
     }
 
-    /// Proposes where the controller is, if there is one; what becomes of it is checked later.
+    /// Proposes a command at the controller, if there is one. The outcome is checked later.
     pub(crate) fn propose(&mut self, command: Command) -> bool {
         let Some(controller) = self.controller() else { return false };
         let answered = self.answered.clone();
@@ -282,12 +284,12 @@ impl World {
         true
     }
 
-    /// How many proposals were answered as agreed on.
+    /// How many proposals were answered as committed.
     pub(crate) fn agreed_count(&self) -> usize {
         self.answered.lock().iter().filter(|outcome| outcome.is_ok()).count()
     }
 
-    /// Goes on until something is so; it has to become so within ten minutes of virtual time.
+    /// Runs until the condition holds. It must do so within ten minutes of virtual time.
     #[track_caller]
     pub(crate) fn run_until(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) {
         let end = self.now + Duration::from_secs(600);
@@ -297,7 +299,7 @@ impl World {
         }
     }
 
-    /// How everybody stands, for whoever reads that something went wrong.
+    /// The state of all servers, for the message of a failed check.
     fn shown(&self) -> String {
         let server = |server: &Server| {
             let node = server.node.as_ref().map(|node| {
@@ -350,7 +352,7 @@ impl World {
         }
     }
 
-    /// Servers that are still to be let in ask the controller.
+    /// Servers that have not joined yet ask the controller.
     fn join(&mut self) {
         let asking: Vec<u64> =
             self.servers.values().filter(|server| server.joining).map(|server| server.number).collect();
@@ -368,7 +370,7 @@ impl World {
         }
     }
 
-    /// Asks to be let in; `None` while there is no answer.
+    /// Asks to join the cluster. `None` while there is no answer.
     pub(crate) fn ask_to_join(
         &mut self,
         controller: u64,
@@ -408,7 +410,7 @@ impl World {
         }
     }
 
-    /// A broker registers once in each life, and says that it is there.
+    /// Registers the broker once after each start, and sends a heartbeat otherwise.
     fn give_sign_of_life(&mut self, number: u64) {
         let Some(controller) = self.controller().filter(|controller| !self.is_cut(number, *controller)) else { return };
         let server = self.servers.get_mut(&number).unwrap();
@@ -425,7 +427,7 @@ impl World {
         let beat = Heartbeat { life: life(&number.to_string(), incarnation.get()), applied };
         let answer = self.servers.get_mut(&controller).unwrap().node.as_mut().unwrap().on_heartbeat(&beat);
         if answer == HeartbeatAnswer::Superseded {
-            // A registration that got lost.
+            // The registration was lost.
             self.servers.get_mut(&number).unwrap().registered = false;
         }
     }
@@ -470,7 +472,7 @@ impl World {
         }
     }
 
-    /// What holds once everything is mended: all have the same state, and everything answered is in it.
+    /// Checks, after all faults are repaired, that all servers have one state with every answered command.
     pub(crate) fn check_settled(&self) {
         let controller = self.controller().expect("there is a controller");
         let expected = self.state_of(controller);
@@ -483,12 +485,11 @@ impl World {
             }
         }
         for index in self.answered.lock().iter().flatten() {
-            assert!(self.agreed.contains_key(&index.get()), "what was agreed on at {index} is known to somebody");
+            assert!(self.agreed.contains_key(&index.get()), "a server knows the command agreed on at {index}");
         }
     }
 }
 
-/// The registration of a server under the number it was given.
 fn registration(number: u64, raft_id: RaftId) -> Command {
     let Command::RegisterBroker(mut command) = start(number) else { unreachable!("that is what it makes") };
     if let Some(member) = &mut command.member {

@@ -29,7 +29,7 @@ fn servers_join_catch_up_and_vote() {
 }
 
 #[test]
-fn only_so_many_vote_and_a_listener_votes_when_a_voter_is_removed() {
+fn the_number_of_voters_is_bounded_and_a_listener_votes_when_a_voter_is_removed() {
     let mut world = World::new(2);
     world.voters_max = 3;
     world.found();
@@ -37,7 +37,7 @@ fn only_so_many_vote_and_a_listener_votes_when_a_voter_is_removed() {
         world.begin_joining(number);
         world.run_until("it has joined", |world| world.is_member(number));
     }
-    world.run_until("everybody serves", |world| world.is_settled(5));
+    world.run_until("all servers serve", |world| world.is_settled(5));
     let voters = |world: &World| {
         let state = world.state_of(world.controller().unwrap());
         state.nodes.iter().filter(|(_, node)| node.voter).map(|(id, _)| id.get()).collect::<Vec<_>>()
@@ -89,7 +89,7 @@ fn a_silent_broker_is_fenced_within_the_session_timeout_and_unfenced_when_it_is_
     assert!(world.now - since <= Duration::from_millis(2300), "{:?}", world.now - since);
     world.cut.clear();
     world.run_until("it is back", |world| world.is_settled(3));
-    assert_eq!(world.controller(), Some(controller), "who comes back does not disturb the controller");
+    assert_eq!(world.controller(), Some(controller), "a server that comes back does not disturb the controller");
 }
 
 #[test]
@@ -113,16 +113,17 @@ fn a_controller_without_a_majority_promises_nothing_and_agrees_on_nothing() {
     world.check_settled();
 }
 
-/// Three servers, of which one is down that lacks more than the others' logs still have: the world, the controller and it.
+/// Three servers, of which one is down. It lacks more entries than the logs of the others still have. Returns the
+/// world, the controller and the server that is down.
 fn lagging(seed: u64) -> (World, u64, u64) {
     let mut world = World::of(seed, 3);
     world.snapshot_threshold = 8;
     for number in 1..=3 {
-        // Everybody takes snapshots this often from now on.
+        // All servers take snapshots this often from now on.
         world.crash(number);
         world.start(number);
     }
-    world.run_until("everybody is back", |world| world.is_settled(3));
+    world.run_until("all servers are back", |world| world.is_settled(3));
     let controller = world.controller().unwrap();
     let other = (1..=3).find(|number| *number != controller).unwrap();
     world.crash(other);
@@ -145,7 +146,7 @@ fn a_server_that_lags_behind_the_log_is_sent_the_whole_state() {
     world.run_for(seconds(2));
     assert!(was_sent(&world, other), "{:?}", world.trace);
     assert_eq!(world.state_of(other), world.state_of(world.controller().unwrap()));
-    // What it was sent is there after a crash, too.
+    // The snapshot it received is there after a crash, too.
     world.crash(other);
     world.start(other);
     world.run_until("it is back", |world| world.is_settled(3));
@@ -186,7 +187,7 @@ fn a_server_whose_log_lacks_what_it_confirmed_says_so_and_takes_no_part_any_more
     assert!(told.contains("liftbridge-admin cluster remove"), "{told}");
 }
 
-/// The directory `raft` of a server that does not run.
+/// Copies the directory `raft` of a server that does not run.
 fn backup_of(world: &World, number: u64) -> FaultyVolume {
     let (from, to) = (&world.servers[&number].volume, FaultyVolume::new(number));
     for directory in [LOG_DIRECTORY, SNAPSHOT_DIRECTORY] {
@@ -204,7 +205,8 @@ fn backup_of(world: &World, number: u64) -> FaultyVolume {
     to
 }
 
-/// One of three was down, one is given an older directory `raft`: they are a majority, and the third one knows more.
+/// One of three servers was down, and one gets an older directory `raft`. These two are a majority, but the third one
+/// has more committed entries.
 #[track_caller]
 fn check_set_back(snapshot_threshold: u64, streams: usize, has_digests: bool) {
     let mut world = World::new(11);
@@ -241,7 +243,9 @@ fn check_set_back(snapshot_threshold: u64, streams: usize, has_digests: bool) {
     }
     world.run_until("it says so", |world| world.failure.is_some());
     let told = world.failure.clone().unwrap();
-    for part in ["at entry ", "something else", "the controller `", "Keep a copy", "liftbridge-admin cluster remove"] {
+    for part in
+        ["at entry ", "different committed", "the controller `", "Keep a copy", "liftbridge-admin cluster remove"]
+    {
         assert!(told.contains(part), "{told}");
     }
     world.propose(new_stream(streams));
@@ -249,10 +253,10 @@ fn check_set_back(snapshot_threshold: u64, streams: usize, has_digests: bool) {
 }
 
 #[test]
-fn who_knows_more_than_a_majority_that_was_set_back_says_so_and_takes_no_part_any_more() {
+fn a_server_that_knows_more_than_a_majority_that_was_set_back_says_so_and_takes_no_part() {
     for has_digests in [true, false] {
         check_set_back(1000, 3, has_digests);
-        // What it knows more is in its snapshot.
+        // The additional entries of the third server are in its snapshot.
         check_set_back(8, 40, has_digests);
     }
 }
@@ -272,7 +276,7 @@ fn a_server_with_the_log_of_another_history_is_told() {
     world.doubted = Some(3);
     world.start(3);
     world.run_until("it is told", |world| world.failure.is_some());
-    assert!(world.failure.as_ref().unwrap().contains("something else"), "{:?}", world.failure);
+    assert!(world.failure.as_ref().unwrap().contains("different committed metadata"), "{:?}", world.failure);
 }
 
 #[test]
@@ -303,7 +307,7 @@ fn a_lost_disk_under_the_same_id_is_refused_until_the_old_one_is_removed() {
     let _ = ask(&mut world);
     world.run_until("it is let in", |world| world.is_member(3));
     let Some(JoinAnswer::Admitted(admitted)) = ask(&mut world) else { panic!("it is a member now") };
-    assert_eq!(admitted.raft_id, raft_id(4), "under a number that nobody had");
+    assert_eq!(admitted.raft_id, raft_id(4), "under a number that no server had");
     assert_eq!(admitted.peers.len(), 2);
 }
 
@@ -317,7 +321,7 @@ fn a_controller_that_takes_its_leave_hands_over_at_once() {
     assert!(world.now - since <= Duration::from_millis(300), "{:?}", world.now - since);
 }
 
-/// Ten minutes of everything at once.
+/// Ten minutes in which all kinds of faults happen together.
 fn storm(seed: u64) -> World {
     let mut world = World::of(seed, 3);
     world.snapshot_threshold = 10;
@@ -360,13 +364,13 @@ fn storm(seed: u64) -> World {
         }
     }
     let servers = world.servers.len() as u64;
-    world.run_until("everybody is back", |world| world.is_settled(servers));
+    world.run_until("all servers are back", |world| world.is_settled(servers));
     world.run_for(seconds(2));
     world
 }
 
 #[test]
-fn whatever_the_weather_what_was_agreed_on_stays() {
+fn agreed_commands_stay_when_all_kinds_of_faults_happen_together() {
     for seed in 100..108 {
         let world = storm(seed);
         world.check_settled();

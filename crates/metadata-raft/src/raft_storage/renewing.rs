@@ -1,4 +1,4 @@
-//! What it takes to find damage in raft's files and to write them anew. Owns what a renewed log and snapshot hold; never when.
+//! Rewrites damaged files of raft's storage, and gives access to the files to check them.
 
 use liftbridge_commitlog::{KeyFileError, Volume};
 use liftbridge_types::Offset;
@@ -9,8 +9,8 @@ use crate::log_index::LogIndex;
 use crate::scrub::StoredFiles;
 
 impl RaftStorage {
-    /// Writes a snapshot that contains every entry there is, and makes whole what else is damaged. Where that is the log, it holds no
-    /// entries from then on: those before the damage are of no use without it.
+    /// Writes a snapshot that contains every entry. If the log is damaged, also repairs its key files and empties it,
+    /// because the entries before the damage are useless without the damaged ones.
     pub(crate) fn renew(
         &mut self,
         index: LogIndex,
@@ -27,22 +27,23 @@ impl RaftStorage {
         Ok(())
     }
 
-    /// Has log and snapshots take the current master key, so that older ones can go. Returns how many files did not.
+    /// Encrypts log and snapshots with the current master key, so that older ones can be removed. Returns how many
+    /// files had used another one.
     pub(crate) fn rewrap_keys(&mut self) -> Result<usize, KeyFileError> {
         Ok(self.log.rewrap_keys()? + self.snapshots.encrypt_anew()?)
     }
 
-    /// The index of the last entry there is.
+    /// The index of the last stored entry.
     pub(crate) fn last_stored(&self) -> LogIndex {
         LogIndex::new(self.last())
     }
 
-    /// The first record of the log that a start would need.
+    /// The first log record that a start would need.
     pub(crate) fn log_needed_from(&self) -> Offset {
         self.log.needed_from()
     }
 
-    /// The files, for others to read.
+    /// The files, so that other threads can read them.
     pub(crate) fn files(&self, volume: &dyn Volume) -> StoredFiles {
         let snapshots = volume.directory(SNAPSHOT_DIRECTORY);
         StoredFiles::new(self.log.view(), snapshots, self.joined.clone(), self.log.needed_from())

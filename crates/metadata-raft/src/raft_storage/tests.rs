@@ -52,11 +52,11 @@ fn entries_answer_as_raft_expects() {
 }
 
 #[test]
-fn what_is_committed_beyond_the_entries_stored_is_not_noted() {
+fn a_commit_index_beyond_the_stored_entries_is_not_noted() {
     let volume = MemoryVolume::new();
     let mut storage = open(&volume);
     storage.persist(&[entry(2, 2), entry(3, 2)], Some(&hard_state(2, 2))).unwrap();
-    // A follower hears of it with entries that are then not stored.
+    // A follower learns a commit index together with entries, and then these entries are not stored.
     storage.persist(&[], Some(&hard_state(2, 5))).unwrap();
     drop(storage);
     let storage = open(&volume);

@@ -54,9 +54,9 @@ fn an_unfinished_snapshot_is_removed_and_no_obstacle() {
     store.write(index(7), b"body").unwrap();
 }
 
-/// The process may end after a failure, and the power be cut later.
+/// The process may end after a failed sync, and the power may fail later.
 #[test]
-fn what_one_life_has_found_the_next_one_finds_though_a_sync_had_failed() {
+fn snapshots_found_after_a_failed_sync_are_found_again_after_a_power_failure() {
     let check = |seed, operations| {
         let volume = FaultyVolume::new(seed);
         let mut first = store(&volume, 2);
@@ -79,7 +79,7 @@ fn every_flipped_bit_is_noticed() {
     let volume = FaultyVolume::new(1);
     let mut store = store(&volume, 2);
     store.write(index(7), b"body").unwrap();
-    // The reserved bytes may change their meaning one day; they are not looked at.
+    // The reserved bytes are not checked, because a later version may use them.
     for position in (0..24).filter(|position| !(5..8).contains(position)) {
         let path = "snapshots/00000000000000000007.snapshot";
         volume.flip_bit(path, position, 3).unwrap();

@@ -1,7 +1,7 @@
-//! What happened to the cluster and is still to be published. Owns how much of it is kept; never who is told, or how.
+//! The changes of the cluster that are still to be published as activity events.
 //!
-//! It is part of what is agreed on, so that whoever controls the cluster next publishes what the one before did not, whatever has
-//! become of the metadata log since.
+//! They are part of the committed state. So a new controller publishes what its predecessor did not, even if the
+//! metadata log was compacted in between.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,38 +10,39 @@ use liftbridge_types::{BrokerId, ConsumerId, GroupId, LeaderEpoch, PartitionId, 
 
 use crate::log_index::LogIndex;
 
-/// How much may wait to be published, in names and numbers: some thousand events, which every server keeps in memory and in its
-/// snapshots. Part of what commands mean, and so the same in every version, like the next one.
+/// The most that may wait to be published, counted in names and numbers. It is enough for some thousand events. Every
+/// server keeps them in memory and in its snapshots. The limit decides what commands do, so it must be the same in
+/// every version. So must the next one.
 pub(crate) const BACKLOG_SIZE_MAX: usize = 50_000;
-/// How many partitions with other replicas one event names. A broker that goes may change a hundred thousand.
+/// The most partitions with changed replicas that one event lists. When a broker goes, a hundred thousand may change.
 pub(crate) const REASSIGNED_NAMED_MAX: usize = 1000;
 
 /// One change of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActivityEvent {
-    /// Where it stands in the metadata log.
+    /// The index of its command in the metadata log.
     pub index: LogIndex,
     /// What changed.
     pub activity: Activity,
-    /// Partitions that have another leader or other in-sync replicas because of it.
+    /// The partitions whose leader or in-sync replicas changed because of it.
     pub reassigned: Vec<ReassignedPartition>,
-    /// How many such partitions there are besides.
+    /// How many more such partitions there are that are not listed.
     pub reassigned_unnamed: u32,
-    /// How many events before this one were not kept, because too many waited.
+    /// How many events before this one were dropped because too many were waiting.
     pub missed: u64,
 }
 
 /// What changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Activity {
-    /// A stream was made.
+    /// A stream was created.
     StreamCreated {
         /// Its name.
         stream: StreamName,
         /// How many partitions it has.
         partitions: u32,
     },
-    /// A stream is gone.
+    /// A stream was deleted.
     StreamDeleted {
         /// The name it had.
         stream: StreamName,
@@ -50,25 +51,25 @@ pub enum Activity {
     PartitionsPaused {
         /// Their stream.
         stream: StreamName,
-        /// Which, ascending.
+        /// The partitions, ascending.
         partitions: Vec<PartitionId>,
-        /// Whether resuming one resumes all.
+        /// Whether resuming one partition resumes all.
         resume_all: bool,
     },
     /// Paused partitions were resumed.
     PartitionsResumed {
         /// Their stream.
         stream: StreamName,
-        /// Which, ascending.
+        /// The partitions, ascending.
         partitions: Vec<PartitionId>,
     },
     /// Partitions were made read-only or writable.
     ReadonlyChanged {
         /// Their stream.
         stream: StreamName,
-        /// Which, ascending.
+        /// The partitions, ascending.
         partitions: Vec<PartitionId>,
-        /// What they are now.
+        /// Whether they are read-only now.
         readonly: bool,
     },
     /// A consumer joined a group.
@@ -77,7 +78,7 @@ pub enum Activity {
         group: GroupId,
         /// The consumer.
         consumer: ConsumerId,
-        /// What it reads, by name.
+        /// The names of the streams it reads.
         streams: Vec<StreamName>,
     },
     /// A consumer left its group.
@@ -86,43 +87,43 @@ pub enum Activity {
         group: GroupId,
         /// The consumer.
         consumer: ConsumerId,
-        /// Whether it was put out because it was silent.
+        /// Whether it was removed because it was silent.
         expired: bool,
     },
-    /// A broker came or went.
+    /// A broker started, stopped or was removed.
     BrokerChanged {
         /// The broker.
         broker: BrokerId,
-        /// What it does now.
+        /// What happened to it.
         change: BrokerChange,
     },
-    /// Nothing but what the event says of partitions.
+    /// Only partitions changed, as the event lists them.
     PartitionsReassigned,
 }
 
-/// What became of a broker.
+/// What happened to a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerChange {
     /// Its process started.
     Started,
-    /// It is heard of, and may lead.
+    /// It sends heartbeats and may lead partitions.
     Serving,
-    /// It took its leave, or is not heard of any more.
+    /// It announced that it shuts down, or stopped sending heartbeats.
     Left,
     /// It will never come back.
     Removed,
 }
 
-/// Who keeps a partition since an event.
+/// The leader and the in-sync replicas of a partition after an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReassignedPartition {
     /// Its stream.
     pub stream: StreamName,
     /// Its number.
     pub partition: PartitionId,
-    /// Who leads it; `None` = nobody.
+    /// The leader, if the partition has one.
     pub leader: Option<BrokerId>,
-    /// Which leadership this is.
+    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The in-sync replicas.
     pub in_sync: Arc<[BrokerId]>,
@@ -146,14 +147,14 @@ impl ActivityEvent {
     }
 }
 
-/// The events that are still to be published, in order.
+/// The events that wait to be published, in order.
 ///
-/// Invariant: together they are no larger than `BACKLOG_SIZE_MAX`.
+/// Invariant: their total size is at most `BACKLOG_SIZE_MAX`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ActivityBacklog {
     waiting: VecDeque<Arc<ActivityEvent>>,
     size: usize,
-    /// How many events were not kept since the last one that waits.
+    /// How many events were dropped after the last waiting one.
     missed: u64,
 }
 
@@ -163,17 +164,17 @@ impl ActivityBacklog {
         self.waiting.iter()
     }
 
-    /// How many events came after the last of these and were not kept.
+    /// How many events were dropped after the last waiting one.
     pub(crate) fn missed(&self) -> u64 {
         self.missed
     }
 
-    /// The backlog that such a number was missed behind.
+    /// Sets how many events were dropped after the last waiting one.
     pub(crate) fn set_missed(&mut self, missed: u64) {
         self.missed = missed;
     }
 
-    /// Takes in what happened after everything else, or counts it where there is no room.
+    /// Adds the latest event. If there is no room, the event is dropped and counted.
     pub(crate) fn push(&mut self, mut event: ActivityEvent) {
         let size = event.size();
         if self.size.saturating_add(size) > BACKLOG_SIZE_MAX {
@@ -185,7 +186,7 @@ impl ActivityBacklog {
         self.waiting.push_back(Arc::new(event));
     }
 
-    /// Everything up to `index` was published.
+    /// Removes the events up to `index`, which are published.
     pub(crate) fn pass(&mut self, index: LogIndex) {
         while let Some(event) = self.waiting.pop_front_if(|event| event.index <= index) {
             self.size = self.size.saturating_sub(event.size());
@@ -209,7 +210,7 @@ mod tests {
         }
     }
 
-    /// What waits as `index` or `index after so many missed`.
+    /// Checks the waiting events, written as `index` or `index after number of dropped events`.
     #[track_caller]
     fn check(backlog: &ActivityBacklog, expected: &[&str]) {
         let waiting = backlog.iter().map(|event| match event.missed {
@@ -220,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_there_is_no_room_for_is_counted_by_the_next_event() {
+    fn events_without_room_are_counted_by_the_next_event() {
         let mut backlog = ActivityBacklog::default();
         for (index, size) in [(2, 9000), (3, 40_000), (4, 9000), (5, 9000), (6, 10)] {
             backlog.push(event(index, size));

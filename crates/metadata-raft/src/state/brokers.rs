@@ -1,4 +1,5 @@
-//! The brokers of the cluster and how much each keeps. Owns the load counters; never decides what goes where.
+//! The brokers of the cluster and how many partitions each keeps and leads. Module `placement` decides where
+//! partitions go.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -19,29 +20,32 @@ pub struct Broker {
     pub host: String,
     /// The port clients reach it at.
     pub port: u16,
-    /// Which of its lives is the current one.
+    /// Its current incarnation.
     pub incarnation: BrokerIncarnation,
-    /// Whether it is not heard of: it leads nothing.
+    /// Whether it sends no heartbeats. A fenced broker leads no partition.
     pub fenced: bool,
-    /// The place it shares its fate with, if that is known.
+    /// The rack it is in, if configured. Servers in one rack tend to fail together.
     pub rack: Option<String>,
     /// The newest feature level it understands.
     pub feature_level: u32,
-    /// Fewest in-sync replicas that may commit in partitions it leads, where the stream does not say; `None` = a majority.
+    /// The fewest in-sync replicas that may commit in partitions it leads, unless the stream sets a number. `None` =
+    /// a majority.
     pub in_sync_min: Option<NonZero<u32>>,
-    /// How long it trusts an answer to a sign of life; `None` = as long as the controller is configured with.
+    /// How long a heartbeat's answer keeps its session alive. `None` = as long as the controller's configuration
+    /// says.
     pub session_timeout: Option<Duration>,
-    /// Raft's number for it; `None` while only software of feature level 1 has registered it.
+    /// Its raft id. `None` while only software of feature level 1 has registered it.
     pub raft_id: Option<RaftId>,
-    /// Whether it is to keep nothing: others have taken over what they could, and nothing new is given to it.
+    /// Whether it should keep no partitions. Other brokers have taken over its replicas as far as they could, and it
+    /// gets no new ones.
     pub drained: bool,
-    /// What it keeps and leads, paused partitions not counted.
+    /// How many partitions it keeps and leads, without paused ones.
     pub load: Load,
 }
 
 /// Every broker, by id.
 ///
-/// Invariant: the loads are those of the unpaused partitions of all streams, without what is about to leave.
+/// Invariant: the loads count the unpaused partitions of all streams, without replicas that are about to leave.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Brokers {
     by_id: BTreeMap<BrokerId, Broker>,
@@ -63,13 +67,13 @@ impl Brokers {
         u32::try_from(self.by_id.len()).unwrap_or(u32::MAX)
     }
 
-    /// The broker with this id in this life.
+    /// The broker with this id, if this is its current incarnation.
     pub(crate) fn in_life(&self, life: &BrokerLife) -> Option<&Broker> {
         self.get(&life.id).filter(|broker| broker.incarnation == life.incarnation)
     }
 
-    /// Whether it is agreed on that the broker cannot be in sync in this life: it is fenced, or a later one has begun. Of a life
-    /// that is not known here yet nothing is said.
+    /// Whether the committed metadata rules out that the broker is in sync in this incarnation, because it is fenced
+    /// or has started again since. False for an incarnation that this server does not know yet.
     pub fn is_unfit(&self, life: &BrokerLife) -> bool {
         self.get(&life.id).is_some_and(|broker| match broker.incarnation.cmp(&life.incarnation) {
             Ordering::Greater => true,
@@ -78,7 +82,7 @@ impl Brokers {
         })
     }
 
-    /// Whether the broker is there and heard of.
+    /// Whether the broker exists and sends heartbeats.
     pub fn is_serving(&self, id: &BrokerId) -> bool {
         self.get(id).is_some_and(|broker| !broker.fenced)
     }
@@ -100,12 +104,12 @@ impl Brokers {
         self.by_id.remove(id)
     }
 
-    /// Counts a partition that is now open.
+    /// Adds a partition that is now open to the loads.
     pub(crate) fn count_open(&mut self, partition: &Partition) {
         self.change_load(partition, |count| *count = count.saturating_add(1));
     }
 
-    /// Counts a partition off that is no longer open.
+    /// Removes a partition that is no longer open from the loads.
     pub(crate) fn count_closed(&mut self, partition: &Partition) {
         self.change_load(partition, |count| *count = count.saturating_sub(1));
     }

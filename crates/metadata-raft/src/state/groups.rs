@@ -1,5 +1,5 @@
-//! The consumer groups of the cluster. Owns who is in them and who looks after them; never whether a consumer is alive, or how far
-//! it has read.
+//! The consumer groups of the cluster: their members and coordinators. The coordinator itself keeps track of which
+//! consumers are alive, and cursors hold how far they have read.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -10,43 +10,44 @@ use liftbridge_types::{BrokerId, ConsumerId, GroupEpoch, GroupId, StreamName, Ti
 use crate::assignment::Assignment;
 use crate::command::JoinGroup;
 
-/// How many consumers that were put out are remembered, each counted with the streams it reads.
+/// How many removed consumers are remembered. Each counts as one plus the number of streams it reads.
 const PUT_OUT_SIZE_MAX: usize = 10_000;
 
-/// What is agreed about one consumer group.
+/// The committed state of one consumer group.
 ///
-/// Invariant: it has a member, and its assignment is even over the streams there are.
+/// Invariant: it has at least one member, and its assignment is even over the existing streams.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     /// Its id.
     pub id: GroupId,
-    /// Which version of all this it is.
+    /// Its version. Every change of the group sets a new one.
     pub epoch: GroupEpoch,
-    /// The broker that hears the members; `None` while no broker is heard of.
+    /// The broker that receives the members' heartbeats. `None` while no broker can.
     pub coordinator: Option<BrokerId>,
-    /// The epoch at which it became that.
+    /// The epoch at which this broker became coordinator.
     pub coordinated_since: GroupEpoch,
     /// The members.
     pub members: BTreeMap<ConsumerId, GroupMember>,
-    /// Who reads which partition.
+    /// Which member reads which partition.
     pub assignment: Assignment,
-    /// Which members do not reach the coordinator.
+    /// The members that reported that they cannot reach the coordinator.
     pub reports: CoordinatorReports,
 }
 
 /// One consumer of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMember {
-    /// The streams it reads, which may not exist any more, or not yet again.
+    /// The streams it reads. A stream may be deleted, and may be created again later.
     pub streams: BTreeSet<StreamName>,
     /// The group's epoch at which it joined.
     pub joined_at: GroupEpoch,
-    /// How long it may be silent, as it was told then; `None` = as long as its coordinator thinks.
+    /// How long it may be silent, as the server told it when it joined. `None` = as long as its coordinator's
+    /// configuration says.
     pub timeout: Option<Duration>,
 }
 
 impl Group {
-    /// How large it is: members and the streams each of them reads.
+    /// The size of the group: its members, plus the streams each of them reads.
     pub(crate) fn size(&self) -> usize {
         self.members.values().map(|member| member.streams.len().saturating_add(1)).sum()
     }
@@ -56,28 +57,30 @@ impl Group {
         self.members.values().any(|member| member.streams.contains(stream))
     }
 
-    /// The members with what they read, as they are assigned partitions.
+    /// The members with the streams they read, as input for the assignment.
     pub(crate) fn readers(&self) -> impl Iterator<Item = (&ConsumerId, &BTreeSet<StreamName>)> {
         self.members.iter().map(|(id, member)| (id, &member.streams))
     }
 }
 
-/// Members that do not reach their coordinator. They count together, until it changes or none says so for a while.
+/// The members that cannot reach their coordinator. Reports add up until the coordinator changes or no new report
+/// comes for a while.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CoordinatorReports {
-    /// Who said so.
+    /// The members that reported it.
     pub by: BTreeSet<ConsumerId>,
-    /// When the last one did.
+    /// The time of the latest report.
     pub latest: Timestamp,
 }
 
 /// Every consumer group, by id.
 ///
-/// A group is shared, not copied, with readers; a change to one that is shared copies that one group.
+/// Readers share a group instead of copying it. Changing a shared group copies that one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Groups {
     by_id: BTreeMap<GroupId, Arc<Group>>,
-    /// How those join again that were put out, the latest last. None of them is a member.
+    /// The join requests with which removed consumers can join again, the latest last. None of these consumers is a
+    /// member.
     put_out: VecDeque<Arc<JoinGroup>>,
 }
 
@@ -92,18 +95,18 @@ impl Groups {
         self.by_id.values()
     }
 
-    /// How a consumer joins again that was put out of its group, because it was not heard of; `None` = it was not, or long ago. Existing
-    /// clients do not join again by themselves.
+    /// The request with which a consumer can join again after it was removed because it was silent. `None` if it was
+    /// not removed, or if that was too long ago to be remembered. Existing clients do not join again by themselves.
     pub fn put_out(&self, group: &GroupId, consumer: &ConsumerId) -> Option<&Arc<JoinGroup>> {
         self.put_out.iter().find(|join| (&join.group, &join.consumer) == (group, consumer))
     }
 
-    /// Everybody who was put out and is remembered, the latest last.
+    /// All removed consumers that are remembered, the latest last.
     pub(crate) fn all_put_out(&self) -> impl Iterator<Item = &Arc<JoinGroup>> {
         self.put_out.iter()
     }
 
-    /// Remembers how somebody joins again. Those who were put out first are forgotten for it.
+    /// Remembers how a removed consumer can join again. The oldest entries are dropped to make room.
     pub(crate) fn remember_put_out(&mut self, join: JoinGroup) {
         self.put_out.push_back(Arc::new(join));
         let mut size: usize = self.put_out.iter().map(|join| join.streams.len().saturating_add(1)).sum();
@@ -113,14 +116,14 @@ impl Groups {
         }
     }
 
-    /// Whoever was put out has joined again, or will not; whether it was remembered.
+    /// Forgets a removed consumer, because it has joined again or will not. Returns whether it was remembered.
     pub(crate) fn forget_put_out(&mut self, group: &GroupId, consumer: &ConsumerId) -> bool {
         let known = self.put_out.len();
         self.put_out.retain(|join| (&join.group, &join.consumer) != (group, consumer));
         self.put_out.len() < known
     }
 
-    /// How many groups each broker coordinates that coordinates any.
+    /// The number of groups each broker coordinates. Brokers without a group are not included.
     pub(crate) fn coordinated(&self) -> BTreeMap<BrokerId, usize> {
         let mut counts = BTreeMap::new();
         for coordinator in self.iter().filter_map(|group| group.coordinator.clone()) {

@@ -1,5 +1,5 @@
-//! The servers that take part in the agreement. Owns which raft number belongs to which broker and data directory, and that
-//! no number is given out twice; never who leads.
+//! The members of the raft group, and which raft id belongs to which broker and data directory. No raft id is given
+//! out twice.
 
 use std::collections::BTreeMap;
 
@@ -7,24 +7,24 @@ use liftbridge_types::BrokerId;
 
 use crate::node_id::{DirectoryId, RaftId};
 
-/// One server that takes part in the agreement.
+/// One member of the raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// The broker it is.
+    /// The server's broker id.
     pub broker: BrokerId,
     /// Its data directory.
     pub directory: DirectoryId,
-    /// Where other servers reach it.
+    /// The address where other servers reach it.
     pub peer_address: Option<String>,
-    /// Whether its vote counts; a learner only listens.
+    /// Whether it votes. A learner only receives the log.
     pub voter: bool,
-    /// Whether its broker was removed, so that it has to go, too.
+    /// Whether its broker was removed, so that it must leave the raft group, too.
     pub leaving: bool,
 }
 
-/// Every server that takes part, by raft's numbers.
+/// Every member of the raft group, by raft id.
 ///
-/// Invariant: no number above [`Nodes::last_id`] was ever given out, and none is given out twice.
+/// Invariant: no id above [`Nodes::last_id`] was ever given out, and none is given out twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Nodes {
     by_id: BTreeMap<RaftId, Node>,
@@ -38,22 +38,22 @@ impl Default for Nodes {
 }
 
 impl Nodes {
-    /// The server with this number.
+    /// The member with this raft id.
     pub fn get(&self, id: RaftId) -> Option<&Node> {
         self.by_id.get(&id)
     }
 
-    /// The server that is this broker.
+    /// The member that runs this broker.
     pub fn of_broker(&self, broker: &BrokerId) -> Option<(RaftId, &Node)> {
         self.iter().find(|(_, node)| node.broker == *broker)
     }
 
-    /// Every server with its number, ascending.
+    /// Every member with its raft id, ascending.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (RaftId, &Node)> {
         self.by_id.iter().map(|(id, node)| (*id, node))
     }
 
-    /// The last number that was given out.
+    /// The last raft id that was given out.
     pub fn last_id(&self) -> RaftId {
         self.last_id
     }
@@ -71,7 +71,7 @@ impl Nodes {
         self.by_id.remove(&id)
     }
 
-    /// Notes that this number was given out, though nobody has it any more.
+    /// Notes that this raft id was given out, though no server has it any more.
     pub(crate) fn note_given_out(&mut self, id: RaftId) {
         self.last_id = self.last_id.max(id);
     }

@@ -1,10 +1,10 @@
-//! One partition as the cluster agreed on it. Owns its agreed facts; never its data or how far a replica is.
+//! The committed metadata of one partition: its leader, replicas and settings.
 
 use std::sync::Arc;
 
 use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch, Timestamp, minimum_in_sync};
 
-/// The first and the latest time of something that happened.
+/// The first and the latest time of a repeated change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangeTimes {
     /// The first time.
@@ -14,31 +14,31 @@ pub struct ChangeTimes {
 }
 
 impl ChangeTimes {
-    /// The times once it has happened again at `at`.
+    /// The times after another change at `at`.
     pub(crate) fn noting(earlier: Option<Self>, at: Timestamp) -> Option<Self> {
         Some(Self { first: earlier.map_or(at, |times| times.first), latest: at })
     }
 }
 
-/// What is agreed about one partition.
+/// The committed metadata of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// The broker that leads it; `None` while nobody can.
+    /// The broker that leads it. `None` while no replica can.
     pub leader: Option<BrokerId>,
     /// The brokers that keep it.
     pub replicas: Arc<[BrokerId]>,
-    /// Those of them that decide what is committed, and so have everything that is.
+    /// The in-sync replicas. They decide what is committed, so they have every committed record.
     pub isr: Arc<[BrokerId]>,
-    /// The others that have everything committed: since they left, too few are in sync for anything to be committed, or
-    /// nobody leads (eligible leader replicas, Kafka KIP-966). They may lead.
+    /// The other replicas that have every committed record. When they left the in-sync replicas, too few remained to
+    /// commit anything, or the partition had no leader (eligible leader replicas, Kafka KIP-966). They may lead.
     pub eligible: Arc<[BrokerId]>,
-    /// Which leadership this is.
+    /// The leader epoch. Each leadership has its own.
     pub leader_epoch: LeaderEpoch,
-    /// Which version of leader and in-sync replicas this is.
+    /// The partition epoch: the version of the leader and the replicas.
     pub epoch: PartitionEpoch,
-    /// Whether it is closed until somebody needs it.
+    /// Whether it is closed until a client uses it.
     pub paused: bool,
-    /// Whether that is so because nobody had published, and not because somebody wanted it.
+    /// Whether it was paused because no client published to it, and not by a request.
     pub paused_itself: bool,
     /// Whether it refuses publishes.
     pub readonly: bool,
@@ -46,31 +46,34 @@ pub struct Partition {
     pub pause_changes: Option<ChangeTimes>,
     /// When it was made read-only or writable; `None` = never.
     pub readonly_changes: Option<ChangeTimes>,
-    /// Those of the replicas that go once all the others are in sync and one of them leads: others keep the partition from then on.
+    /// The replicas that leave as soon as all the others are in sync and one of them leads.
     pub leaving: Arc<[BrokerId]>,
-    /// Replicas that came later than the partition was made, and in which version. One that went and came back has nothing of what it had,
-    /// though it may not know that yet: what it says counts only from this version on.
+    /// The replicas that were added after the partition was created, each with the partition epoch at which it was
+    /// added. A replica that was removed and added again has none of its former records, though it may not know that
+    /// yet. So its reports count only from this epoch on.
     pub joined: Arc<[(BrokerId, PartitionEpoch)]>,
-    /// How many replicas the minimum of in-sync ones is a majority of. Those that leave do not count, and of those that came later as many
-    /// do as were ever in sync at once: what was committed before goes on being committed while they catch up.
+    /// The number of replicas that the minimum of in-sync replicas is a majority of. Replicas that leave do not
+    /// count. Of the replicas added later, only as many count as were ever in sync at the same time. So the leader
+    /// can go on committing records while new replicas catch up.
     pub majority_of: usize,
-    /// Everything before this was removed because somebody wanted it, whatever retention would keep.
+    /// All records before this offset were removed by a request, even if retention would keep them.
     pub trimmed_to: Offset,
 }
 
 impl Partition {
-    /// In which life a replica is: that of its broker's process, or a later one that began when it came to keep the partition.
+    /// The incarnation of a replica: that of its broker's process, or a later one if the replica was added to the
+    /// partition after the process had started.
     pub fn life_of(&self, id: &BrokerId, broker: BrokerIncarnation) -> BrokerIncarnation {
         let joined = self.joined.iter().find(|(of, _)| of == id).map(|(_, version)| version.get());
         broker.max(BrokerIncarnation::new(joined.unwrap_or_default()))
     }
 
-    /// Fewest in-sync replicas that may commit, where so many are configured.
+    /// The fewest in-sync replicas that may commit, given the configured minimum.
     pub fn minimum_in_sync(&self, configured: Option<u32>) -> usize {
         minimum_in_sync(self.majority_of, configured)
     }
 
-    /// The replicas that are to stay.
+    /// The replicas that do not leave.
     pub fn staying(&self) -> impl Iterator<Item = &BrokerId> {
         self.replicas.iter().filter(|id| !self.leaving.contains(id))
     }

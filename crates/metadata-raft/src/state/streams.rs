@@ -1,4 +1,4 @@
-//! The streams of the cluster. Owns that names are unique; never what their settings mean.
+//! The streams of the cluster, by their unique names.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use liftbridge_types::{PartitionId, SettingOverrides, StreamId, StreamName, Subj
 use crate::command::ReplicaCount;
 use crate::state::Partition;
 
-/// What is agreed about one stream.
+/// The committed metadata of one stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stream {
-    /// Which life of the name this is.
+    /// Its id. It tells the stream from a deleted one of the same name.
     pub id: StreamId,
     /// Its name.
     pub name: StreamName,
@@ -19,22 +19,24 @@ pub struct Stream {
     pub subject: Subject,
     /// Its load-balance group, if it is in one.
     pub group: Option<String>,
-    /// How many replicas were asked for.
+    /// The number of replicas that was asked for.
     pub replicas: ReplicaCount,
-    /// How many that came to when the stream was made; a partition that has lost some gets others when it can.
+    /// The number of replicas each partition should have. For [`ReplicaCount::UpTo`] it is the full number, even if
+    /// the cluster has fewer brokers. A partition with fewer replicas gets new ones as soon as possible.
     pub replica_count: u32,
     /// Settings that differ from the server's.
     pub overrides: SettingOverrides,
     /// When it was created.
     pub created_at: Timestamp,
-    /// Whether resuming one partition resumes all that are paused.
+    /// Whether resuming one partition resumes all paused ones.
     pub resume_all: bool,
     /// Its partitions, by number.
     pub partitions: Vec<Partition>,
 }
 
 impl Stream {
-    /// How many replicas each partition has when all is well; 0 = as many as there are brokers to keep one.
+    /// The fixed number of replicas that each partition should have. 0 = the number depends on how many brokers there
+    /// are.
     pub fn replicas_wanted(&self) -> u32 {
         match self.replicas {
             ReplicaCount::EveryBroker | ReplicaCount::UpTo(_) => 0,
@@ -63,7 +65,7 @@ fn position(id: PartitionId) -> usize {
 
 /// Every stream, by name.
 ///
-/// A stream is shared, not copied, with events and readers; a change to one that is shared copies that one stream.
+/// Events and readers share a stream instead of copying it. Changing a shared stream copies that one stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Streams {
     by_name: BTreeMap<StreamName, Arc<Stream>>,
@@ -88,7 +90,7 @@ impl Streams {
         self.get_shared_mut(name).map(Arc::make_mut)
     }
 
-    /// The same for who may have nothing to change.
+    /// The stream as it is shared, for callers that may have nothing to change. It is not copied yet.
     pub(crate) fn get_shared_mut(&mut self, name: &StreamName) -> Option<&mut Arc<Stream>> {
         self.by_name.get_mut(name)
     }

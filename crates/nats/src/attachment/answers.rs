@@ -1,4 +1,4 @@
-//! Answers of other servers that somebody here waits for. Owns which answer is to what; never what was asked.
+//! Answers of other servers that tasks on this server wait for. Each answer has its own subject.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,42 +8,42 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::mailboxes::Letter;
 
-/// Answers that are waited for, each on a subject of its own.
+/// Answers that tasks wait for, each on its own subject.
 #[derive(Debug)]
 pub(super) struct Answers {
-    /// What all their subjects begin with.
+    /// The prefix of all their subjects.
     inbox: String,
     latest: AtomicU64,
     awaited: Mutex<HashMap<String, oneshot::Sender<()>>>,
 }
 
 impl Answers {
-    /// Those that come below `inbox`, which nobody else has.
+    /// Answers below the subject `inbox`, which must be unique to this server.
     pub(super) fn new(inbox: String) -> Self {
         Self { inbox, latest: AtomicU64::new(0), awaited: Mutex::default() }
     }
 
-    /// The subject that all of them come on.
+    /// The wildcard subject for all answers.
     pub(super) fn subject(&self) -> String {
         format!("{}.*", self.inbox)
     }
 
-    /// The subject for one more answer, and what is told when it comes.
+    /// A new reply subject, and a receiver that is notified when the answer arrives.
     pub(super) fn expect(&self) -> (String, oneshot::Receiver<()>) {
         let subject = format!("{}.{}", self.inbox, self.latest.fetch_add(1, Ordering::Relaxed));
         let (sender, answer) = oneshot::channel();
         let mut awaited = self.awaited.lock();
-        // Those that nobody waits for any more.
+        // Forget answers whose receivers were dropped.
         awaited.retain(|_, sender| !sender.is_closed());
         awaited.insert(subject.clone(), sender);
         (subject, answer)
     }
 
-    /// Passes on what comes, for ever.
+    /// Passes each answer to the task that waits for it, until the queue of letters is closed.
     pub(super) async fn pass_on(&self, mut letters: mpsc::Receiver<Letter>) {
         while let Some(letter) = letters.recv().await {
             if let Some(sender) = self.awaited.lock().remove(&letter.subject) {
-                // Who asked may have given up just now.
+                // The waiting task may have given up just now.
                 let _ = sender.send(());
             }
         }
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn each_answer_comes_to_who_asked() {
+    async fn each_answer_comes_to_the_caller_that_asked() {
         let answers = Answers::new("inbox".to_owned());
         let (given_up, _) = answers.expect();
         let ((first, mut first_answer), (second, mut second_answer)) = (answers.expect(), answers.expect());

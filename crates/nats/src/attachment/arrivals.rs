@@ -1,4 +1,5 @@
-//! Messages that came for one partition each, on their way there. Owns the bound on what waits for room; never how they came.
+//! Stores messages that came from NATS servers, each in one partition. While the broker has no room, messages wait
+//! here, up to a limit.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -19,32 +20,32 @@ use crate::arrival::{self, Arrival};
 use crate::dropped::{Dropped, dropped};
 use crate::headers;
 use crate::intake::Published;
+use crate::log_throttle::LogThrottle;
 use crate::network::Network;
 use crate::own_messages::{self, OwnMessages};
-use crate::seldom::Seldom;
 
-/// Most bytes that wait for room in the broker; what comes beyond that is dropped and counted.
+/// The most bytes that wait for room in the broker. More messages are dropped and counted.
 const BACKLOG_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// What a waiting message costs besides its own bytes.
+/// The memory of a waiting message besides its own bytes.
 const KEPT_OVERHEAD_BYTES: usize = 256;
 
-/// Messages on their way into their partitions, in their order.
+/// Messages on their way into their partitions, in the order in which they came.
 pub(super) struct Arrivals {
     publisher: ListenerPublisher,
     acks: Acks,
     own: OwnMessages,
-    /// What has to be over before more is stored.
+    /// Must be awaited before more is stored.
     waiting: Option<Waiting>,
-    /// What came meanwhile.
+    /// Messages that came while `waiting` was set.
     backlog: VecDeque<Kept>,
     backlog_bytes: usize,
     taken: Counter,
     overloaded: Counter,
-    told: Seldom,
-    told_too_large: Seldom,
+    told: LogThrottle,
+    told_too_large: LogThrottle,
 }
 
-/// A message that waits. It holds nothing of what it was read with.
+/// A waiting message. It has its own copy of the bytes, so that it does not keep the whole read buffer in memory.
 struct Kept {
     listener: Arc<Listener>,
     subject: Box<str>,
@@ -55,7 +56,7 @@ struct Kept {
 }
 
 impl Arrivals {
-    /// None yet. Answers go out through `network`.
+    /// An empty queue. Acknowledgements go out through `network`.
     pub(super) fn new(broker: Broker, network: Arc<dyn Network>, cluster_id: Arc<str>) -> Self {
         Self {
             publisher: ListenerPublisher::new(broker),
@@ -66,13 +67,13 @@ impl Arrivals {
             backlog_bytes: 0,
             taken: messages_in(),
             overloaded: dropped(Dropped::Overloaded),
-            told: Seldom::default(),
-            told_too_large: Seldom::default(),
+            told: LogThrottle::default(),
+            told_too_large: LogThrottle::default(),
         }
     }
 
-    /// Takes a message in, unless this cluster has published it itself. It is kept while there is no room: a NATS server that is
-    /// not listened to hangs up.
+    /// Takes a message, unless this cluster has published it. If there is no room, the message waits here, because
+    /// a NATS server closes a connection that is not read.
     pub(super) fn take(&mut self, listener: &Arc<Listener>, published: Published<'_>) {
         self.taken.increment(1);
         let headers = published.headers.as_deref().unwrap_or_default();
@@ -85,7 +86,7 @@ impl Arrivals {
         }
     }
 
-    /// A message is larger than any stream takes.
+    /// Notes a message that was skipped, because it is larger than any stream accepts.
     pub(super) fn skip(&self, message: &MessageLine<'_>) {
         dropped(Dropped::TooLarge).increment(1);
         if let Some(count) = self.told_too_large.count(Instant::now()) {
@@ -94,19 +95,20 @@ impl Arrivals {
         }
     }
 
-    /// A stream is gone.
+    /// Forgets a deleted stream.
     pub(super) fn forget(&mut self, stream: StreamId) {
         self.own.forget(stream);
     }
 
-    /// No more messages are at hand: those that were taken in are handed over.
+    /// Hands over the messages that were taken. Call this when no more messages are at hand.
     pub(super) fn hand_over(&mut self) {
         if self.waiting.is_none() {
             self.waiting = self.publisher.hand_over();
         }
     }
 
-    /// Stores what waits as soon as there is room, as far as there is; for ever when nothing waits. Cancel safe.
+    /// Waits for room and then stores waiting messages as long as there is some. Never returns if nothing waits.
+    /// Cancel safe.
     pub(super) async fn go_on(&mut self) {
         match &mut self.waiting {
             Some(waiting) => waiting.await,
@@ -124,7 +126,7 @@ impl Arrivals {
         self.hand_over();
     }
 
-    /// Stores everything that waits.
+    /// Returns when no message waits any more.
     pub(super) async fn all_stored(&mut self) {
         while self.waiting.is_some() {
             self.go_on().await;
@@ -168,7 +170,7 @@ impl Arrivals {
         match arrival::read(subject, reply, headers, payload) {
             Ok(Arrival { message, recipient }) => {
                 let reply = || self.acks.reply(recipient.as_ref(), listener.route());
-                // Who may publish on which subject is for the NATS servers to say.
+                // The NATS servers have already checked that the sender may publish on this subject.
                 self.publisher.publish(listener, Authorized::internal(message), reply)
             }
             Err((error, recipient)) => {
@@ -193,7 +195,7 @@ mod tests {
     use crate::testing::{Sent, broker_with_orders};
 
     #[tokio::test]
-    async fn what_comes_faster_than_it_is_stored_is_told_in_one_line() {
+    async fn messages_that_come_faster_than_they_are_stored_are_logged_in_one_line() {
         let broker = broker_with_orders(1).await;
         let listeners = broker.listeners();
         let stream = listeners.stream("orders").unwrap();
@@ -203,7 +205,7 @@ mod tests {
             arrivals.take(&listener, Published { subject: "orders.eu", reply: None, headers: None, payload });
             arrivals.waiting.is_some()
         };
-        // From here on nothing is waited for, so that there is no room any more.
+        // The test no longer waits for room, so the queue fills up.
         while !take(vec![0; 256 * 1024].into()) {}
 
         let mut log = tempfile::tempfile().unwrap();

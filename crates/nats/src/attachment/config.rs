@@ -1,26 +1,26 @@
-//! What an attachment is told: where NATS servers are and how to be let in. Owns that secrets are never shown; never where all this
-//! was configured.
+//! The configuration of an attachment: the addresses of the NATS servers and the credentials for them. Secrets are
+//! never shown, neither in logs nor in debug output.
 
 use std::fmt;
 use std::path::PathBuf;
 
-/// Where NATS servers are and how to be let in.
+/// The addresses of the NATS servers and the credentials for them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AttachmentConfig {
-    /// Their addresses, such as `nats://127.0.0.1:4222`; any one is enough.
+    /// Addresses such as `nats://127.0.0.1:4222`. One reachable server is enough.
     pub servers: Vec<String>,
-    /// Who this server is to them.
+    /// The credentials that this server shows.
     pub credentials: Credentials,
-    /// `None` = nothing is encrypted unless the servers ask for it.
+    /// `None` = the connection is encrypted only if the NATS servers ask for it.
     pub tls: Option<TlsFiles>,
-    /// The name of the cluster.
+    /// The name of the cluster. It is the prefix of the subjects on which its servers ask each other.
     pub namespace: String,
 }
 
-/// Who a client of NATS servers is.
+/// The credentials of a client of NATS servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Credentials {
-    /// Nobody in particular, or whom the address names.
+    /// None, or those in the address of a server.
     #[default]
     None,
     /// A user with a password.
@@ -30,31 +30,33 @@ pub enum Credentials {
         /// Its password.
         password: Secret,
     },
-    /// Whoever knows this.
+    /// A token.
     Token(Secret),
-    /// The holder of the NKey whose seed is in this file.
+    /// An NKey, whose seed is in this file.
     NkeySeed(PathBuf),
-    /// The user of this credentials file, which has a JWT and an NKey seed.
+    /// A credentials file with a JWT and the seed of an NKey.
     File(PathBuf),
 }
 
-/// Files that TLS connections to NATS servers are made with.
+/// Files for TLS connections to NATS servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The certificate chain and its key that are shown to the servers, PEM.
+    /// The certificate chain that this server shows, and its key, as PEM files.
     pub identity: Option<(PathBuf, PathBuf)>,
-    /// Who signs the servers' certificates, PEM; `None` = those the system trusts.
+    /// A PEM file with the authorities that sign the NATS servers' certificates; `None` = the authorities that the
+    /// system trusts.
     pub authorities: Option<PathBuf>,
-    /// Whether the servers want TLS before they say anything, which `handshake_first` asks of them.
+    /// Whether the TLS handshake comes before the server's greeting. NATS servers expect this if they have
+    /// `handshake_first` set.
     pub is_first: bool,
 }
 
-/// A text that is never shown.
+/// A text that debug output does not show.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {
-    /// Keeps a text to itself.
+    /// Wraps a text.
     pub fn new(text: String) -> Self {
         Self(text)
     }

@@ -1,4 +1,4 @@
-//! Making the connection. Owns how the client library is configured; never what goes over the connection.
+//! Opens the connection of the NATS client library, and configures the library.
 
 use std::time::Duration;
 
@@ -10,16 +10,19 @@ use super::config::{AttachmentConfig, Credentials, Secret};
 use super::login::auth;
 use super::tls::NatsTls;
 
-/// What may wait in the client to be written. Few, as messages wait in the outbox, which counts their bytes.
+/// The most commands that wait in the client library. This is small, because messages wait in the outbox, which
+/// counts their bytes.
 const COMMANDS_MAX: usize = 64;
 /// The longest wait between two attempts to connect.
 const RETRY_MAX: Duration = Duration::from_secs(2);
-/// The wait that grows with each attempt.
+/// The first wait between two attempts. It doubles with each further attempt.
 const RETRY: Duration = Duration::from_millis(50);
-/// How often a silent connection is asked whether it is there; after two unanswered questions it is given up.
+/// The interval between PINGs on a silent connection. The client library gives its connection up one interval after
+/// the second unanswered PING. The connection for messages is given up one interval after the third.
 pub(super) const PING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A client that connects by itself, again and again. What happens to the connection is told to `on_event`.
+/// A client that connects by itself and reconnects when the connection breaks. It calls `on_event` with each event
+/// of the connection.
 pub(super) async fn connect(
     config: &AttachmentConfig,
     name: &str,
@@ -38,7 +41,7 @@ pub(super) async fn connect(
         });
     let tls = NatsTls::new(config.tls.as_ref(), &servers);
     if tls.is_required {
-        // The client library would try for ever, and not say why.
+        // The client library would retry forever without giving the reason.
         tls.check().map_err(|reason| AttachError::Client { reason })?;
     }
     options = options.tls_client_config(tls.client_config().as_ref().clone()).require_tls(tls.is_required);
@@ -48,13 +51,13 @@ pub(super) async fn connect(
     options.connect(servers).await.map_err(|error| AttachError::Client { reason: error.to_string() })
 }
 
-/// Where the NATS servers are, as configured.
+/// The configured addresses of the NATS servers.
 pub(super) fn addresses(config: &AttachmentConfig) -> Result<Vec<ServerAddr>, AttachError> {
     config.servers.iter().map(|address| parse(address)).collect()
 }
 
 fn parse(address: &str) -> Result<ServerAddr, AttachError> {
-    // What stands before an `@` may be a password.
+    // The part before an `@` may be a password.
     let shown = || address.rsplit('@').next().unwrap_or_default().to_owned();
     if address.starts_with("ws://") || address.starts_with("wss://") {
         let reason = "NATS over WebSocket is not supported: use `nats://` or `tls://`".to_owned();
@@ -65,14 +68,14 @@ fn parse(address: &str) -> Result<ServerAddr, AttachError> {
         .map_err(|error: std::io::Error| AttachError::Address { address: shown(), reason: error.to_string() })
 }
 
-/// How long it is waited before an attempt to connect; the first is made at once.
+/// How long to wait before an attempt to connect. The first attempt is made at once.
 pub(super) fn delay(attempt: usize) -> Duration {
     let doublings = u32::try_from(attempt.saturating_sub(2)).unwrap_or(u32::MAX).min(16);
     if attempt <= 1 { Duration::ZERO } else { (RETRY * 2_u32.pow(doublings)).min(RETRY_MAX) }
 }
 
-/// Who this server is to all NATS servers: what is configured, or else whom the first address names that names anybody. There, what
-/// would mean something else in an address is written like `%40`.
+/// The credentials for all NATS servers. These are the configured ones, or else those in the first address that has
+/// any. Special characters in an address are percent-encoded, for example `%40`.
 pub(super) fn credentials(config: &AttachmentConfig) -> Result<Credentials, AttachError> {
     let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
     if config.credentials != Credentials::None {
@@ -89,7 +92,8 @@ pub(super) fn credentials(config: &AttachmentConfig) -> Result<Credentials, Atta
     })
 }
 
-/// Read for every connection, so that renewed files are used from the next one on.
+/// Makes the client library read the credentials again for each connection, so that renewed files are used from the
+/// next one on.
 fn with_credentials(credentials: Credentials) -> Result<ConnectOptions, AttachError> {
     if credentials == Credentials::None {
         return Ok(ConnectOptions::new());

@@ -1,4 +1,4 @@
-//! Files that say who a client of NATS servers is. Owns what is looked for in them; never shows it.
+//! Reads files with NATS credentials. Errors never show their contents.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -7,12 +7,12 @@ use nkeys::KeyPair;
 
 use super::AttachError;
 
-/// A file beyond this holds no credentials.
+/// The most bytes that are read of a file. Files with credentials are much smaller.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
-/// What stands before the JWT.
+/// The text in the line before the JWT.
 const BEFORE_JWT: &str = "BEGIN NATS USER JWT";
 
-/// The seed in a file, which may have other lines around it.
+/// The seed in a file. There may be other lines around it.
 fn seed(path: &Path) -> Result<String, AttachError> {
     let text = read(path)?;
     let seed = text.lines().map(str::trim).find(|line| line.starts_with("SU"));
@@ -20,7 +20,7 @@ fn seed(path: &Path) -> Result<String, AttachError> {
         .ok_or_else(|| unusable(path, "it has no line with the seed of a user, which begins with `SU`"))
 }
 
-/// The key that belongs to the seed in a file.
+/// The key for the seed in a file.
 pub(super) fn key(path: &Path) -> Result<KeyPair, AttachError> {
     KeyPair::from_seed(&seed(path)?).map_err(|error| unusable(path, &error.to_string()))
 }
@@ -33,14 +33,14 @@ pub(super) fn jwt(path: &Path) -> Result<String, AttachError> {
     jwt.ok_or_else(|| unusable(path, "it has no line `BEGIN NATS USER JWT` with a JWT behind it"))
 }
 
-/// Everything in a file.
+/// The contents of a file.
 fn read(path: &Path) -> Result<String, AttachError> {
     let mut text = String::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text));
     read.map(|_| text).map_err(|error| unusable(path, &error.to_string()))
 }
 
-/// That a file cannot be used.
+/// The error for an unusable file.
 fn unusable(path: &Path, reason: &str) -> AttachError {
     AttachError::Credentials { path: path.display().to_string(), reason: reason.to_owned() }
 }
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wanted_is_found_among_other_lines_and_a_file_without_it_is_named() {
+    fn a_credential_is_found_among_other_lines_and_a_file_without_one_is_named() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("user.nk");
         std::fs::write(&path, "-----BEGIN USER NKEY SEED-----\n SUAB \n------END\n").unwrap();

@@ -1,5 +1,8 @@
-//! Where a message for the NATS servers goes. Owns what they take: subjects come from whoever asks for an acknowledgement, and one that is
-//! none would have the client library panic, or the server hang up on everybody whose messages are on their way.
+//! The subjects of a message for the NATS servers, checked before it is sent.
+//!
+//! The check is necessary because clients choose the subjects that acknowledgements go to. An illegal subject makes
+//! the client library panic. It can also make the NATS server close the connection, and then other waiting messages
+//! are lost as well.
 
 use async_nats::Subject;
 use async_nats::message::OutboundMessage;
@@ -8,10 +11,10 @@ use bytes::Bytes;
 use crate::own_messages::Marks;
 use crate::words::LINE_BYTES_MAX;
 
-/// What a line has besides its subjects: the operation, two lengths and what stands between them.
+/// The bytes of a protocol line without its subjects: the operation, two lengths and the blanks.
 const LINE_OVERHEAD_BYTES: usize = 64;
 
-/// A subject that every NATS server takes messages on, and perhaps one for answers.
+/// A subject that every NATS server accepts, and perhaps a reply subject.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Destination<'a> {
     subject: &'a str,
@@ -19,26 +22,28 @@ pub(super) struct Destination<'a> {
 }
 
 impl<'a> Destination<'a> {
-    /// These subjects; `None` when one of them is none, or a line with both is longer than servers take.
+    /// Checks these subjects. Returns `None` if one of them is illegal, or if a line with both is longer than
+    /// servers accept.
     pub(super) fn new(subject: &'a str, reply: Option<&'a str>) -> Option<Self> {
         let destination = Self { subject, reply };
         let fits = destination.bytes().saturating_add(LINE_OVERHEAD_BYTES) <= LINE_BYTES_MAX;
         (fits && is_subject(subject) && reply.is_none_or(is_subject)).then_some(destination)
     }
 
-    /// Bytes of the subjects.
+    /// The length of both subjects.
     pub(super) fn bytes(&self) -> usize {
         self.subject.len().saturating_add(self.reply.map_or(0, str::len))
     }
 
-    /// A message that goes there, with the next mark.
+    /// A message to this destination, with the next mark.
     pub(super) fn message(&self, marks: &Marks, payload: Bytes) -> OutboundMessage {
         let headers = Some(marks.next_headers(self.subject));
         OutboundMessage { subject: Subject::from(self.subject), reply: self.reply.map(Subject::from), payload, headers }
     }
 }
 
-/// Whether a text is a subject to everybody on the way: some clients take any blank for the end of one.
+/// Whether a text is a legal subject for every client and server on the way. Some clients end a subject at any
+/// white space.
 fn is_subject(text: &str) -> bool {
     !text.split('.').any(str::is_empty) && !text.contains(|c: char| c.is_whitespace() || c.is_control())
 }
@@ -51,7 +56,7 @@ mod tests {
     use crate::own_messages::CLUSTER_HEADER;
 
     #[test]
-    fn what_is_no_subject_or_too_long_for_a_line_is_not_published_to() {
+    fn a_subject_that_is_invalid_or_too_long_for_a_line_is_not_published_to() {
         let longest = "a".repeat(LINE_BYTES_MAX - LINE_OVERHEAD_BYTES);
         for subject in ["a", "a.*", "a.>", "_INBOX.x.1", "caf\u{e9}", &longest] {
             assert!(Destination::new(subject, None).is_some(), "{subject}");
@@ -76,7 +81,7 @@ mod tests {
             subject in text(), reply in prop::option::of(text()), cluster_id in text(),
         ) {
             let marks = Marks::new(cluster_id.as_str().into(), "source".to_owned());
-            // Nobody may bring the client library to panic, whatever is asked for.
+            // The client library must not panic, whatever the subjects are.
             let _ = marks.next_headers(&subject);
             if let Some(destination) = Destination::new(&subject, reply.as_deref()) {
                 let message = destination.message(&marks, Bytes::new());

@@ -1,5 +1,5 @@
-//! Making a connection to one NATS server: greeting, TLS, being let in. Owns the order of these; never what goes over the connection
-//! afterwards.
+//! Connects to one NATS server: TCP, greeting, TLS and login, in this order. With `handshake_first` TLS comes
+//! before the greeting.
 
 use std::io;
 
@@ -19,7 +19,7 @@ use super::server_line::{Malformed, ServerLine, first_line};
 use super::tls::NatsTls;
 use crate::input::Input;
 
-/// Why there is no connection, in words for operators.
+/// Why there is no connection, as a text for operators.
 #[derive(Debug, Error)]
 pub(super) enum DialError {
     #[error("cannot reach `{address}`: {}", explain_connection(.error))]
@@ -40,22 +40,22 @@ pub(super) enum DialError {
     Login(#[from] AttachError),
 }
 
-/// Either side of TLS.
+/// A byte stream, with or without TLS.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// A connection on which this server was let in.
+/// A connection after a successful login.
 pub(super) struct Connection {
     pub(super) stream: Box<dyn Stream>,
-    /// What was read of it already.
+    /// What was read from the stream already.
     pub(super) input: Input,
-    /// Where the other servers of the cluster are.
+    /// The addresses of the other servers in the NATS cluster.
     pub(super) others: Vec<String>,
-    /// Of which Liftbridge cluster the server is an endpoint, if it is one.
+    /// The id of the Liftbridge cluster, if the server is an endpoint of one.
     pub(super) cluster_id: Option<String>,
 }
 
-/// What a server says of itself, as far as it matters here.
+/// The fields of a server's INFO that are used here.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Greeting {
@@ -66,7 +66,7 @@ pub(super) struct Greeting {
 }
 
 impl Greeting {
-    /// What is said in an `INFO`.
+    /// Parses the JSON of an INFO line.
     pub(super) fn read(json: &str) -> Result<Self, Malformed> {
         serde_json::from_str(json).map_err(|_| Malformed)
     }
@@ -92,7 +92,7 @@ pub(super) async fn dial(server: &ServerAddr, login: &Login, tls: &NatsTls) -> R
     let is_encrypted = tls.is_required || server.tls_required() || greeting.tls_required;
     if is_encrypted && !tls.is_first {
         stream = encrypted(stream, server, tls).await?;
-        // What came before TLS, nobody vouches for.
+        // Drop what came before TLS, because it is not authenticated.
         input = Input::new();
     }
     let words = login.line(&greeting.nonce, is_encrypted)? + "PING\r\n";
@@ -108,14 +108,14 @@ pub(super) async fn dial(server: &ServerAddr, login: &Login, tls: &NatsTls) -> R
     }
 }
 
-/// What a server says before there are subscriptions.
+/// A line from a server before there are subscriptions.
 enum Said {
     Info(Greeting),
     Pong,
     Refusal(String),
 }
 
-/// Reads until the server has said something of consequence.
+/// Reads until the server has sent a line that needs a reaction.
 async fn next_line(
     stream: &mut Box<dyn Stream>,
     input: &mut Input,
@@ -149,7 +149,7 @@ async fn next_line(
 async fn encrypted(stream: Box<dyn Stream>, server: &ServerAddr, tls: &NatsTls) -> Result<Box<dyn Stream>, DialError> {
     let name = server.host().to_owned();
     let server_name = ServerName::try_from(name.clone()).map_err(|error| DialError::Name { name, error })?;
-    // The handshake reads the files as well, but cannot say why one of them is of no use.
+    // The handshake reads the files too, but cannot say why a file is unusable.
     tls.check().map_err(|reason| DialError::TlsFiles { reason })?;
     let address = || format!("{}:{}", server.host(), server.port());
     let failed = |error| DialError::Tls { address: address(), reason: explain_handshake(&error) };

@@ -1,4 +1,4 @@
-//! The next connection for messages. Owns whether this server makes it or another one that is attached; never what goes over it.
+//! Makes the next connection for messages, either directly or through another server that is attached.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,21 +20,22 @@ use super::tls::NatsTls;
 use crate::input::Input;
 use crate::tunnels::Tunnels;
 
-/// How long it may take until this server is let in.
+/// The timeout for connecting and logging in.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(5);
-/// Bytes that may wait on their way into or out of a tunnel.
+/// The most bytes that wait on their way into or out of a tunnel.
 const WAITING_BYTES_MAX: usize = 64 * 1024;
 
-/// Where connections for messages come from.
+/// The source of connections for messages.
 pub(super) enum Dialer {
     /// This server is attached to the NATS servers.
     Direct(DirectDialer),
-    /// Another server is.
+    /// Another server is attached and makes the connections.
     Through(TunnelDialer),
 }
 
 impl Dialer {
-    /// Makes the next connection, after a wait that grows with each attempt; `None` when there never will be one.
+    /// Makes the next connection, after a wait that grows with each attempt. Returns `None` if there is no server
+    /// to connect to.
     pub(super) async fn connect(&mut self) -> Option<Result<Connection, String>> {
         match self {
             Self::Direct(dialer) => dialer.connect().await,
@@ -42,14 +43,14 @@ impl Dialer {
         }
     }
 
-    /// The NATS server says where the other servers of its cluster are.
+    /// Notes the addresses of other servers in the NATS cluster.
     pub(super) fn advertise(&mut self, addresses: &[String]) {
         if let Self::Direct(dialer) = self {
             dialer.servers.advertise(addresses);
         }
     }
 
-    /// A connection holds: when it breaks one day, the next attempt is made at once.
+    /// Notes that the connection works. So the next attempt is made at once when it breaks.
     pub(super) fn hold(&mut self) {
         match self {
             Self::Direct(dialer) => dialer.servers.hold(),
@@ -58,7 +59,7 @@ impl Dialer {
     }
 }
 
-/// Connects to the configured NATS servers and to those of their cluster.
+/// Connects to the configured NATS servers and to the other servers of their cluster.
 pub(super) struct DirectDialer {
     login: Login,
     tls: NatsTls,
@@ -66,7 +67,7 @@ pub(super) struct DirectDialer {
 }
 
 impl DirectDialer {
-    /// One that NATS servers know as `name`.
+    /// A dialer that logs in with the client name `name`.
     pub(super) fn new(config: &AttachmentConfig, name: String) -> Result<Self, AttachError> {
         let addresses = addresses(config)?;
         let tls = NatsTls::new(config.tls.as_ref(), &addresses);
@@ -87,12 +88,12 @@ impl DirectDialer {
     }
 }
 
-/// Has attached servers of the cluster connect.
+/// Connects through servers of the cluster that are attached.
 pub(super) struct TunnelDialer {
     tunnels: Arc<Tunnels>,
-    /// The server that has made the latest connection.
+    /// The server that made the latest connection.
     latest: Option<BrokerId>,
-    /// Attempts since a connection held.
+    /// Attempts since a connection last worked.
     attempts: usize,
     /// The task that carries the bytes of the latest connection.
     carrying: JoinSet<()>,

@@ -1,5 +1,7 @@
-//! Members of a cluster that find each other over NATS. Owns the question and its answer; never who is let in: a server that was found
-//! is asked for that over the connections between servers, where each proves who it is.
+//! Finds members of a cluster over NATS: the question of a new server, and the answer of a member.
+//!
+//! This decides nothing about admission. The new server asks for that over the connections between servers, where
+//! both ends prove their identity.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,22 +21,22 @@ use crate::attached_servers::tell_of_other_cluster;
 use crate::own_messages::{Marks, is_of_other_cluster};
 use crate::questions::Questions;
 
-/// How long the connection and the answer may take.
+/// The timeout for the connection, and for the answer.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Finds members of the cluster of a namespace that are attached to the same NATS servers.
+/// Finds members of a cluster by its namespace. The members have to be attached to the same NATS servers.
 #[derive(Debug)]
 pub struct NatsDiscovery {
     config: AttachmentConfig,
 }
 
 impl NatsDiscovery {
-    /// Looks at these NATS servers.
+    /// Asks over these NATS servers.
     pub fn new(config: AttachmentConfig) -> Self {
         Self { config }
     }
 
-    /// Over a connection of its own: whoever looks is no member yet, and looks seldom.
+    /// Asks over a new connection, because a server that has not joined has no other one. It asks rarely.
     async fn ask(&self) -> Result<Found, String> {
         let name = format!("LIFT.{}.joining", self.config.namespace);
         let client = connect(&self.config, &name, |_event| ()).await.map_err(|error| error.to_string())?;
@@ -44,7 +46,7 @@ impl NatsDiscovery {
                 Ok(address) => Ok(Found::Members(vec![address.to_owned()])),
                 Err(_) => Err("the answer is no address".to_owned()),
             },
-            Err(error) if error.kind() == RequestErrorKind::NoResponders => Ok(Found::Nobody),
+            Err(error) if error.kind() == RequestErrorKind::NoResponders => Ok(Found::NoCluster),
             Err(error) => Err(error.to_string()),
         }
     }
@@ -55,18 +57,20 @@ impl Discovery for NatsDiscovery {
         Box::pin(async move {
             let asked = tokio::time::timeout(PATIENCE, self.ask()).await;
             let answer = asked.unwrap_or_else(|_| {
-                Err("nobody has answered, nor have the NATS servers said that there is nobody".to_owned())
+                Err("no server has answered, and the NATS servers have not said that there is none".to_owned())
             });
             answer.unwrap_or_else(|reason| Found::Unknown { reason })
         })
     }
 }
 
-/// Tells whoever asks where this server is, as long as it is attached. One that listens to no other servers says so by nothing.
+/// Answers questions for the address of a member with the address of this server, for as long as it is attached.
+/// The answer is empty if this server does not listen for other servers.
 ///
-/// It begins with a question that wants no answer, by which another cluster of the same namespace hears of this one: servers that are told
-/// nothing of each other and start at once found one each. It asks only once it would hear
-/// others: of two that start at once, one hears the other.
+/// First it publishes one such question without a reply subject. If another cluster has the same namespace, its
+/// members see the question and warn their operators. That happens when several servers start at once without
+/// knowing of each other: each creates a cluster of its own. The question goes out only after this server's
+/// subscriptions are confirmed. So of two servers that start at once, at least one hears the other.
 pub(super) async fn answer(
     mut questions: mpsc::Receiver<Letter>,
     reached: Reached,

@@ -1,8 +1,9 @@
-//! The connection over which messages come from the NATS servers. Owns that it is made again when it breaks, that the server knows every
-//! subscription, and what is confirmed of them; never what becomes of a message.
+//! The connection over which messages come from the NATS servers. This module connects again when it breaks, makes
+//! every subscription at the server, and tracks which ones the server has confirmed.
 //!
-//! It is one of its own, and read here: the client library takes a header or a subject that it cannot read for a broken connection, so
-//! that one publisher's odd message would cost all streams what comes while it connects again.
+//! The connection is parsed here and not by the client library. The library closes its connection when it gets a
+//! header or a subject that it cannot parse. Then one malformed message of any publisher would cost all streams the
+//! messages that come while it reconnects.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ use crate::input::Input;
 use crate::intake::Published;
 use crate::words::CRLF;
 
-/// What comes from the NATS servers, and the subscriptions through which it comes.
+/// The connection for messages, and its subscriptions.
 pub(super) struct Feeds {
     dialer: Dialer,
     cluster_id: Arc<str>,
@@ -35,7 +36,7 @@ pub(super) struct Feeds {
     listeners: Listeners,
     subscriptions: Subscriptions,
     mailboxes: Mailboxes,
-    /// Streams whose subscriptions were changed and not confirmed.
+    /// Streams whose changed subscriptions are not confirmed yet.
     unconfirmed: BTreeSet<StreamId>,
     reached: Reached,
     arrivals: Arrivals,
@@ -43,7 +44,7 @@ pub(super) struct Feeds {
 }
 
 impl Feeds {
-    /// Those that come over the connections of this dialer.
+    /// Gets messages over the connections of this dialer.
     pub(super) fn new(
         dialer: Dialer,
         cluster_id: Arc<str>,
@@ -66,7 +67,7 @@ impl Feeds {
         }
     }
 
-    /// Takes in what comes, for ever.
+    /// Connects and processes messages, again and again. Returns if there will be no more connections.
     pub(super) async fn run(mut self) {
         while let Some(connected) = self.dialer.connect().await {
             let reason = match connected {
@@ -84,7 +85,7 @@ impl Feeds {
         }
     }
 
-    /// Takes in what comes over one connection until it breaks.
+    /// Processes the messages of one connection until it breaks.
     async fn serve(&mut self, connection: Connection) -> Result<std::convert::Infallible, Lost> {
         let Connection { stream, mut input, others, cluster_id } = connection;
         self.dialer.advertise(&others);
@@ -93,11 +94,11 @@ impl Feeds {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut talk = self.introduce();
         self.skipped = Skipped::default();
-        // Perhaps there was more to read than it took to be let in.
+        // Bytes after the login may already be in the buffer.
         self.take_in(&mut input, &mut talk)?;
         let mut ticks = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
         loop {
-            // Each of these can be left off and begun again.
+            // Each of these futures is cancel safe.
             tokio::select! {
                 read = input.read(&mut reader) => match read? {
                     true => self.take_in(&mut input, &mut talk)?,
@@ -122,11 +123,11 @@ impl Feeds {
         }
     }
 
-    /// The first words to a server: all subscriptions, and a question by which they are confirmed.
+    /// The first lines to a server: all subscriptions, and a PING that confirms them.
     fn introduce(&mut self) -> Talk {
-        // The streams there are at the beginning; there may be none.
+        // At the beginning this returns all existing streams, if there are any.
         let changed = self.listeners.changed().now_or_never().unwrap_or_default();
-        // Whatever was to be said of changes is in what follows.
+        // The lines about changes go into an unused `Talk`, because all subscriptions are made below.
         self.renew(&changed, &mut Talk::default());
         let mut talk = Talk::default();
         self.mailboxes.tell_all(&mut talk);
@@ -170,7 +171,7 @@ impl Feeds {
         }
     }
 
-    /// Does what the server says, as far as it has said it.
+    /// Handles all complete lines and messages that the server has sent.
     fn take_in(&mut self, input: &mut Input, talk: &mut Talk) -> Result<(), Malformed> {
         talk.on_heard();
         let mut read = input.take();
@@ -211,7 +212,7 @@ impl Feeds {
                 ServerLine::Refusal(reason) if talk.on_refusal(reason) => {}
                 ServerLine::Refusal(reason) => {
                     self.link.on_refusal(reason);
-                    // It may have ended subscriptions whose permission was taken away.
+                    // The server may have ended subscriptions because a permission was withdrawn.
                     self.subscriptions.doubt_all();
                 }
                 ServerLine::Other => {}

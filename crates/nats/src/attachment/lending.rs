@@ -1,5 +1,4 @@
-//! Connections to the NATS servers for servers of the cluster that are not attached to them. Owns when they are offered; never what goes
-//! over them.
+//! Lends connections to the NATS servers to servers of the cluster that are not attached to them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +13,12 @@ use super::reached::{ConnectedTo, Reached};
 use crate::dropped::{Dropped, dropped};
 use crate::tunnels::{TunnelEnd, Tunnels};
 
-/// How long it takes until servers are told again that could not be told.
+/// The time after which servers are told again about the offer, if the first frame was lost.
 const REPEAT_AFTER: Duration = Duration::from_millis(100);
 
-/// Makes connections for other servers, for ever. They are offered while this server has one to NATS servers outside of the cluster: an
-/// endpoint of the cluster stores messages for every partition by itself.
+/// Makes connections for other servers, as long as the attachment lasts. They are offered while this server is
+/// connected to NATS servers outside of the cluster. At an endpoint of the cluster they are not needed, because it
+/// stores messages in all partitions itself.
 pub(super) async fn lend(
     tunnels: Arc<Tunnels>,
     config: AttachmentConfig,
@@ -26,7 +26,7 @@ pub(super) async fn lend(
     reached: Reached,
     outbox: Arc<Outbox>,
 ) {
-    // The tunnels outlive the attachment.
+    // A weak reference, because the tunnels live longer than the attachment.
     let outbox = Arc::downgrade(&outbox);
     let publish = move |subject: &str, payload| match outbox.upgrade() {
         Some(outbox) => outbox.push(subject, None, payload),
@@ -42,7 +42,7 @@ pub(super) async fn lend(
                 connections.spawn(connect(end, config.clone(), Arc::clone(&cluster_id)));
             }
             _ = connections.join_next(), if !connections.is_empty() => {}
-            // It fails only with the attachment.
+            // An error means that the attachment has ended.
             _ = connected_to.changed() => {}
             () = tunnels.linked() => {}
             () = sleep(REPEAT_AFTER), if !is_known => {}
@@ -50,7 +50,7 @@ pub(super) async fn lend(
     }
 }
 
-/// Makes one connection, or closes the tunnel: the other server asks again.
+/// Makes one connection. If that fails, the tunnel is closed, and the other server asks again.
 async fn connect(end: TunnelEnd, config: AttachmentConfig, cluster_id: Arc<str>) {
     let name = format!("LIFT.{}.{}", config.namespace, end.server());
     let Ok(mut dialer) = DirectDialer::new(&config, name) else { return };

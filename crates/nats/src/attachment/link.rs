@@ -1,4 +1,4 @@
-//! How the connections to the NATS servers are. Owns what operators are told of them; never how they are made.
+//! The state of the connections to the NATS servers, and what operators are told about it.
 
 use std::fmt;
 
@@ -9,26 +9,27 @@ use parking_lot::Mutex;
 use super::metrics::{connected, describe};
 use crate::dropped::{Dropped, dropped};
 
-/// Failures in a row before operators are told again: about half a minute of them.
+/// After the first failure, operators are told again when there were this many in a row. That takes about half a
+/// minute.
 const FAILURES_TOLD_MIN: u32 = 32;
 
 /// One of the two connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Way {
-    /// Over this one come messages for streams.
+    /// The connection that brings messages for streams.
     In,
-    /// Over this one goes everything else.
+    /// The client library's connection, for everything else.
     Out,
 }
 
-/// Why each of the connections is not there; `None` = it is.
+/// Why each connection is missing; `None` = it is there.
 #[derive(Debug)]
 struct Troubles {
     way_in: Option<String>,
     way_out: Option<String>,
-    /// A partition that is not reached over them.
+    /// The refused subscription of a partition.
     refusal: Option<String>,
-    /// How often there was no connection since both were there.
+    /// Failures since both connections were last there.
     failures: u32,
 }
 
@@ -40,24 +41,24 @@ impl Troubles {
         }
     }
 
-    /// Why there is no connection.
+    /// Why a connection is missing; `None` = both are there.
     fn first(&self) -> Option<&String> {
         self.way_in.as_ref().or(self.way_out.as_ref())
     }
 }
 
-/// The connections, as operators see them: as one, which is there when both are.
+/// The state of both connections. Operators see them as one, which is there when both are.
 pub(super) struct Link {
-    /// Where they go, for messages.
+    /// The addresses of the NATS servers, for log messages.
     servers: String,
     troubles: Mutex<Troubles>,
-    /// `None` = this server has no NATS servers of its own.
+    /// The metric; `None` = this server is not attached to NATS servers itself.
     connected: Option<Gauge>,
     overloaded: Counter,
 }
 
 impl Link {
-    /// Connections that are not there yet.
+    /// Before the first connection.
     pub(super) fn new(servers: String) -> Self {
         describe();
         let not_yet = || Some("there was no connection yet".to_owned());
@@ -67,7 +68,7 @@ impl Link {
         link
     }
 
-    /// The connection of a server that has one only through others.
+    /// The connection of a server that reaches NATS servers only through other servers of the cluster.
     pub(super) fn through_others() -> Self {
         let not_yet = Some("no server of the cluster is attached to NATS servers".to_owned());
         let troubles = Troubles { way_in: not_yet, way_out: None, refusal: None, failures: 0 };
@@ -84,43 +85,44 @@ impl Link {
         }
     }
 
-    /// What operators are told: why there is no connection, or which partition is not reached over it; `None` when all is well.
+    /// The message for operators: why there is no connection, or which partition gets no messages over it; `None` =
+    /// all is well.
     pub(super) fn trouble(&self) -> Option<String> {
         let troubles = self.troubles.lock();
         troubles.first().or(troubles.refusal.as_ref()).cloned()
     }
 
-    /// Whether there is a connection each way.
+    /// Whether both connections are there.
     pub(super) fn is_connected(&self) -> bool {
         self.troubles.lock().first().is_none()
     }
 
-    /// A partition is not reached over the connections, or (`None`) all are.
+    /// Notes a partition whose subscription is refused; `None` = none is refused.
     pub(super) fn note_refusal(&self, refusal: Option<String>) {
         self.troubles.lock().refusal = refusal;
     }
 
-    /// Takes in what the client says of the way out.
+    /// Handles an event of the client library, whose connection is [`Way::Out`].
     pub(super) fn on_event(&self, event: &Event) {
         match event {
             Event::Connected => self.restore(Way::Out),
             Event::Disconnected | Event::Closed => self.lose(Way::Out, "the connection broke"),
             Event::ClientError(error) => self.lose(Way::Out, &error.to_string()),
-            // The server says no to one operation, for example to a subscription: the connection stays.
+            // The server refuses one operation, for example a subscription. The connection stays.
             Event::ServerError(error) => self.on_refusal(&error.to_string()),
-            // Each of these is one message that the client dropped.
+            // Each of these events stands for one message that the client library has dropped.
             Event::SlowConsumer(_) => self.overloaded.increment(1),
             Event::LameDuckMode => tracing::info!(servers = self.servers, "a NATS server is about to stop"),
             Event::Draining => {}
         }
     }
 
-    /// A server says no to something.
+    /// Logs an error that the server has sent.
     pub(super) fn on_refusal(&self, reason: &str) {
         tracing::warn!(servers = self.servers, reason, "a NATS server refuses");
     }
 
-    /// A connection is there.
+    /// Notes that a connection was made.
     pub(super) fn restore(&self, way: Way) {
         let mut troubles = self.troubles.lock();
         let was_whole = troubles.first().is_none();
@@ -134,7 +136,8 @@ impl Link {
         }
     }
 
-    /// A connection is not there, or still not: said when it breaks, and louder and ever more seldom while it stays so.
+    /// Notes that a connection broke, or that connecting failed. It is logged as a warning at first. If it lasts,
+    /// it is logged as an error, at intervals that double.
     pub(super) fn lose(&self, way: Way, reason: &str) {
         let mut troubles = self.troubles.lock();
         *troubles.of(way) = Some(reason.to_owned());
@@ -155,12 +158,13 @@ impl Link {
     }
 }
 
-/// Whether operators are told of this failure in a row: of the first, and then each time it has lasted about twice as long.
+/// Whether operators are told of this failure in a row. They are told of the first one. Beginning with
+/// [`FAILURES_TOLD_MIN`] they are told each time the number has doubled.
 fn is_told(failure: u32) -> bool {
     failure == 1 || (failure >= FAILURES_TOLD_MIN && failure.is_power_of_two())
 }
 
-/// Addresses without what stands before an `@`, which may be a password.
+/// The addresses without the part before an `@`, which may be a password.
 fn without_secrets(servers: &str) -> String {
     let shown = |server: &str| match server.rsplit_once('@') {
         Some((_, host)) => format!("***@{host}"),

@@ -1,5 +1,4 @@
-//! Being let in by a NATS server. Owns what this server says of itself and how it proves that; never the connection over which it is
-//! said.
+//! The login at a NATS server: what this server tells about itself, and how it proves its identity.
 
 use async_nats::Auth;
 use data_encoding::BASE64URL_NOPAD;
@@ -10,13 +9,13 @@ use super::AttachError;
 use super::config::Credentials;
 use super::credentials;
 
-/// Who this server is to NATS servers.
+/// The identity of this server for NATS servers.
 pub(super) struct Login {
     name: String,
     credentials: Credentials,
 }
 
-/// The answer to a server's greeting.
+/// The options of CONNECT, the answer to a server's greeting.
 #[derive(Default, Serialize)]
 struct Connect<'a> {
     verbose: bool,
@@ -25,7 +24,7 @@ struct Connect<'a> {
     name: &'a str,
     lang: &'static str,
     version: &'static str,
-    /// 1 = it takes in news of the servers there are.
+    /// 1 = the client accepts new INFO lines after the first one.
     protocol: u8,
     echo: bool,
     headers: bool,
@@ -45,13 +44,13 @@ struct Connect<'a> {
 }
 
 impl Login {
-    /// One that is called `name`, if its files can be read.
+    /// A login with the client name `name`. Fails if the files with credentials cannot be read.
     pub(super) fn new(name: String, credentials: Credentials) -> Result<Self, AttachError> {
         auth(&credentials, b"")?;
         Ok(Self { name, credentials })
     }
 
-    /// What is said to a server which made `nonce` up to be signed.
+    /// The CONNECT line for a server that has asked for a signature of `nonce`.
     pub(super) fn line(&self, nonce: &str, is_encrypted: bool) -> Result<String, AttachError> {
         let Auth { username, password, token, nkey, jwt, signature, .. } = auth(&self.credentials, nonce.as_bytes())?;
         let connect = Connect {
@@ -74,9 +73,10 @@ impl Login {
     }
 }
 
-/// What a server that made `nonce` up is shown, as it is now: files with it are renewed.
+/// The credentials for a server that has asked for a signature of `nonce`. Files are read again each time, because
+/// they may be renewed.
 pub(super) fn auth(credentials: &Credentials, nonce: &[u8]) -> Result<Auth, AttachError> {
-    // Only a key without a seed cannot sign, and then the server says that nobody is let in like this.
+    // Signing fails only for a key without a seed. Then there is no signature, and the server refuses the login.
     let sign = |key: &KeyPair| key.sign(nonce).ok();
     let mut auth = Auth::new();
     match credentials {
@@ -89,7 +89,7 @@ pub(super) fn auth(credentials: &Credentials, nonce: &[u8]) -> Result<Auth, Atta
             let key = credentials::key(path)?;
             (auth.signature, auth.nkey) = (sign(&key), Some(key.public_key()));
         }
-        // Where servers do not know keys, a JWT says whose it is.
+        // A JWT identifies the owner of the key to servers that do not know the key itself.
         Credentials::File(path) => {
             let key = credentials::key(path)?;
             (auth.signature, auth.jwt) = (sign(&key), Some(credentials::jwt(path)?));

@@ -1,5 +1,7 @@
-//! What comes from the NATS servers for this server itself and for no stream: what others ask it, and what they answer. Owns the
-//! subscriptions for that and how much may wait; never what is asked.
+//! Messages on the NATS servers that are for this server itself and not for streams: questions of other servers,
+//! and their answers.
+//!
+//! This module has the subscriptions for them and limits how many may wait.
 
 use bytes::Bytes;
 use liftbridge_types::Header;
@@ -9,11 +11,11 @@ use super::talk::{Answered, Talk};
 use crate::headers;
 use crate::intake::Published;
 
-/// Letters of one mailbox that may wait; more are dropped.
+/// The most letters that wait in one mailbox. Further ones are dropped.
 const LETTERS_MAX: usize = 1024;
-/// The largest letter: a question is a name, and an answer an address.
+/// The largest letter. A question holds a name, and an answer holds an address.
 const LETTER_BYTES_MAX: usize = 8 * 1024;
-/// The first mailbox has this number at the NATS servers, which no partition gets to.
+/// The number of the first mailbox's subscription. The numbers for partitions count from 1 and never get this high.
 const FIRST_NUMBER: u64 = 1 << 62;
 
 /// A message for this server itself.
@@ -25,7 +27,7 @@ pub(super) struct Letter {
     pub(super) payload: Bytes,
 }
 
-/// The subjects on which this server itself is written to.
+/// The subscriptions for messages to this server itself.
 #[derive(Debug, Default)]
 pub(super) struct Mailboxes(Vec<Mailbox>);
 
@@ -36,28 +38,29 @@ struct Mailbox {
 }
 
 impl Mailboxes {
-    /// One more; what is published on the subject comes out here.
+    /// Opens a mailbox for this subject. Returns the receiver of its letters.
     pub(super) fn open(&mut self, subject: String) -> mpsc::Receiver<Letter> {
         let (letters, received) = mpsc::channel(LETTERS_MAX);
         self.0.push(Mailbox { subject, letters });
         received
     }
 
-    /// Tells a server all of them.
+    /// Makes all subscriptions at a server.
     pub(super) fn tell_all(&self, talk: &mut Talk) {
         for (mailbox, number) in self.0.iter().zip(FIRST_NUMBER..) {
             talk.subscribe(&format!("SUB {} {number}\r\n", mailbox.subject), number);
         }
     }
 
-    /// Takes in what became of a subscription, if it is that of a mailbox.
+    /// Takes the server's answer to a subscription, if it belongs to a mailbox.
     pub(super) fn on_answer(&self, answered: &Answered) {
         if let (Some(mailbox), Some(reason)) = (self.numbered(answered.subscription), &answered.refusal) {
             tracing::warn!(subject = mailbox.subject, reason, "other servers cannot speak to this one over NATS");
         }
     }
 
-    /// Takes a message in, if it is for the mailbox of this number and neither too large nor one too many.
+    /// Puts a message into the mailbox with this number. A message that is too large, or for which there is no
+    /// room, is dropped.
     pub(super) fn take(&self, number: u64, published: &Published<'_>) {
         let Published { subject, reply, headers, payload } = published;
         let Some(mailbox) = self.numbered(number) else { return };
@@ -65,10 +68,10 @@ impl Mailboxes {
         if bytes > LETTER_BYTES_MAX {
             return;
         }
-        // Copied, as it would keep everything in memory that it was read with.
+        // Copied, because a slice would keep the whole read buffer in memory.
         let headers = headers.as_deref().map(Bytes::copy_from_slice).as_ref().map(headers::parse).unwrap_or_default();
         let (subject, reply) = ((*subject).to_owned(), reply.map(str::to_owned));
-        // Who asks too much asks in vain, as everywhere in NATS.
+        // If the mailbox is full, the letter is dropped. NATS gives no guarantee of delivery anyway.
         let _ = mailbox.letters.try_send(Letter { subject, reply, headers, payload: Bytes::copy_from_slice(payload) });
     }
 

@@ -1,4 +1,4 @@
-//! The names of what the attachment counts, and nothing else.
+//! The metrics of the attachment.
 
 use metrics::{Counter, Gauge, Unit};
 
@@ -8,7 +8,7 @@ const CONNECTED: &str = "liftbridge_nats_connected";
 const MESSAGES_IN: &str = "liftbridge_nats_messages_in_total";
 const MESSAGES_OUT: &str = "liftbridge_nats_messages_out_total";
 
-/// Describes everything.
+/// Registers the descriptions of the metrics.
 pub(super) fn describe() {
     metrics::describe_gauge!(CONNECTED, Unit::Count, "1 while there is a connection to a NATS server, else 0.");
     metrics::describe_counter!(MESSAGES_IN, Unit::Count, "Messages that came from NATS servers for partitions.");

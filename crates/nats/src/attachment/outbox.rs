@@ -1,4 +1,5 @@
-//! What is to be sent to the NATS servers. Owns its bound, so that nobody who publishes ever waits; never what is sent.
+//! Messages that wait to be sent to the NATS servers. Their number of bytes is limited, and messages beyond the
+//! limit are dropped, so a publisher never waits.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -19,17 +20,17 @@ use super::metrics::messages_out;
 use crate::dropped::{Dropped, dropped};
 use crate::own_messages::Marks;
 
-/// Most bytes that wait to be sent; what comes beyond that is dropped and counted.
+/// The most bytes that wait to be sent. More messages are dropped and counted.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
-/// What a waiting message costs besides its payload.
+/// The memory of a waiting message besides its payload.
 const MESSAGE_OVERHEAD_BYTES: usize = 512;
 
 /// Messages on their way to the NATS servers.
 pub(super) struct Outbox {
     client: Client,
-    /// What every message carries.
+    /// Creates the mark in the headers of each message.
     marks: Marks,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<OutboxState>,
     came: Notify,
     /// Whether nothing waits and nothing is being sent.
     is_empty: watch::Sender<bool>,
@@ -37,23 +38,23 @@ pub(super) struct Outbox {
 }
 
 #[derive(Default)]
-struct Waiting {
+struct OutboxState {
     messages: VecDeque<OutboundMessage>,
     bytes: usize,
 }
 
 impl Outbox {
-    /// Nothing to send yet.
+    /// An empty outbox.
     pub(super) fn new(client: Client, cluster_id: Arc<str>) -> Self {
         let (waiting, came) = (Mutex::default(), Notify::new());
         let marks = Marks::new(cluster_id, client.new_inbox());
         Self { client, marks, waiting, came, is_empty: watch::Sender::new(true), sent: messages_out() }
     }
 
-    /// Has a message sent, or drops it. Never waits.
+    /// Queues a message for sending, or drops it. Never waits.
     pub(super) fn push(&self, subject: &str, reply: Option<&str>, payload: Bytes) {
         if let Err(reason) = self.try_push(subject, reply, payload) {
-            // Rare enough to be looked up.
+            // Drops are rare, so looking up the counter here is cheap enough.
             dropped(reason).increment(1);
         }
     }
@@ -66,7 +67,7 @@ impl Outbox {
         if payload.len() > self.client.max_payload() {
             return Err(Dropped::TooLarge);
         }
-        // The subject stands in the mark once more.
+        // The mark contains the subject once more.
         let cost = (payload.len() + destination.bytes() * 2).saturating_add(MESSAGE_OVERHEAD_BYTES);
         let mut waiting = self.waiting.lock();
         if waiting.bytes.saturating_add(cost) > BYTES_MAX {
@@ -74,7 +75,7 @@ impl Outbox {
         }
         let was_empty = waiting.messages.is_empty();
         waiting.bytes += cost;
-        // Here, so that they are sent in the order of their marks.
+        // Marked under the lock, so that messages are sent in the order of their marks.
         waiting.messages.push_back(destination.message(&self.marks, payload));
         drop(waiting);
         if was_empty {
@@ -83,7 +84,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// Sends what comes, for ever.
+    /// Sends messages as they come. Never returns.
     pub(super) async fn run(self: Arc<Self>) {
         loop {
             let batch = std::mem::take(&mut *self.waiting.lock());
@@ -102,9 +103,9 @@ impl Outbox {
         }
     }
 
-    /// Waits until everything is sent.
+    /// Waits until all messages are sent.
     pub(super) async fn emptied(&self) {
-        // It fails only with the outbox itself.
+        // An error means that the outbox itself is gone.
         let _ =
             self.is_empty.subscribe().wait_for(|is_empty| *is_empty && self.waiting.lock().messages.is_empty()).await;
     }
@@ -113,7 +114,7 @@ impl Outbox {
 /// Why the client library does not send a message.
 fn reason(error: PublishErrorKind) -> Dropped {
     match error {
-        // With its headers, or the limit has just become smaller.
+        // The headers made the message too large, or the server has just lowered its limit.
         PublishErrorKind::MaxPayloadExceeded => Dropped::TooLarge,
         PublishErrorKind::InvalidSubject => Dropped::NoSubject,
         PublishErrorKind::Send => Dropped::Disconnected,

@@ -1,5 +1,5 @@
-//! The NATS servers as a network that streams publish to, and what servers of the cluster ask each other over it. Owns how long
-//! an answer is waited for; never the connection.
+//! The existing NATS servers as a network that streams publish to. Servers of the cluster also ask each other
+//! questions over it, and this module sets how long they wait for the answers.
 
 use std::fmt;
 use std::pin::Pin;
@@ -25,14 +25,14 @@ use super::reached::Reached;
 use crate::network::Network;
 use crate::questions::Questions;
 
-/// How long whoever creates a stream waits for its subscriptions.
+/// How long the creation of a stream waits for the stream's subscriptions.
 const REACHED_PATIENCE: Duration = Duration::from_secs(2);
-/// How soon a question is asked again that was not answered.
+/// The time after which an unanswered question is asked again.
 const ASKING_INTERVAL: Duration = Duration::from_millis(100);
-/// Questions that are answered at the same time.
+/// The most questions that are answered at the same time.
 const QUESTIONS_MAX: usize = 1024;
 
-/// The NATS servers, seen from one server of the cluster.
+/// The NATS servers, as one server of the cluster uses them.
 pub(super) struct Outside {
     questions: Questions,
     id: BrokerId,
@@ -62,7 +62,7 @@ impl Outside {
         self.client.connection_state() == State::Connected
     }
 
-    /// Waits until what is published reaches a stream at one leader, or that one does not answer.
+    /// Waits until messages on the NATS servers reach the partitions of a stream that `leader` leads.
     async fn reaches_at(&self, stream: &StreamName, leader: &BrokerId) {
         if *leader == self.id {
             return self.reached.wait_for(stream.as_str()).await;
@@ -70,14 +70,15 @@ impl Outside {
         self.ask(&self.questions.reached(leader), stream).await;
     }
 
-    /// Waits until a question about a stream is answered. It is asked again and again, as whom it is for may not be there yet.
+    /// Waits until a question about a stream is answered. The question is repeated, because the server that has to
+    /// answer may not have subscribed yet.
     async fn ask(&self, question: &str, stream: &StreamName) {
         let name = Bytes::copy_from_slice(stream.as_str().as_bytes());
         let mut asking = interval(ASKING_INTERVAL);
         let mut answers = FuturesUnordered::new();
         loop {
             tokio::select! {
-                // It fails only with the attachment.
+                // An error means that the attachment has ended.
                 _ = answers.next(), if !answers.is_empty() => return,
                 _ = asking.tick() => {
                     let (reply, answer) = self.answers.expect();
@@ -88,19 +89,20 @@ impl Outside {
         }
     }
 
-    /// Where this server is asked so.
+    /// The subject on which other servers ask whether this one is reached.
     pub(super) fn own_question(&self) -> String {
         self.questions.reached(&self.id)
     }
 
-    /// Where it is answered.
+    /// The subject on which this server gets answers.
     pub(super) fn answer_subject(&self) -> String {
         self.answers.subject()
     }
 }
 
 impl Network for Outside {
-    /// Nobody can tell who listens at other servers. What does not get there is counted by the outbox.
+    /// Always `true`: this server does not know the subscribers of other NATS servers. The outbox counts messages
+    /// that cannot be sent.
     fn has_interest(&self, _subject: &str) -> bool {
         true
     }
@@ -129,13 +131,13 @@ impl Network for Outside {
                 join_all(leaders.iter().map(|leader| self.reaches_at(stream, leader))).await;
             };
             if tokio::time::timeout(REACHED_PATIENCE, reached).await.is_err() {
-                tracing::warn!(%stream, "created, but what is published over NATS may not reach it yet");
+                tracing::warn!(%stream, "created, but messages published over NATS may not reach it yet");
             }
         })
     }
 }
 
-/// Answers other servers that ask whether what is published reaches a stream that is led here.
+/// Answers other servers that ask whether messages on the NATS servers reach a stream that is led here.
 pub(super) async fn answer_questions(
     reached: Reached,
     network: Arc<dyn Network>,
@@ -145,7 +147,7 @@ pub(super) async fn answer_questions(
     poll_fn(move |context| questions.poll_recv(context))
         .for_each_concurrent(QUESTIONS_MAX, |question| async move {
             let (Some(reply), Ok(stream)) = (question.reply, str::from_utf8(&question.payload)) else { return };
-            // Who asks waits no longer.
+            // The asking server does not wait longer than this.
             if tokio::time::timeout(REACHED_PATIENCE, reached.wait_for(stream)).await.is_ok() {
                 network.publish(&reply, Bytes::new());
             }
@@ -153,7 +155,7 @@ pub(super) async fn answer_questions(
         .await;
 }
 
-/// Passes on what other servers answer to this one.
+/// Passes on the answers of other servers.
 pub(super) async fn take_answers(outside: Arc<Outside>, answers: mpsc::Receiver<Letter>) {
     outside.answers.pass_on(answers).await;
 }

@@ -1,5 +1,5 @@
-//! Which streams are reached by what is published on NATS, as far as this server leads them. Owns who waits to hear of it; never how
-//! subscriptions are made.
+//! Knows for which streams messages on the NATS servers reach the partitions led here. Other tasks wait here for
+//! that.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use liftbridge_broker::Listeners;
 use liftbridge_types::StreamId;
 use tokio::sync::watch;
 
-/// Streams whose partitions here have their subscriptions, confirmed by the NATS server. Clones are the same.
+/// Streams whose partitions on this server have subscriptions that the NATS server has confirmed. Clones share
+/// their state.
 #[derive(Clone, Debug)]
 pub(super) struct Reached {
     streams: Arc<watch::Sender<Confirmed>>,
@@ -22,45 +23,46 @@ struct Confirmed {
     has_been_confirmed: bool,
 }
 
-/// Where the connection for messages goes.
+/// The server at the other end of the connection for messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum ConnectedTo {
-    /// There is none.
+    /// There is no connection.
     #[default]
     Nothing,
-    /// To an endpoint of this cluster. It stores what its clients publish in all partitions, so that there are no subscriptions for them.
+    /// An endpoint of this cluster. It stores what its clients publish in all partitions, so there are no
+    /// subscriptions for partitions.
     OwnEndpoint,
-    /// To NATS servers outside of the cluster. The leader of each partition subscribes there.
+    /// NATS servers outside of the cluster. The leader of each partition subscribes there.
     Outside,
 }
 
 impl Reached {
-    /// None yet.
+    /// No stream is confirmed yet.
     pub(super) fn new(listeners: Listeners) -> Self {
         Self { streams: Arc::default(), connected_to: Arc::default(), listeners }
     }
 
-    /// Which partitions are led here.
+    /// The partitions that are led here.
     pub(super) fn listeners(&self) -> Listeners {
         self.listeners.clone()
     }
 
-    /// Notes where the connection for messages goes from now on.
+    /// Notes which server the connection for messages goes to from now on.
     pub(super) fn connect_to(&self, connected_to: ConnectedTo) {
         self.connected_to.send_replace(connected_to);
     }
 
-    /// Where the connection for messages goes, and what becomes of that.
+    /// The server at the other end of the connection for messages, with notifications of changes.
     pub(super) fn connected_to(&self) -> watch::Receiver<ConnectedTo> {
         self.connected_to.subscribe()
     }
 
-    /// Whether an endpoint of this cluster stores what is published, for all partitions.
+    /// Whether an endpoint of this cluster stores messages for all partitions.
     pub(super) fn is_by_own_endpoint(&self) -> bool {
         *self.connected_to.borrow() == ConnectedTo::OwnEndpoint
     }
 
-    /// Subscriptions of these streams are being changed.
+    /// Notes that the subscriptions of these streams are changing, so they are not confirmed any more.
     pub(super) fn doubt(&self, streams: &BTreeSet<StreamId>) {
         self.streams.send_if_modified(|confirmed| {
             confirmed.streams.retain(|stream| !streams.contains(stream));
@@ -68,7 +70,7 @@ impl Reached {
         });
     }
 
-    /// The subscriptions of these streams are as they should be.
+    /// Notes that the server has confirmed the subscriptions of these streams.
     pub(super) fn confirm(&self, streams: BTreeSet<StreamId>) {
         self.streams.send_modify(|confirmed| {
             confirmed.streams.extend(streams);
@@ -76,16 +78,17 @@ impl Reached {
         });
     }
 
-    /// Waits until what is published reaches the stream of this name here, if this server knows it by then.
+    /// Waits until messages reach the partitions of this stream that are led here. This includes waiting until the
+    /// server knows the stream.
     pub(super) async fn wait_for(&self, stream: &str) {
         let is_reached = |confirmed: &Confirmed| {
             self.listeners.stream(stream).is_some_and(|stream| confirmed.streams.contains(&stream))
         };
-        // It fails only with the attachment.
+        // An error means that the attachment has ended.
         let _ = self.streams.subscribe().wait_for(is_reached).await;
     }
 
-    /// Waits until the subscriptions that there were at the beginning are confirmed.
+    /// Waits until the subscriptions of the first connection are confirmed.
     pub(super) async fn first_round(&self) {
         let _ = self.streams.subscribe().wait_for(|confirmed| confirmed.has_been_confirmed).await;
     }

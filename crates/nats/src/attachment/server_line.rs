@@ -1,8 +1,7 @@
-//! What a NATS server says, line by line. Owns the grammar of the protocol's other half and its bounds; never what follows from a
-//! line.
+//! Parses what a NATS server sends, line by line.
 //!
-//! What publishers put into their messages is not judged here: no subject, header or payload that a server let in makes a line
-//! malformed, so nobody can break a connection that others depend on.
+//! The contents of messages are not checked here. A subject, header or payload that the server has accepted never
+//! makes a line malformed. So no publisher can break a connection that others depend on.
 
 use std::borrow::Cow;
 
@@ -12,49 +11,52 @@ use thiserror::Error;
 
 use crate::words::{CRLF, Words, is_blank, number};
 
-/// The longest line: that of a server that names all the others of a large cluster.
+/// The longest line. The longest ones are INFO lines of servers that name all servers of a large cluster.
 const LINE_BYTES_MAX: usize = 1024 * 1024;
-/// The largest message that is read: no stream takes a larger one. Servers can be told to let larger ones in.
+/// The largest message that is read, because no stream takes a larger one. NATS servers can be configured to accept
+/// larger ones.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The largest message that any server can be told to let in: they count its bytes in 32 bits, one of them for the sign.
+/// The largest message that any NATS server can be configured to accept: it counts the bytes in a signed 32-bit
+/// number.
 const SERVER_MESSAGE_BYTES_MAX: u64 = 0x7fff_ffff;
 
-/// One line of a server.
+/// A line from a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ServerLine<'a> {
-    /// A message, which follows.
+    /// The line before a message.
     Message(MessageLine<'a>),
-    /// Who the server is, as JSON.
+    /// The server's description of itself, as JSON.
     Info(&'a str),
-    /// Are you there?
+    /// The server asks whether the client is there.
     Ping,
-    /// Yes, and everything before the question is done.
+    /// The answer to a ping. The server has done everything that came before that ping.
     Pong,
-    /// No.
+    /// An error, with its text.
     Refusal(&'a str),
-    /// What is of no consequence, such as `+OK`.
+    /// A line that needs no reaction, such as `+OK`.
     Other,
 }
 
-/// What is said of a message before it comes.
+/// The description of a message, which comes before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MessageLine<'a> {
     pub(super) subject: &'a str,
-    /// The subscription it is for, by the number it was made with.
+    /// The number of the subscription that the message is for.
     pub(super) subscription: u64,
     pub(super) reply: Option<&'a str>,
-    /// How many of the bytes are headers; `None` = it has none.
+    /// How many of `length` bytes are headers; `None` = there are no headers.
     pub(super) headers_length: Option<usize>,
     /// Bytes of headers and payload.
     pub(super) length: usize,
 }
 
-/// Bytes that no NATS server sends.
+/// The bytes do not follow the protocol of a NATS server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("what is there does not speak as a NATS server")]
+#[error("the remote end does not speak the NATS protocol")]
 pub(super) struct Malformed;
 
-/// The text of the first line, and how many bytes it takes; `None` while its end is missing. What is no UTF-8 in it is replaced.
+/// The text of the first line and its length in bytes; `None` = its end has not arrived. Invalid UTF-8 in the text
+/// is replaced.
 pub(super) fn first_line(input: &[u8]) -> Result<Option<(Cow<'_, str>, usize)>, Malformed> {
     match memchr(b'\n', input) {
         Some(end) => {
@@ -67,7 +69,7 @@ pub(super) fn first_line(input: &[u8]) -> Result<Option<(Cow<'_, str>, usize)>, 
 }
 
 impl<'a> ServerLine<'a> {
-    /// What a line says.
+    /// Parses a line.
     pub(super) fn read(line: &'a str) -> Result<Self, Malformed> {
         let end = line.bytes().position(is_blank).unwrap_or(line.len());
         let (name, arguments) = line.split_at(end);
@@ -106,25 +108,25 @@ impl<'a> MessageLine<'a> {
         Ok(Self { subject, subscription, reply, headers_length, length })
     }
 
-    /// Whether it is to be skipped.
+    /// Whether the message must be skipped.
     pub(super) fn is_too_large(&self) -> bool {
         self.length > MESSAGE_BYTES_MAX
     }
 }
 
-/// A message that is skipped: what comes of it is forgotten at once, so that a message of any size takes no memory.
+/// A message that is being skipped. Its bytes are dropped as they arrive, so a message of any size takes no memory.
 #[derive(Debug, Default)]
 pub(super) struct Skipped {
     bytes_missing: usize,
 }
 
 impl Skipped {
-    /// Begins to skip the message behind this line.
+    /// Begins to skip the message that this line describes.
     pub(super) fn begin(&mut self, message: &MessageLine<'_>) {
         self.bytes_missing = message.length.saturating_add(CRLF.len());
     }
 
-    /// Takes what belongs to it out of `read`.
+    /// Removes the bytes of the skipped message from the front of `read`.
     pub(super) fn take_from(&mut self, read: &mut Bytes) {
         let length = self.bytes_missing.min(read.len());
         read.advance(length);
@@ -187,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_server_says_is_malformed() {
+    fn a_line_that_no_server_sends_is_malformed() {
         for input in ["HTTP/1.1 400 Bad Request\r\n", "MSG a 1\r\n", "MSG a 1 -1\r\n", "HMSG a 1 13 12\r\n", "\r\n"] {
             check(input.as_bytes(), Err(Malformed));
         }

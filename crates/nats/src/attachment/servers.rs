@@ -1,5 +1,5 @@
-//! The NATS servers there are: those configured, and those that they say belong to their cluster. Owns which one is tried next, and
-//! when; never a connection.
+//! The known NATS servers: the configured ones, and others of their cluster that they advertise. It decides which
+//! one is tried next, and when.
 
 use std::time::Duration;
 
@@ -7,26 +7,26 @@ use async_nats::ServerAddr;
 
 use super::connect::delay;
 
-/// Servers that are kept in mind besides those configured.
+/// The most advertised servers that are remembered.
 const ADVERTISED_MAX: usize = 64;
 
-/// All of them.
+/// The known NATS servers.
 #[derive(Debug)]
 pub(super) struct NatsServers {
     configured: Vec<ServerAddr>,
     advertised: Vec<ServerAddr>,
     turn: usize,
-    /// Attempts since a connection held.
+    /// Attempts since a connection last worked.
     attempts: usize,
 }
 
 impl NatsServers {
-    /// Those at these addresses, of which there is at least one.
+    /// The configured servers. There must be at least one.
     pub(super) fn new(addresses: Vec<ServerAddr>) -> Self {
         Self { configured: addresses, advertised: Vec::new(), turn: 0, attempts: 0 }
     }
 
-    /// Which one to try next, and how long to wait before; `None` when there is none at all.
+    /// The server to try next, and how long to wait before; `None` = there is no server.
     pub(super) fn next(&mut self) -> Option<(ServerAddr, Duration)> {
         let all = self.configured.len() + self.advertised.len();
         let server = self.configured.iter().chain(&self.advertised).nth(self.turn.checked_rem(all)?)?.clone();
@@ -35,12 +35,12 @@ impl NatsServers {
         Some((server, delay(self.attempts)))
     }
 
-    /// A connection holds: when it breaks one day, the next attempt is made at once.
+    /// Notes that the connection works. So the next attempt is made at once when it breaks.
     pub(super) fn hold(&mut self) {
         self.attempts = 0;
     }
 
-    /// The cluster has servers at these `host:port`s now.
+    /// Replaces the advertised servers. Each address is a `host:port`.
     pub(super) fn advertise(&mut self, addresses: &[String]) {
         let known = |address: &ServerAddr| {
             self.configured.iter().any(|other| (other.host(), other.port()) == (address.host(), address.port()))
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn all_are_tried_in_turn_and_ever_slower_until_a_connection_holds() {
+    fn all_servers_are_tried_in_turn_and_ever_slower_until_a_connection_holds() {
         let mut servers = NatsServers::new(["a", "b"].map(|address| address.parse().unwrap()).into());
         servers.next().unwrap();
         servers.advertise(&["a:4222", "10.0.0.1:4333", "no address at all"].map(str::to_owned));

@@ -1,7 +1,8 @@
-//! The subscriptions of the partitions that are led here. Owns that there is one for each leadership and no other, and what a NATS server
-//! is told of them; never what comes through them.
+//! The subscriptions of the partitions that are led here. There is exactly one for each leadership. This module
+//! also tells the NATS server about them and notes which ones it refuses.
 //!
-//! A leadership that was lost and came back has a new subscription: what still comes through the old one was for whoever led in between, too.
+//! A partition whose leadership was lost and regained gets a new subscription. Messages that still arrive through
+//! the old one were also for the leader in between.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -12,31 +13,32 @@ use liftbridge_types::{PartitionId, StreamId};
 use super::talk::{Answered, Talk};
 use crate::words::LINE_BYTES_MAX;
 
-/// One subscription for each partition, known to the NATS server by its number. Numbers are never used again.
+/// One subscription for each partition. The NATS server knows a subscription by its number, and numbers are never
+/// used again.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
     listeners: HashMap<u64, Arc<Listener>>,
     numbers: HashMap<StreamId, HashMap<PartitionId, u64>>,
     latest: u64,
-    /// Those that no server takes, and why.
+    /// Subscriptions that the server refuses, and the reasons.
     refused: BTreeMap<u64, String>,
-    /// Whether the server may have ended some.
+    /// Whether the server may have ended some subscriptions.
     is_in_doubt: bool,
 }
 
 impl Subscriptions {
-    /// Whom messages are for that come with this number; `None` when they are late.
+    /// The receiver of messages with this number; `None` = the subscription has ended.
     pub(super) fn listener(&self, number: u64) -> Option<&Arc<Listener>> {
         self.listeners.get(&number)
     }
 
-    /// The streams that have some.
+    /// The streams that have subscriptions.
     pub(super) fn streams(&self) -> BTreeSet<StreamId> {
         self.numbers.keys().copied().collect()
     }
 
-    /// Gives each partition of a stream that is `listening` its subscription, and the others none. The server is told so, unless it needs
-    /// no subscriptions (`None`).
+    /// Makes the subscriptions of a stream match the partitions that are `listening`: it adds missing ones and ends
+    /// the others. `talk` is `None` if the server needs no subscriptions; otherwise the server is told.
     pub(super) fn renew(&mut self, stream: StreamId, listening: Vec<Listener>, mut talk: Option<&mut Talk>) {
         let numbers = self.numbers.entry(stream).or_default();
         numbers.retain(|partition, number| {
@@ -77,7 +79,8 @@ impl Subscriptions {
         }
     }
 
-    /// Tells a server all of them; it knows those already that it was told before.
+    /// Makes all subscriptions at a server that knows none of them, or lacks some. A server ignores those that it
+    /// already has.
     pub(super) fn tell_all(&mut self, talk: &mut Talk) {
         self.is_in_doubt = false;
         for number in self.listeners.keys().copied().collect::<Vec<u64>>() {
@@ -85,13 +88,13 @@ impl Subscriptions {
         }
     }
 
-    /// The server needs no subscriptions, so none is refused.
+    /// Notes that the server needs no subscriptions, so that none counts as refused.
     pub(super) fn tell_none(&mut self) {
         self.is_in_doubt = false;
         self.refused.clear();
     }
 
-    /// Tells a server again what it has refused; all of them, if it may have ended some.
+    /// Makes the refused subscriptions again, or all of them if the server may have ended some.
     pub(super) fn try_again(&mut self, talk: &mut Talk) {
         if self.is_in_doubt {
             return self.tell_all(talk);
@@ -101,12 +104,12 @@ impl Subscriptions {
         }
     }
 
-    /// The server has refused something that it was not asked for: it may have ended subscriptions.
+    /// Notes an error that answers no subscription. It may mean that the server has ended some.
     pub(super) fn doubt_all(&mut self) {
         self.is_in_doubt = true;
     }
 
-    /// Takes in what became of one; whether that is news about what is refused.
+    /// Takes the server's answer to one subscription. Returns whether this changes which ones are refused.
     pub(super) fn on_answer(&mut self, answered: Answered) -> bool {
         let Answered { subscription: number, refusal } = answered;
         let Some(listener) = self.listeners.get(&number) else { return false };
@@ -118,20 +121,20 @@ impl Subscriptions {
         match refusal {
             Some(reason) => {
                 tracing::error!(%stream, %partition, %subject, reason,
-                    "what is published over NATS does not reach a partition: its subscription is refused; trying again");
+                    "messages published over NATS do not reach a partition: its subscription is refused; trying again");
                 self.refused.insert(number, reason);
             }
             None => {
-                tracing::info!(%stream, %partition, %subject, "the subscription that was refused is there");
+                tracing::info!(%stream, %partition, %subject, "the refused subscription is now accepted");
                 self.refused.remove(&number);
-                // Perhaps the refusal was about one that the server had just ended.
+                // The refusal may have been about another subscription, which the server had just ended.
                 self.is_in_doubt = true;
             }
         }
         true
     }
 
-    /// What operators are told of those that are refused.
+    /// The message for operators about refused subscriptions; `None` = none is refused.
     pub(super) fn trouble(&self) -> Option<String> {
         let (number, reason) = self.refused.first_key_value()?;
         let route = self.listeners.get(number)?.route();
@@ -145,7 +148,7 @@ impl Subscriptions {
         ))
     }
 
-    /// Streams of which partitions are not reached.
+    /// Streams with partitions whose subscriptions are refused.
     pub(super) fn refused_streams(&self) -> BTreeSet<StreamId> {
         self.refused.keys().filter_map(|number| self.listeners.get(number)).map(|listener| listener.id().0).collect()
     }
@@ -154,7 +157,7 @@ impl Subscriptions {
         let Some(listener) = self.listeners.get(&number) else { return };
         match line(listener.route().partition_subject.as_str(), listener.group(), number) {
             Some(line) => talk.subscribe(&line, number),
-            // NATS is stricter about names than streams are.
+            // The rules of NATS for names are stricter than those of streams.
             None => {
                 let refusal = Some("no NATS server takes its subject or the name of its group".to_owned());
                 self.on_answer(Answered { subscription: number, refusal });
@@ -163,7 +166,7 @@ impl Subscriptions {
     }
 }
 
-/// How a subscription is made; `None` where no server would take it.
+/// The line that makes a subscription; `None` if no server would accept it.
 fn line(subject: &str, group: Option<&str>, number: u64) -> Option<String> {
     let is_legal = |name: &str| !name.is_empty() && !name.contains(|c: char| c.is_whitespace() || c.is_control());
     let line = match group {

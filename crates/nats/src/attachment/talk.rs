@@ -1,5 +1,7 @@
-//! What is said to a NATS server over the connection for messages, and what it answers. Owns which answer is to what: a server does what
-//! it is told in order, and says so only when it is asked. Never what follows from an answer.
+//! What this server sends to a NATS server over the connection for messages, and which answer belongs to what.
+//!
+//! A NATS server works in order and confirms only PINGs. So each PONG tells that everything before its PING is
+//! done.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,7 +12,8 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
 use super::server_line::Malformed;
 
-/// Questions that a server may leave unanswered.
+/// How many PINGs a server may leave unanswered. If it does not answer the next one either, the connection is given
+/// up.
 const UNANSWERED_MAX: u32 = 2;
 
 /// Why a connection is over.
@@ -26,34 +29,35 @@ pub(super) enum Lost {
     Malformed(#[from] Malformed),
 }
 
-/// What became of one subscription.
+/// The server's answer to one subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Answered {
-    /// Its number.
+    /// The number of the subscription.
     pub(super) subscription: u64,
-    /// What the server had against it; `None` = it is there.
+    /// The reason for a refusal; `None` = the server has made the subscription.
     pub(super) refusal: Option<String>,
 }
 
-/// What is to be said to a server, and what of it was answered.
+/// The lines that wait to be sent to a server, and the PINGs it has answered.
 #[derive(Debug, Default)]
 pub(super) struct Talk {
     words: BytesMut,
     is_unflushed: bool,
     pings: u64,
     pongs: u64,
-    /// Subscriptions that were not answered, each with the ping behind it.
+    /// Subscriptions without an answer, each with the number of the PING that follows it.
     asked: VecDeque<(u64, u64)>,
-    /// What the server has refused since its latest answer.
+    /// The first error since the latest PONG.
     refusal: Option<String>,
-    /// The answer by which the server confirms all subscriptions; `None` = they are confirmed.
+    /// The number of the PONG that confirms all subscriptions; `None` = none is awaited.
     confirmation: Option<u64>,
-    /// How many questions ago the server was heard.
+    /// The number of PINGs from the timer since the server was last heard.
     unheard_ticks: u32,
 }
 
 impl Talk {
-    /// Makes a subscription by this line. The question behind it tells what became of it, as a refusal does not say what it is about.
+    /// Makes a subscription with this line. A PING follows it, because an error does not say which operation it
+    /// belongs to.
     pub(super) fn subscribe(&mut self, line: &str, subscription: u64) {
         self.words.extend_from_slice(line.as_bytes());
         self.ping();
@@ -65,12 +69,12 @@ impl Talk {
         self.words.extend_from_slice(format!("UNSUB {subscription}\r\n").as_bytes());
     }
 
-    /// Answers a question.
+    /// Answers a PING.
     pub(super) fn pong(&mut self) {
         self.words.extend_from_slice(b"PONG\r\n");
     }
 
-    /// From now on a server's answer is waited for: it does what it is told in order, so that it knows the subscriptions by then.
+    /// Asks the server to confirm everything before this call, by one more PING.
     pub(super) fn ask(&mut self) {
         self.ping();
         self.confirmation = Some(self.pings);
@@ -81,12 +85,13 @@ impl Talk {
         self.pings += 1;
     }
 
-    /// The server was heard.
+    /// Notes that the server has sent something.
     pub(super) fn on_heard(&mut self) {
         self.unheard_ticks = 0;
     }
 
-    /// The server says no to something; whether that can be the subscription which is answered next.
+    /// Notes an error from the server. Returns whether it can be the answer to the oldest subscription that has
+    /// none.
     pub(super) fn on_refusal(&mut self, reason: &str) -> bool {
         let is_expected = !self.asked.is_empty() && self.refusal.is_none();
         if is_expected {
@@ -95,7 +100,7 @@ impl Talk {
         is_expected
     }
 
-    /// An answer; what became of the subscription it is about, if it is about one.
+    /// Notes a PONG. Returns the answer to a subscription, if the PONG belongs to one.
     pub(super) fn on_pong(&mut self) -> Option<Answered> {
         self.pongs += 1;
         let refusal = self.refusal.take();
@@ -103,12 +108,13 @@ impl Talk {
         Some(Answered { subscription, refusal })
     }
 
-    /// Whether all subscriptions have been answered since this was asked last.
+    /// Whether the server has confirmed all subscriptions since the last call.
     pub(super) fn is_confirmed(&mut self) -> bool {
         self.confirmation.take_if(|confirmation| self.pongs >= *confirmation).is_some()
     }
 
-    /// Time has passed in which the server was to say something; whether it has.
+    /// Called by the timer. Returns whether the server was heard since the last call, or an error if it was silent
+    /// for too long.
     pub(super) fn on_tick(&mut self) -> Result<bool, Lost> {
         if self.unheard_ticks > UNANSWERED_MAX {
             return Err(Lost::Silent);
@@ -122,7 +128,7 @@ impl Talk {
         !self.words.is_empty() || self.is_unflushed
     }
 
-    /// Says a part of it. Cancel safe.
+    /// Sends a part of the waiting lines. Cancel safe.
     pub(super) async fn say(&mut self, writer: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         if self.words.is_empty() {
             writer.flush().await?;
@@ -142,7 +148,7 @@ mod tests {
     #[test]
     fn a_refusal_is_about_the_subscription_that_is_answered_next() {
         let mut talk = Talk::default();
-        assert!(!talk.on_refusal("nobody asked"));
+        assert!(!talk.on_refusal("not requested"));
         talk.on_tick().unwrap();
         for subscription in [7, 8, 9] {
             talk.subscribe("SUB a\r\n", subscription);

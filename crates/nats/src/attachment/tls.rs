@@ -1,7 +1,6 @@
-//! TLS with NATS servers, by the same rules on both connections.
+//! TLS settings for both connections to NATS servers.
 //!
-//! Owns which name the certificate of a server must have, and that renewed files are used from the next connection on. It never opens a
-//! connection.
+//! They determine which name a server's certificate must have. Renewed files are used from the next connection on.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ use super::config::TlsFiles;
 /// How connections to NATS servers are encrypted.
 #[derive(Clone, Debug)]
 pub(super) struct NatsTls {
-    /// Whether nothing may go out unencrypted, whatever the servers ask for.
+    /// Whether connections must be encrypted even if the server does not ask for it.
     pub(super) is_required: bool,
     /// Whether TLS comes before the server's greeting.
     pub(super) is_first: bool,
@@ -29,7 +28,7 @@ pub(super) struct NatsTls {
 }
 
 impl NatsTls {
-    /// Encryption with these files, for connections to the cluster of the configured servers.
+    /// Uses these files for connections to the NATS cluster of the configured servers.
     pub(super) fn new(files: Option<&TlsFiles>, configured: &[ServerAddr]) -> Self {
         let trust = Trust::OnDisk(files.and_then(|files| files.authorities.clone()));
         let identity = files.and_then(|files| files.identity.clone());
@@ -45,19 +44,19 @@ impl NatsTls {
         }
     }
 
-    /// Whether the files can be used as they are now; else why not.
+    /// Checks whether the files can be used now. An error gives the reason.
     pub(super) fn check(&self) -> Result<(), String> {
         self.trust.current().map_err(|error| liftbridge_tls::explain(&error))?;
         self.identity.as_ref().map_or(Ok(()), |identity| identity.read().map(drop))
     }
 
-    /// What both connections are made with.
+    /// The TLS configuration of both connections.
     pub(super) fn client_config(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.config)
     }
 }
 
-/// The certificate that this server shows, read whenever a NATS server asks for it.
+/// The certificate that this server shows. It is read each time a NATS server asks for it.
 #[derive(Clone, Debug)]
 struct KeyPairOnDisk {
     certificate: PathBuf,
@@ -83,10 +82,11 @@ impl ResolvesClientCert for KeyPairOnDisk {
     }
 }
 
-/// A server's certificate has the name or address at which the server is dialed.
+/// A server's certificate must have the name or address that was dialed.
 ///
-/// Clusters often advertise bare IP addresses, while their certificates have names only. So a server at an advertised address may also show
-/// a certificate for one of the configured servers, as with the other NATS clients. An advertised name gets no such exception.
+/// NATS clusters often advertise bare IP addresses, while their certificates only have names. So a server at an
+/// advertised address may also show a certificate for one of the configured servers. The other NATS clients accept
+/// this, too. An advertised name gets no such exception.
 #[derive(Debug)]
 struct ClusterNames {
     configured: Vec<ServerName<'static>>,
@@ -132,10 +132,10 @@ mod tests {
         check(&["nats.example"], "10.0.0.1", true);
         check(&["other.example"], "10.0.0.1", false);
         check(&["10.0.0.1"], "10.0.0.1", true);
-        // An advertised name has a certificate of its own.
+        // An advertised name needs a certificate of its own.
         check(&["nats2.example"], "nats2.example", true);
         check(&["nats.example"], "nats2.example", false);
-        // The operator gave this address, and so expects it in the certificate.
+        // The operator configured this address and so expects it in the certificate.
         check(&["nats.example"], "10.0.0.9", false);
         check(&["10.0.0.9"], "10.0.0.9", true);
     }

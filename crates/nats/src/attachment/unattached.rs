@@ -1,5 +1,5 @@
-//! The partitions of a server without NATS servers of its own, where other servers of the cluster are attached to some. Owns that they get
-//! what is published there; never the connection.
+//! Gets messages from NATS servers for a server that is not attached to any itself. Other servers of its cluster
+//! make the connections.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,14 +20,15 @@ use crate::network::Network;
 use crate::questions::Questions;
 use crate::tunnels::Tunnels;
 
-/// The subscriptions of a broker that is not attached to NATS servers, through servers that are. Dropping it ends them.
+/// The subscriptions of a broker that is not attached to NATS servers. They go through servers that are. Dropping
+/// this ends them.
 #[derive(Debug)]
 pub struct UnattachedServer {
     _tasks: JoinSet<()>,
 }
 
 impl UnattachedServer {
-    /// Subscribes as soon as another server offers connections. To be called within a tokio runtime.
+    /// Subscribes as soon as another server offers connections. Must be called within a tokio runtime.
     pub fn start(broker: &Broker, tunnels: &Arc<Tunnels>, namespace: &str) -> Self {
         let (cluster_id, reached) = (Arc::<str>::from(broker.cluster_id()), Reached::new(broker.listeners()));
         let network = Arc::new(ThroughOthers(Arc::clone(tunnels)));
@@ -44,8 +45,8 @@ impl UnattachedServer {
     }
 }
 
-/// The NATS servers, by way of another server. Only answers go there: what this server's API publishes reaches the clients of its own
-/// endpoint.
+/// The NATS servers, reached through another server. Only answers are sent this way: messages from this server's
+/// API go to the clients of its own endpoint.
 struct ThroughOthers(Arc<Tunnels>);
 
 impl Network for ThroughOthers {

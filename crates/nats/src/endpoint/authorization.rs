@@ -1,4 +1,4 @@
-//! Who may connect, and as whom. Owns users, tokens and how they are compared; never whether something is permitted.
+//! Users and tokens: decides which clients may connect, and under which identity.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,10 +10,10 @@ use ring::hmac;
 use crate::endpoint::permissions::Permissions;
 use crate::intake::Sender;
 
-/// What every digest of a secret begins with. Never kept beyond this process.
+/// The prefix of every digest input. Digests never leave this process.
 const PURPOSE: &[u8] = b"liftbridge nats secret";
 
-/// A password or token. It is kept as a digest, compared in the same time whatever is wrong with it, and never shown.
+/// A password or token. It is kept as a digest and never shown. Comparing it takes the same time whatever is wrong.
 #[derive(Clone)]
 pub struct EndpointSecret(hmac::Tag);
 
@@ -35,7 +35,7 @@ impl fmt::Debug for EndpointSecret {
 }
 
 impl PartialEq for EndpointSecret {
-    /// Digests of the digests are compared, so that the time it takes says nothing of either.
+    /// Compares digests of the digests, so that the time it takes tells nothing about either secret.
     fn eq(&self, other: &Self) -> bool {
         let given = hmac::sign(&key(), other.0.as_ref());
         hmac::verify(&key(), self.0.as_ref(), given.as_ref()).is_ok()
@@ -44,13 +44,13 @@ impl PartialEq for EndpointSecret {
 
 impl Eq for EndpointSecret {}
 
-/// Who may connect.
+/// Which clients may connect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Authorization {
-    /// Whoever gets to the address.
+    /// All clients.
     #[default]
-    Anybody,
-    /// Whoever knows this.
+    Open,
+    /// Clients that know this token.
     Token(EndpointSecret),
     /// These users, by name.
     Users(BTreeMap<String, EndpointUser>),
@@ -59,23 +59,24 @@ pub enum Authorization {
 /// A user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndpointUser {
-    /// What it has to know.
+    /// The password.
     pub password: EndpointSecret,
-    /// What it may do.
+    /// What the user may do.
     pub permissions: Arc<Permissions>,
 }
 
-/// What a client has shown. It is kept for as long as the client is there, because others may get in one day.
+/// What a client has shown to be admitted. It is kept while the client is connected, because the configured users
+/// and tokens may change.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shown {
     user: Option<Box<str>>,
-    /// That of the user, if there is one.
+    /// The password of `user`.
     password: Option<EndpointSecret>,
     token: Option<EndpointSecret>,
 }
 
 impl Shown {
-    /// These texts. No password is the same as an empty one.
+    /// A missing password counts as an empty one.
     pub(crate) fn new(user: Option<&str>, password: Option<&str>, token: Option<&str>) -> Self {
         let password = user.map(|_| EndpointSecret::new(password.unwrap_or_default()));
         Self { user: user.map(Box::from), password, token: token.map(EndpointSecret::new) }
@@ -83,18 +84,19 @@ impl Shown {
 }
 
 impl Authorization {
-    /// Whether clients have to show something.
+    /// Whether clients have to show a password or token.
     pub(crate) fn is_required(&self) -> bool {
-        *self != Self::Anybody
+        *self != Self::Open
     }
 
-    /// As whom a client is let in that shows this, and whose certificate says that it is `certified`; `None` = it is not.
+    /// The sender that a client is admitted as; `None` = it is not admitted. The client has shown `shown`, and
+    /// `certified` is its identity by its certificate.
     pub(crate) fn admit(&self, shown: &Shown, certified: &Identity) -> Option<Sender> {
         let is_known = match self {
-            Self::Anybody => true,
+            Self::Open => true,
             Self::Token(token) => match (&shown.token, &shown.user) {
                 (Some(given), _) => given == token,
-                // Some clients have no other place for a token than that of the user.
+                // Some clients can only send a token in the field for the user.
                 (None, Some(given)) => EndpointSecret::new(given) == *token,
                 (None, None) => false,
             },
@@ -115,7 +117,7 @@ mod tests {
     use crate::endpoint::testing::users;
 
     #[test]
-    fn only_who_knows_the_secret_is_let_in() {
+    fn only_clients_that_know_the_secret_are_let_in() {
         let shown = Shown::new;
         let certified = Identity::Certificate("c".into());
         let admits = |authorization: &Authorization, shown| authorization.admit(&shown, &certified).is_some();
@@ -136,7 +138,7 @@ mod tests {
             assert_eq!(token.admit(&right, &certified).map(|client| client.identity), Some(certified.clone()));
         }
         assert!(!admits(&token, shown(None, None, Some("wrong"))) && !admits(&token, shown(None, None, None)));
-        assert!(admits(&Authorization::Anybody, shown(None, None, None)));
+        assert!(admits(&Authorization::Open, shown(None, None, None)));
     }
 
     #[test]

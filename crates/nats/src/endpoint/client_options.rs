@@ -1,4 +1,4 @@
-//! What a client says of itself in its first words. Owns the names and what counts when nothing is said.
+//! The options that a client sends with CONNECT, and their defaults.
 
 use serde::Deserialize;
 
@@ -7,23 +7,23 @@ use crate::endpoint::refusal::Refusal;
 
 /// The newest version of the client protocol.
 const PROTOCOL_MAX: i64 = 1;
-/// The first with which clients may be sent another INFO.
+/// The first version in which a server may send further INFO lines.
 const PROTOCOL_WITH_NEWS: i64 = 1;
 
-/// What a client says of itself. What it does not say is as for somebody who types the protocol by hand.
+/// The options of a client. The defaults suit a person who types the protocol by hand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClientOptions {
-    /// It wants every operation confirmed.
+    /// The client wants a confirmation of each operation.
     pub(crate) verbose: bool,
-    /// It wants subjects looked at closely.
+    /// The client wants strict checks of subjects.
     pub(crate) pedantic: bool,
-    /// It gets its own messages.
+    /// The client gets its own messages if it subscribes to them.
     pub(crate) echo: bool,
-    /// It understands headers.
+    /// The client understands headers.
     pub(crate) headers: bool,
-    /// It wants to know when nobody is there to answer.
+    /// The client wants to be told when a request has no responder.
     pub(crate) no_responders: bool,
-    /// It wants to be told when what it knows of the server changes.
+    /// The client wants a new INFO line when the server's information changes.
     pub(crate) takes_news: bool,
 }
 
@@ -33,7 +33,7 @@ impl Default for ClientOptions {
     }
 }
 
-/// The options on the wire.
+/// The options as they are sent. Missing ones are `None`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Connect {
@@ -49,18 +49,18 @@ pub(crate) struct Connect {
 }
 
 impl Connect {
-    /// What these options say.
+    /// Parses the options.
     pub(crate) fn read(options: &[u8]) -> Result<Self, Refusal> {
         serde_json::from_str(&String::from_utf8_lossy(options)).map_err(|_| Refusal::Options)
     }
 
-    /// What the client shows to be let in.
+    /// The credentials that the client shows.
     pub(crate) fn shown(&self) -> Shown {
         let [user, token] = [&self.user, &self.auth_token].map(|text| text.as_deref().filter(|text| !text.is_empty()));
         Shown::new(user, self.pass.as_deref(), token)
     }
 
-    /// How the client is to be treated, if that is possible.
+    /// The options with their defaults filled in. Fails if the server does not support the combination.
     pub(crate) fn options(&self) -> Result<ClientOptions, Refusal> {
         let (unsaid, protocol) = (ClientOptions::default(), self.protocol.unwrap_or(0));
         let options = ClientOptions {

@@ -1,4 +1,4 @@
-//! What the endpoint is started with. Owns the bounds and their defaults; never where they come from.
+//! The configuration of the endpoint, with its limits and their defaults.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,53 +12,55 @@ use crate::endpoint::operation::OperationBounds;
 use crate::endpoint::receive_budget::ReceiveBudget;
 use crate::words::LINE_BYTES_MAX;
 
-/// What the endpoint is started with.
+/// The configuration of the endpoint.
 #[derive(Clone, Debug)]
 pub struct EndpointConfig {
-    /// Where clients are listened for, `host:port`; port 0 lets the system choose.
+    /// The address to listen on, `host:port`. With port 0 the system chooses a port.
     pub address: String,
-    /// What the server is called to clients; `None` = its id.
+    /// The name that clients are told; `None` = the server's id.
     pub server_name: Option<String>,
-    /// Who may connect.
+    /// Which clients may connect.
     pub authorization: Authorization,
-    /// How long a client may take to show that it may.
+    /// How long a client may take to log in.
     pub authorization_time_max: Duration,
-    /// `None` = nothing is encrypted.
+    /// `None` = connections are not encrypted.
     pub tls: Option<EndpointTls>,
-    /// How much clients may take.
+    /// Limits for clients.
     pub limits: EndpointLimits,
-    /// How long a client may be silent before it is asked whether it is there.
+    /// How long a client may be silent before it is sent a PING.
     pub ping_interval: Duration,
-    /// How often in a row it may fail to answer.
+    /// How many PINGs in a row a client may leave unanswered.
     pub unanswered_pings_max: u32,
-    /// How long a client may take to read what was begun to be written.
+    /// How long a client may take to read one piece of output.
     pub write_time_max: Duration,
-    /// The way to the endpoints of the cluster's other servers; `None` = there are none.
+    /// Sends frames to the endpoints of the cluster's other servers; `None` = there are no other servers.
     pub frames: Option<Arc<dyn PeerFrames>>,
-    /// Where clients of those are told to find this one; `None` = they are not.
+    /// The address of this endpoint that clients of the other endpoints are told; `None` = they are not told one.
     pub advertised: Option<AdvertisedAddress>,
 }
 
-/// How much clients may take.
+/// Limits for clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndpointLimits {
-    /// Most clients at once.
+    /// The most clients at once.
     pub connections_max: usize,
-    /// Most subscriptions of one client.
+    /// The most subscriptions of one client.
     pub subscriptions_max: usize,
-    /// Most memory that they take.
+    /// The most memory for the subscriptions of one client.
     pub subscription_bytes_max: usize,
-    /// The same for all clients together, beyond a little that each may always have.
+    /// The most memory for the subscriptions of all clients together. A small part for each client does not count.
     pub subscription_bytes_of_all_max: usize,
-    /// Most bytes of a line of the protocol.
+    /// The most bytes in a line of the protocol.
     pub line_bytes_max: usize,
-    /// Most bytes of headers and payload of one message.
+    /// The most bytes in headers and payload of one message.
     pub payload_bytes_max: usize,
-    /// Most bytes that wait to be delivered to one client; beyond it the client is cut off.
+    /// The most bytes that wait to be delivered to one client. A client with more is cut off.
     pub pending_bytes_max: usize,
-    /// The same for all clients together, beyond a little that each may always have.
+    /// The most bytes that wait to be delivered to all clients together. A small part for each client does not
+    /// count.
     pub delivery_bytes_max: usize,
-    /// Most bytes of all clients' messages that have not arrived whole, small ones left out. One of the largest size always fits.
+    /// The most bytes of unfinished messages of all clients. Small messages do not count. One message of the
+    /// largest size always fits.
     pub receive_bytes_max: usize,
 }
 
@@ -83,19 +85,19 @@ impl EndpointLimits {
         OperationBounds { line_bytes_max: self.line_bytes_max, payload_bytes_max: self.payload_bytes_max }
     }
 
-    /// Room for unfinished messages.
+    /// The budget for unfinished messages.
     pub(crate) fn receive_budget(&self) -> ReceiveBudget {
         ReceiveBudget::new(self.receive_bytes_max.max(self.of_operations().operation_bytes_max()))
     }
 }
 
 impl EndpointConfig {
-    /// Everything at its default, for clients at this address.
+    /// The default configuration, listening on this address.
     pub fn new(address: impl Into<String>) -> Self {
         Self {
             address: address.into(),
             server_name: None,
-            authorization: Authorization::Anybody,
+            authorization: Authorization::Open,
             authorization_time_max: Duration::from_secs(2),
             tls: None,
             limits: EndpointLimits::default(),
@@ -108,28 +110,29 @@ impl EndpointConfig {
     }
 }
 
-/// How clients are spoken to in private.
+/// The TLS settings for clients.
 #[derive(Clone)]
 pub struct EndpointTls {
-    /// The certificates in use at the moment, asked for with each client.
+    /// Returns the certificates in use. It is called for each new client.
     pub current: Arc<dyn Fn() -> Arc<rustls::ServerConfig> + Send + Sync>,
     /// Whether clients have to show a certificate.
     pub asks_clients: bool,
     /// How long a handshake may take.
     pub handshake_time_max: Duration,
-    /// Whether the handshake comes before the server says anything.
+    /// Whether the handshake comes before the server's INFO.
     pub handshake_first: HandshakeFirst,
 }
 
-/// Whether clients begin with the TLS handshake. Otherwise they wait for the server's INFO, which is not encrypted then.
+/// Whether clients begin with the TLS handshake. Otherwise they wait for the server's INFO, which is then not
+/// encrypted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HandshakeFirst {
-    /// They are told the INFO first.
+    /// The server sends the INFO first.
     #[default]
     No,
-    /// All of them do.
+    /// All clients begin with the handshake.
     Yes,
-    /// Those that have not begun after this time are told the INFO.
+    /// A client that has not begun the handshake after this time is sent the INFO.
     Within(Duration),
 }
 

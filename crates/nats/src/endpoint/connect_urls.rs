@@ -1,5 +1,5 @@
-//! Where else in the cluster a client may connect: libraries go there by themselves when they lose their server. Owns which
-//! addresses are of use to a client; never how servers hear of each other's.
+//! The addresses of the cluster's endpoints. A client that loses its server connects to another one of these by
+//! itself. Each client is told only addresses that it can use.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -7,20 +7,20 @@ use std::sync::Arc;
 
 use liftbridge_types::BrokerId;
 
-/// The longest name of a host, with brackets, colon and port.
+/// The longest host name (255 bytes), with brackets, colon and port.
 const ADDRESS_BYTES_MAX: usize = 255 + 8;
 
-/// Where clients are told to find an endpoint.
+/// The address at which clients are told to find an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdvertisedAddress {
-    /// A name or an address; no wildcard.
+    /// A host name or an IP address, but not a wildcard address.
     pub host: String,
-    /// `None` = the port that is bound.
+    /// `None` = the port that the endpoint listens on.
     pub port: Option<u16>,
 }
 
 impl AdvertisedAddress {
-    /// As one text, for an endpoint that is bound there.
+    /// The address as `host:port`, for an endpoint that listens on `bound`.
     pub(crate) fn text(&self, bound: SocketAddr) -> String {
         let port = self.port.unwrap_or(bound.port());
         match self.host.contains(':') {
@@ -30,21 +30,21 @@ impl AdvertisedAddress {
     }
 }
 
-/// Where the endpoints of the cluster are.
+/// The addresses of the cluster's endpoints.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ConnectUrls {
-    /// `None` = nobody is to be sent here.
+    /// `None` = clients are not told the address of this endpoint.
     own: Option<Arc<str>>,
     others: BTreeMap<BrokerId, Arc<str>>,
 }
 
 impl ConnectUrls {
-    /// Only that of this endpoint.
+    /// Only the address of this endpoint.
     pub(crate) fn new(own: Option<Arc<str>>) -> Self {
         Self { own: own.filter(|own| is_address(own)), others: BTreeMap::new() }
     }
 
-    /// Another server's endpoint is there, or nowhere; whether that is news.
+    /// Notes the address of another server's endpoint; `None` = it has none. Returns whether this is a change.
     pub(crate) fn set(&mut self, server: &BrokerId, address: Option<&str>) -> bool {
         let address = address.filter(|address| is_address(address));
         if self.others.get(server).map(AsRef::as_ref) == address {
@@ -57,7 +57,7 @@ impl ConnectUrls {
         true
     }
 
-    /// Those a client at this address can use. A server that stops leaves itself out.
+    /// The addresses that a client at this IP address can use. A server that is stopping leaves out its own.
     pub(crate) fn of_use_to(&self, client: IpAddr, is_stopping: bool) -> Vec<&str> {
         let own = self.own.as_deref().filter(|_| !is_stopping);
         let all = own.into_iter().chain(self.others.values().map(AsRef::as_ref));
@@ -65,7 +65,8 @@ impl ConnectUrls {
     }
 }
 
-/// Some libraries do not connect at all where one of these cannot be read.
+/// Whether a text is a valid address. Some client libraries do not connect at all if one address in the list is
+/// malformed.
 fn is_address(text: &str) -> bool {
     let Some((host, port)) = text.rsplit_once(':') else { return false };
     let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
@@ -75,7 +76,7 @@ fn is_address(text: &str) -> bool {
     text.len() <= ADDRESS_BYTES_MAX && is_host && port.parse::<u16>().is_ok_and(|port| port > 0)
 }
 
-/// Whether only clients on the endpoint's own machine get there.
+/// Whether only clients on the endpoint's own machine can use this address.
 fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -109,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_none() {
+    fn text_that_is_no_address_is_not_taken_for_one() {
         let mut urls = ConnectUrls::default();
         for text in [
             "",

@@ -1,6 +1,5 @@
-//! One client's connection, from its first byte to its last.
-//!
-//! Owns reading, writing and the clock of a session. It never knows what is said.
+//! One client's connection, from its first byte to its last: reading, writing and timeouts. The session does what
+//! the client says.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,40 +18,41 @@ use crate::endpoint::subscription::Client;
 use crate::endpoint::terms::KnownTerms;
 use crate::input::Input;
 
-/// How long a client that publishes waits for one that does not keep up, before it may go on.
+/// How long a publisher waits for a subscriber that does not keep up, before it may go on.
 const PATIENCE_WITH_SLOW: Duration = Duration::from_millis(10);
-/// How long a client may take to hang up once it was told everything.
+/// How long a client may take to close the connection after it was sent the last line.
 const FAREWELL_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// What every connection of an endpoint keeps to.
+/// Settings and resources that all connections of an endpoint share.
 #[derive(Debug)]
 pub(crate) struct ConnectionRules {
-    /// How long a client may take to show that it may be here.
+    /// How long a client may take to log in.
     pub(crate) admission_time_max: Duration,
-    /// How long it may be silent before it is asked whether it is there.
+    /// How long a client may be silent before it is sent a PING.
     pub(crate) ping_interval: Duration,
-    /// How long it may take to read what was begun to be written, and to send a large message while others wait to.
+    /// How long a client may take to read one piece of output. The same limit holds for sending a large message
+    /// while other clients wait for memory.
     pub(crate) write_time_max: Duration,
-    /// From when on it is over, once what waits is written.
+    /// Cancelled when connections have to end after writing what waits.
     pub(crate) ending: CancellationToken,
-    /// From when on nothing is awaited.
+    /// Cancelled when connections have to end at once.
     pub(crate) cut: CancellationToken,
-    /// Those that still read.
+    /// Counts the connections that still read.
     pub(crate) readers: TaskTracker,
-    /// The memory of messages that have not arrived whole.
+    /// The memory for unfinished messages.
     pub(crate) receive_budget: ReceiveBudget,
 }
 
-/// Why a connection is over.
+/// Why a connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// Either side had no more to say, or the connection broke.
+    /// The client or the server closed it, or it broke.
     Over,
     /// The client did not read fast enough.
     Slow,
 }
 
-/// Serves a client until one of the two ends it.
+/// Serves a client until the client or the server ends the connection.
 pub(crate) async fn serve(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     client: &Client,
@@ -67,7 +67,7 @@ pub(crate) async fn serve(
             let is_done = read(&mut reader, &mut session, rules, &mut terms).await;
             drop(reads);
             if !is_done {
-                // Answers to what it said may still come.
+                // Acknowledgements for its messages may still arrive.
                 rules.ending.cancelled().await;
             }
             client.outbox.close(Closed::Finished);
@@ -78,7 +78,7 @@ pub(crate) async fn serve(
             () = reading => End::Over,
         }
     };
-    // Nobody is to send to it any more, whatever else it takes.
+    // Messages for this client are refused from here on, although closing the connection takes some more time.
     drop(session);
     client.outbox.close(Closed::Finished);
     if end == End::Over {
@@ -87,7 +87,8 @@ pub(crate) async fn serve(
     end
 }
 
-/// Does what the client says until it has no more to say, or is not to; `false` when it might go on but the server stops.
+/// Reads operations and does them until the client has closed the connection or is refused. Returns `false` if the
+/// server stops first.
 async fn read(
     reader: &mut (impl AsyncRead + Unpin),
     session: &mut Session,
@@ -134,7 +135,7 @@ async fn read(
         let said_bytes = said.len();
         let Some((rest, missing)) = take_in(said, session).await else { return true };
         let unfinished_bytes = rest.len() + missing;
-        // Where anything was done, what had room is finished.
+        // If anything was done, then the large message that had room is finished.
         match rest.len() < said_bytes && room.take().is_some() {
             true => input.put_back_apart(&rest, missing),
             false => input.put_back(rest),
@@ -142,7 +143,7 @@ async fn read(
         if room.is_none() && ReceiveBudget::is_needed_for(unfinished_bytes) {
             tokio::select! {
                 biased;
-                // Told above, as everybody else is.
+                // The next pass of the loop tells the client that the server stops.
                 () = terms.until_stopping() => continue,
                 given = rules.receive_budget.room_for(unfinished_bytes) => room = Some(given),
             }
@@ -151,13 +152,15 @@ async fn read(
             input.expect(missing);
         }
         if input.is_pouring() {
-            // Those it was said to can write it only when this task rests: one that was woken here waits for that.
+            // Tasks that were woken on this thread run only when this task yields. They write what the subscribers
+            // were sent.
             tokio::task::yield_now().await;
         }
     }
 }
 
-/// Returns once the message that has this room, if there is one, takes too long while others wait.
+/// Returns when a message takes too long while others wait for memory. Never returns if the message has no `room`,
+/// because it needs none.
 async fn overdue(room: Option<&Room<'_>>, time_max: Duration) {
     match room {
         Some(room) => room.overdue(time_max).await,
@@ -165,7 +168,8 @@ async fn overdue(room: Option<&Room<'_>>, time_max: Duration) {
     }
 }
 
-/// Does what a client said; what is left of it and how much is missing there, or nothing when it is sent away.
+/// Does the complete operations in `said`. Returns the rest and how many bytes are missing there, or `None` if the
+/// client is refused.
 async fn take_in(mut said: Bytes, session: &mut Session) -> Option<(Bytes, usize)> {
     let missing = loop {
         match session.on_input(&mut said) {
@@ -192,7 +196,7 @@ async fn take_in(mut said: Bytes, session: &mut Session) -> Option<(Bytes, usize
     Some((said, missing))
 }
 
-/// Until everything is said, or cannot be.
+/// Writes what the outbox has until it is closed or writing fails.
 async fn write(writer: &mut (impl AsyncWrite + Unpin), outbox: &Outbox, time_max: Duration) -> End {
     loop {
         let piece = match outbox.next().await {
@@ -212,7 +216,8 @@ async fn write(writer: &mut (impl AsyncWrite + Unpin), outbox: &Outbox, time_max
     }
 }
 
-/// Lets the client read the last words: a connection that is closed while something of it is unread takes them along.
+/// Waits until the client has read the last line. If the server closed the connection while input of the client is
+/// unread, the system would discard that line.
 async fn say_farewell(reader: &mut (impl AsyncRead + Unpin), writer: &mut (impl AsyncWrite + Unpin)) {
     let until_it_hangs_up = async {
         let _ = writer.shutdown().await;

@@ -1,9 +1,9 @@
-//! What clients have to have to be let in. Owns how that is named to operators; never whether a client has it.
+//! What clients need to be admitted, and how log messages name it.
 
 use crate::endpoint::authorization::Authorization;
 use crate::endpoint::config::EndpointTls;
 
-/// What clients have to have.
+/// What clients need to be admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Demands {
     secret: bool,
@@ -12,13 +12,13 @@ pub(crate) struct Demands {
 }
 
 impl Demands {
-    /// What these ask for.
+    /// The demands of these settings.
     pub(crate) fn of(authorization: &Authorization, tls: Option<&EndpointTls>) -> Self {
         let certificate = tls.is_some_and(|tls| tls.asks_clients);
         Self { secret: authorization.is_required(), tls: tls.is_some(), certificate }
     }
 
-    /// What was asked for, and is not `now`.
+    /// The names of the demands in `self` that `now` does not have.
     pub(crate) fn dropped(self, now: Self) -> Vec<&'static str> {
         let all = [
             (self.secret, now.secret, "a password or token"),
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_clients_need_no_more_is_named() {
+    fn demands_that_clients_no_longer_have_to_meet_are_named() {
         let [open, closed] = [false, true].map(|asks| Demands { secret: asks, tls: asks, certificate: asks });
         assert_eq!(closed.dropped(open), ["a password or token", "TLS", "a certificate"]);
         assert_eq!(closed.dropped(Demands { secret: false, ..closed }), ["a password or token"]);

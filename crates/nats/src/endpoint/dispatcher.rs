@@ -1,6 +1,7 @@
-//! Hands one publisher's messages to everybody who gets them.
+//! Delivers one publisher's messages to all their subscribers.
 //!
-//! Owns who of a queue group is next, and that whoever was told something is made to write it soon. It never waits.
+//! The dispatcher chooses the member of a queue group that gets the next message. It also makes sure that what it
+//! puts into a client's outbox is written soon. It never waits.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::endpoint::outbox::Pushed;
 use crate::endpoint::router::{Listener, QueueRoute, RememberedRoutes, Route, Router};
 use crate::endpoint::subscription::{Client, Subscription};
 
-/// What every dispatcher of an endpoint shares.
+/// What all dispatchers of an endpoint share.
 #[derive(Clone, Debug)]
 pub(crate) struct Dispatch {
     pub(crate) router: Arc<Router>,
@@ -22,37 +23,38 @@ pub(crate) struct Dispatch {
     pub(crate) traffic: Arc<Traffic>,
 }
 
-/// Hands one publisher's messages to everybody who gets them.
+/// Delivers one publisher's messages to all their subscribers.
 ///
-/// Invariant: what was handed over is written only after [`Dispatcher::flush`], which its owner calls before it waits for
-/// anything.
+/// Invariant: what was put into an outbox is written only after [`Dispatcher::flush`]. The owner of the dispatcher
+/// calls it before it waits for anything.
 #[derive(Debug)]
 pub(crate) struct Dispatcher {
     shared: Dispatch,
     routes: RememberedRoutes,
-    /// Whom this publisher has promised to flush.
+    /// Clients whose outboxes this dispatcher has promised to flush.
     unflushed: Vec<Arc<Client>>,
-    /// One that is about to be too slow.
+    /// A client that is close to the limit at which it is cut off as too slow.
     behind: Option<Arc<Client>>,
-    /// What the next choice among the members of a queue group comes from.
+    /// State of the random number generator that chooses members of queue groups.
     chance: u64,
     messages_out: u64,
     bytes_out: u64,
 }
 
 impl Dispatcher {
-    /// One for a publisher, which chooses others than those with another `seed`.
+    /// A dispatcher for one publisher. Dispatchers with different seeds choose different members of queue groups.
     pub(crate) fn new(shared: Dispatch, seed: u64) -> Self {
         let (routes, unflushed) = (RememberedRoutes::default(), Vec::new());
         Self { shared, routes, unflushed, behind: None, chance: seed, messages_out: 0, bytes_out: 0 }
     }
 
-    /// Who gets the messages on `subject`.
+    /// The subscribers and servers that get the messages on `subject`.
     pub(crate) fn route(&mut self, subject: &str) -> Arc<Route> {
         self.routes.of(subject, &self.shared.router)
     }
 
-    /// Hands a message to all of its route but the client `except`; whether there was anybody.
+    /// Delivers a message along its route, except to the client with the id `except`. Returns whether any
+    /// subscriber gets it.
     pub(crate) fn dispatch(&mut self, route: &Route, message: &Message<'_>, except: Option<u64>) -> bool {
         let mut is_delivered = false;
         for subscription in &route.subscriptions {
@@ -61,7 +63,7 @@ impl Dispatcher {
         if route.queues.is_empty() && route.servers.is_empty() {
             return is_delivered;
         }
-        let mut relayed: Vec<Relayed<'_>> = route.servers.iter().map(Relayed::to_everybody).collect();
+        let mut relayed: Vec<Relayed<'_>> = route.servers.iter().map(Relayed::to_ungrouped).collect();
         for queue in &route.queues {
             match self.deliver_to_one(&queue.members, message, except) {
                 true => is_delivered = true,
@@ -71,16 +73,17 @@ impl Dispatcher {
         is_delivered | self.relay(&relayed, message)
     }
 
-    /// Hands over what another server's client published: to everybody here if `to_everybody`, and to one member of each of
-    /// these queue groups. Returns those of which no member takes it: all may have left, or may not hear it.
+    /// Delivers a message that a client of another server published. All subscribers without a queue group get it
+    /// if `to_ungrouped` is set, and one member of each of the named queue groups gets it. Returns the queue groups
+    /// of which no member took the message: the members may have left, or may lack the permission to hear it.
     pub(crate) fn dispatch_relayed(
         &mut self,
         message: &Message<'_>,
-        to_everybody: bool,
+        to_ungrouped: bool,
         queues: &[String],
     ) -> Vec<String> {
         let route = self.route(message.subject);
-        for subscription in route.subscriptions.iter().filter(|_| to_everybody) {
+        for subscription in route.subscriptions.iter().filter(|_| to_ungrouped) {
             self.deliver(subscription, message, None);
         }
         let mut is_taken = |name: &&String| {
@@ -90,8 +93,8 @@ impl Dispatcher {
         queues.iter().filter(|name| !is_taken(name)).cloned().collect()
     }
 
-    /// Hands a message to another member of each of these queue groups, after it came back from the last of the servers that were
-    /// `tried`.
+    /// Delivers a message to another member of each of these queue groups. The message came back because no member
+    /// took it at the servers in `tried`.
     pub(crate) fn dispatch_returned(&mut self, message: &Message<'_>, queues: &[String], tried: &[BrokerId]) {
         let (route, mut relayed) = (self.route(message.subject), Vec::new());
         for queue in route.queues.iter().filter(|queue| queues.iter().any(|name| **name == *queue.name)) {
@@ -102,7 +105,7 @@ impl Dispatcher {
         self.relay(&relayed, message);
     }
 
-    /// Sends a message to other servers; whether it is on its way to any.
+    /// Sends a message to other servers. Returns whether it is on its way to at least one of them.
     fn relay(&self, relayed: &[Relayed<'_>], message: &Message<'_>) -> bool {
         let mut is_relayed = false;
         for relayed in relayed {
@@ -114,20 +117,21 @@ impl Dispatcher {
         is_relayed
     }
 
-    /// Hands a message to the client `only`, if it is among the route's subscribers.
+    /// Delivers a message only to the client with the id `only`, if that client is among the route's subscribers.
     pub(crate) fn answer(&mut self, route: &Route, message: &Message<'_>, only: u64) {
         if let Some(own) = route.subscriptions.iter().find(|subscription| subscription.client.id == only) {
             self.deliver(own, message, None);
         }
     }
 
-    /// Says something to a client that is no message.
+    /// Sends a client a protocol line that is not a message.
     pub(crate) fn say(&mut self, client: &Arc<Client>, words: &[u8]) {
         let pushed = client.outbox.push(words);
         self.note(client, pushed);
     }
 
-    /// Has everything written that was handed over, and returns somebody who is about to be too slow for it.
+    /// Has all outboxes written that this dispatcher has filled. Returns a client that is close to being cut off as
+    /// too slow, if there is one.
     pub(crate) fn flush(&mut self) -> Option<Arc<Client>> {
         for client in self.unflushed.drain(..) {
             client.outbox.flush();
@@ -136,7 +140,7 @@ impl Dispatcher {
         self.behind.take()
     }
 
-    /// Gives memory back that a publisher has no use for while it is silent.
+    /// Frees memory that a silent publisher does not need.
     pub(crate) fn rest(&mut self) {
         self.routes = RememberedRoutes::default();
         self.unflushed = Vec::new();
@@ -158,20 +162,22 @@ impl Dispatcher {
         is_delivered
     }
 
-    /// One of so many, by chance: a publisher that goes from subject to subject in turn would else meet the same members again and again.
+    /// A random number below `count`. Choosing in turn is not enough: a publisher that also takes its subjects in
+    /// turn would reach the same members again and again.
     fn choose(&mut self, count: usize) -> usize {
         // Knuth's linear congruential generator (MMIX), the higher bits of which are good.
         self.chance = self.chance.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         usize::try_from(self.chance >> 33).ok().and_then(|chance| chance.checked_rem(count)).unwrap_or(0)
     }
 
-    /// Members that are gone are passed over.
+    /// Delivers a message to one member of a queue group. Members that are gone are skipped.
     fn deliver_to_one(&mut self, members: &[Arc<Subscription>], message: &Message<'_>, except: Option<u64>) -> bool {
         let (before, from) = members.split_at(self.choose(members.len()));
         from.iter().chain(before).any(|member| self.deliver(member, message, except))
     }
 
-    /// Chooses another server for a queue group without a member here, the more often the more members it has.
+    /// Chooses another server for a queue group that has no member here. Servers with more members are chosen more
+    /// often.
     fn relay_to_one<'a>(&mut self, queue: &'a QueueRoute, tried: &'a [BrokerId], relayed: &mut Vec<Relayed<'a>>) {
         let untried = || queue.elsewhere.iter().filter(|(server, _)| !tried.contains(server));
         let members: usize = untried().map(|(_, members)| *members as usize).sum();
@@ -188,7 +194,7 @@ impl Dispatcher {
         }
     }
 
-    /// Remembers what is to be done about something that was said; whether it was taken.
+    /// Notes what a push into a client's outbox requires, such as a flush. Returns whether the outbox took it.
     fn note(&mut self, client: &Arc<Client>, pushed: Pushed) -> bool {
         let Pushed::Taken { must_flush, is_behind } = pushed else { return false };
         if must_flush {
@@ -207,15 +213,15 @@ impl Dispatch {
         let (subject, queue) = (&subscription.subject.clone(), subscription.queue.clone());
         self.router.add(subject, Listener::Local(subscription));
         self.traffic.subscriptions.increment(1.0);
-        self.neighbours.somebody_came(subject, queue);
+        self.neighbours.subscriber_added(subject, queue);
     }
 
-    /// Takes it out; `false` when somebody else has done so.
+    /// Removes a client's subscription. Returns `false` if another task has already removed it.
     pub(crate) fn unsubscribe(&self, subscription: &Arc<Subscription>) -> bool {
         let is_removed = self.router.remove_subscription(subscription);
         if is_removed {
             self.traffic.subscriptions.decrement(1.0);
-            self.neighbours.somebody_left(&subscription.subject, subscription.queue.clone());
+            self.neighbours.subscriber_removed(&subscription.subject, subscription.queue.clone());
         }
         is_removed
     }

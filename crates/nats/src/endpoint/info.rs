@@ -1,5 +1,5 @@
-//! What the server tells of itself when a client connects, and when it is about to stop. Owns the fields and their names; they
-//! are those every NATS client reads.
+//! The INFO line, which tells clients about this server when they connect, when something changes, and when the
+//! server is about to stop. The fields are those that every NATS client knows.
 
 use std::net::SocketAddr;
 
@@ -9,20 +9,22 @@ use crate::endpoint::authorization::Authorization;
 use crate::endpoint::config::{EndpointConfig, EndpointTls};
 use crate::endpoint::connect_urls::ConnectUrls;
 
-/// The version of the client protocol: clients may ask not to get their own messages, and get news of the server.
+/// The version of the client protocol. With version 1 clients may turn off the delivery of their own messages, and
+/// get further INFO lines.
 const PROTOCOL: u8 = 1;
 
-/// The nats-server whose core protocol this is. Clients compare it, and name it as the reason for what is missing.
+/// The version of nats-server that this core protocol matches. Clients compare it, and name it in errors about
+/// missing features.
 const NATS_SERVER: &str = "2.14.5";
 
-/// What a server tells of itself.
+/// The information about this server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Info {
     server_id: String,
     server_name: String,
     version: &'static str,
     proto: u8,
-    /// Some clients insist on being told the version of a language this server is not written in.
+    /// The version of Go. Some clients require this field, although this server is not written in Go.
     go: &'static str,
     host: String,
     port: u16,
@@ -37,15 +39,16 @@ pub(crate) struct Info {
     /// "Lame duck mode": the server is about to stop.
     #[serde(skip_serializing_if = "is_false", rename = "ldm")]
     pub(crate) is_stopping: bool,
-    /// By this the servers of the same cluster know that what they publish here is stored already.
+    /// The cluster's id. An attached server of the same cluster knows by it that this endpoint stores what it
+    /// publishes.
     #[serde(skip_serializing_if = "String::is_empty")]
     liftbridge_cluster: String,
-    /// Each client is told of those it can reach.
+    /// Each client is told the addresses that it can use.
     #[serde(skip)]
     pub(crate) connect_urls: ConnectUrls,
 }
 
-/// The same for one client.
+/// The information for one client.
 #[derive(Serialize)]
 struct ClientInfo<'a> {
     #[serde(flatten)]
@@ -57,7 +60,8 @@ struct ClientInfo<'a> {
 }
 
 impl Info {
-    /// Of a server with this configuration, bound to this address, which is not [called](Self::call) anything yet.
+    /// The information for a server with this configuration that listens on `address`. The id is set later, by
+    /// [`call`](Self::call).
     pub(crate) fn new(config: &EndpointConfig, address: SocketAddr, connect_urls: ConnectUrls) -> Self {
         let mut info = Self {
             server_id: String::new(),
@@ -80,7 +84,7 @@ impl Info {
         info
     }
 
-    /// The server has this id, is called that if it has no other name, and belongs to this cluster.
+    /// Sets the server's id and the cluster's id. The id is also the server's name, unless another one is configured.
     pub(crate) fn call(&mut self, server_id: &str, cluster_id: &str) {
         cluster_id.clone_into(&mut self.liftbridge_cluster);
         server_id.clone_into(&mut self.server_id);
@@ -89,14 +93,14 @@ impl Info {
         }
     }
 
-    /// Says what clients need to get in.
+    /// Sets what clients need to connect.
     pub(crate) fn ask_for(&mut self, authorization: &Authorization, tls: Option<&EndpointTls>) {
         self.auth_required = authorization.is_required();
         self.tls_required = tls.is_some();
         self.tls_verify = tls.is_some_and(|tls| tls.asks_clients);
     }
 
-    /// The line that tells it to a client.
+    /// The INFO line for one client.
     pub(crate) fn line(&self, client_id: u64, client: SocketAddr) -> String {
         let connect_urls = self.connect_urls.of_use_to(client.ip(), self.is_stopping);
         let info = ClientInfo { server: self, client_id, client_ip: client.ip().to_string(), connect_urls };

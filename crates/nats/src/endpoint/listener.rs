@@ -1,6 +1,6 @@
-//! Letting clients in: how many, how they are greeted, and how a connection becomes a private one.
+//! Accepts clients: limits their number, greets them and does the TLS handshake.
 //!
-//! Owns the accept loop, which never waits for a client. It never knows what is said once a client is in.
+//! The accept loop never waits for a client.
 
 use std::io;
 use std::net::SocketAddr;
@@ -30,15 +30,16 @@ use crate::endpoint::session::{Session, SessionConfig};
 use crate::endpoint::shared_budget::SharedBudget;
 use crate::endpoint::subscription::Client;
 use crate::endpoint::terms::{CurrentTerms, KnownTerms};
-use crate::seldom::Seldom;
+use crate::log_throttle::LogThrottle;
 
-/// How long accepting rests after the system could not hand out a connection, for example for want of descriptors.
+/// How long to wait before accepting again after an error of the system, for example when there are no free file
+/// descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
-/// Makes the way into streams for one client.
+/// Makes the intake for one client.
 pub type IntakeOfClient = Arc<dyn Fn() -> Box<dyn Intake> + Send + Sync>;
 
-/// What it takes to serve clients.
+/// What the accept loop needs to serve clients.
 pub(crate) struct Reception {
     pub(crate) terms: Arc<CurrentTerms>,
     pub(crate) limits: EndpointLimits,
@@ -49,12 +50,12 @@ pub(crate) struct Reception {
     pub(crate) intake: IntakeOfClient,
     pub(crate) free: Arc<Semaphore>,
     pub(crate) client_count: AtomicU64,
-    /// Tells of clients that were too slow.
-    pub(crate) slow_told: Seldom,
+    /// Limits how often slow clients are logged.
+    pub(crate) slow_told: LogThrottle,
 }
 
 impl Reception {
-    /// Lets clients in until the server stops.
+    /// Accepts clients until the server stops.
     pub(crate) async fn run(self: Arc<Self>, listener: TcpListener, tasks: TaskTracker) {
         let terms = self.terms.subscribe();
         let mut stopping = pin!(terms.until_stopping());
@@ -81,9 +82,9 @@ impl Reception {
         let terms = self.terms.subscribe();
         let Ok(_permit) = self.free.try_acquire() else {
             self.dispatch.traffic.refused(Refused::Limit);
-            // Clients take nothing for an answer before they were greeted.
+            // A client expects an INFO before anything else.
             let refusal = terms.known().info.line(id, address) + &Refusal::TooManyConnections.line();
-            // Best effort: a client that does not read does not get to know.
+            // Best effort: a client that does not read now misses the reason.
             let _ = stream.try_write(refusal.as_bytes());
             return;
         };
@@ -117,7 +118,7 @@ impl Reception {
         }
     }
 
-    /// Tells a client who the server is; `false` when it does not take that.
+    /// Sends the INFO to a client. Returns `false` if the client does not read it.
     async fn greet(&self, stream: &mut (impl AsyncWrite + Unpin), info: &str) -> bool {
         let greeting = async {
             stream.write_all(info.as_bytes()).await?;
@@ -164,7 +165,7 @@ async fn begins_handshake(stream: &TcpStream, first: HandshakeFirst) -> bool {
     match first {
         HandshakeFirst::No => false,
         HandshakeFirst::Yes => true,
-        // A client that waits for the INFO says nothing.
+        // A client that waits for the INFO sends nothing.
         HandshakeFirst::Within(time) => timeout(time, stream.peek(&mut [0])).await.is_ok(),
     }
 }

@@ -1,34 +1,35 @@
-//! A message between clients. Owns how it is written to a subscriber; never who gets it.
+//! A message between clients, and how it is written to a subscriber.
 
 use crate::words::CRLF;
 
-/// Room for two numbers, the blanks and the line ends around them.
+/// Room for two numbers, and for the blanks and line ends around them.
 const FRAMING_BYTES: usize = 64;
 
-/// A message, as parts of what its publisher sent.
+/// A message. All parts borrow from what the publisher sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Message<'a> {
     pub(crate) subject: &'a str,
     pub(crate) reply: Option<&'a str>,
-    /// From `NATS/1.0` to the empty line.
+    /// The header block from `NATS/1.0` to the empty line.
     pub(crate) headers: Option<&'a [u8]>,
     pub(crate) payload: &'a [u8],
 }
 
 impl Message<'_> {
-    /// Its size as it is counted: what the publisher sent behind the line.
+    /// The size of headers and payload, which limits and metrics count.
     pub(crate) fn bytes(&self) -> usize {
         self.headers.map_or(0, <[u8]>::len) + self.payload.len()
     }
 
-    /// Most bytes that [`Message::write`] adds.
+    /// The most bytes that [`Message::write`] adds.
     pub(crate) fn written_bytes_max(&self, sid: &str) -> usize {
         self.subject.len() + sid.len() + self.reply.map_or(0, str::len) + self.bytes() + FRAMING_BYTES
     }
 
-    /// Writes it for the subscription that its client calls `sid`. Who does not understand headers gets none.
+    /// Writes the message for the subscription that its client calls `sid`. Headers are left out for a client that
+    /// does not understand them.
     pub(crate) fn write(&self, sid: &str, takes_headers: bool, into: &mut Vec<u8>) {
-        // Some libraries hang up where there is nothing to read in a header block.
+        // Some client libraries close the connection when they get an empty header block.
         let headers = self.headers.filter(|headers| takes_headers && !headers.is_empty());
         into.extend_from_slice(if headers.is_some() { b"HMSG " } else { b"MSG " });
         for word in [Some(self.subject), Some(sid), self.reply].into_iter().flatten() {

@@ -1,29 +1,29 @@
-//! What the endpoint counts: names, meaning, labels. Nothing else names one.
+//! The metrics of the endpoint: names, descriptions and labels.
 
 use metrics::{Counter, Gauge, Unit, counter, describe_counter, describe_gauge, gauge};
 
 use crate::dropped::describe_dropped;
 
-/// Clients that are connected.
+/// Connected clients.
 const CONNECTIONS: &str = "liftbridge_nats_endpoint_connections";
-/// What clients listen to.
+/// Subscriptions of clients.
 const SUBSCRIPTIONS: &str = "liftbridge_nats_endpoint_subscriptions";
 /// Messages that clients published.
 const MESSAGES_IN: &str = "liftbridge_nats_endpoint_messages_in_total";
-/// Their headers and payloads, in bytes.
+/// Bytes of headers and payloads in these messages.
 const BYTES_IN: &str = "liftbridge_nats_endpoint_bytes_in_total";
-/// Messages handed to subscribers, once for each.
+/// Messages handed to subscribers, counted once for each subscriber.
 const MESSAGES_OUT: &str = "liftbridge_nats_endpoint_messages_out_total";
-/// Their headers and payloads, in bytes.
+/// Bytes of headers and payloads in these messages.
 const BYTES_OUT: &str = "liftbridge_nats_endpoint_bytes_out_total";
-/// Messages that did not get to another server's subscribers, for want of a link or of room.
+/// Messages that did not reach another server's subscribers, because there was no link or no room.
 const DROPPED: &str = "liftbridge_nats_endpoint_messages_dropped_total";
-/// Clients that were cut off because they did not read fast enough.
+/// Clients that were disconnected because they did not read fast enough.
 const SLOW_CONSUMERS: &str = "liftbridge_nats_endpoint_slow_consumers_total";
-/// Clients that were turned away. Label: `reason`, `limit`, `tls` or `authorization`.
+/// Clients that were refused. The label `reason` is `limit`, `tls` or `authorization`.
 const REFUSED: &str = "liftbridge_nats_endpoint_connections_refused_total";
 
-/// What all clients of an endpoint count together. Handles are made once: nothing is looked up per message.
+/// The metrics of all clients of an endpoint. The handles are made once, so that no message needs a lookup.
 #[derive(Clone, Debug)]
 pub(crate) struct Traffic {
     pub(crate) connections: Gauge,
@@ -36,7 +36,7 @@ pub(crate) struct Traffic {
     bytes_out: Counter,
 }
 
-/// Why a client was turned away.
+/// Why a client was refused.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Refused {
     Limit,
@@ -45,7 +45,7 @@ pub(crate) enum Refused {
 }
 
 impl Traffic {
-    /// Tells the recorder of this process what is counted, and begins.
+    /// Registers the descriptions of the metrics and creates the handles.
     pub(crate) fn new() -> Self {
         describe_gauge!(CONNECTIONS, "Clients connected to the NATS endpoint.");
         describe_gauge!(SUBSCRIPTIONS, "Subscriptions of clients of the NATS endpoint.");
@@ -69,7 +69,7 @@ impl Traffic {
         }
     }
 
-    /// So many messages came in.
+    /// Counts messages that clients published.
     pub(crate) fn came_in(&self, messages: u64, bytes: u64) {
         if messages > 0 {
             self.messages_in.increment(messages);
@@ -77,7 +77,7 @@ impl Traffic {
         }
     }
 
-    /// So many were handed out.
+    /// Counts messages that were handed to subscribers.
     pub(crate) fn went_out(&self, messages: u64, bytes: u64) {
         if messages > 0 {
             self.messages_out.increment(messages);
@@ -85,7 +85,7 @@ impl Traffic {
         }
     }
 
-    /// A client was turned away.
+    /// Counts a client that was refused.
     pub(crate) fn refused(&self, reason: Refused) {
         let reason = match reason {
             Refused::Limit => "limit",

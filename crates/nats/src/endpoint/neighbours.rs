@@ -1,7 +1,8 @@
-//! The endpoints of the cluster's other servers, as this one speaks to them: what its clients listen to, and what they publish
-//! that somebody elsewhere listens to, and where clients find it.
+//! The endpoints of the cluster's other servers, and what this endpoint sends them: the subjects its clients listen
+//! to, the messages that clients elsewhere listen to, and the address at which clients find this endpoint.
 //!
-//! Owns when the others are told, and that none of them is left with old news. What they say is taken in by [`inbox`].
+//! This module decides when the others are told, and makes sure that no server keeps outdated information.
+//! [`inbox`] handles what the others send.
 
 mod frame;
 pub(crate) mod inbox;
@@ -19,82 +20,83 @@ use tokio::sync::Notify;
 
 use crate::endpoint::message::Message;
 
-/// How long it takes until a server that does not know everything is told more.
+/// How long to wait before a server that lacks some of the interest is told more.
 const REPEAT_AFTER: Duration = Duration::from_millis(100);
-/// Listeners that are told of in one frame.
+/// The most interests in one frame.
 const LISTENERS_PER_FRAME: usize = 512;
-/// Bytes of subjects from which on a frame has no more of them.
+/// A frame takes no more interests once their subjects and groups have this many bytes.
 const FRAME_BYTES_TARGET: usize = 64 * 1024;
-/// Bytes that a server is told at once: a part of what may wait for it, so that there is room for messages, too.
+/// The most bytes of interest that a server is sent at once. This is a part of what may wait for that server, so
+/// that there is room for messages, too.
 const TOLD_AT_ONCE_BYTES: usize = 4 * 1024 * 1024;
 
-/// A subject, and the queue group its listeners are members of, if they are of one.
+/// A subject, and the queue group of its listeners; `None` = they are not members of one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Interest {
     pub(crate) subject: Arc<str>,
     pub(crate) queue: Option<Arc<str>>,
 }
 
-/// A message's way to one other server.
+/// How to send a message to one other server.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Relayed<'a> {
     pub(crate) server: &'a BrokerId,
-    pub(crate) to_everybody: bool,
-    /// One member of each of these gets it there.
+    pub(crate) to_ungrouped: bool,
+    /// Queue groups of which one member at that server gets the message.
     pub(crate) queues: Vec<&'a str>,
-    /// Where none of these took it.
+    /// Servers at which no member of these groups took the message.
     pub(crate) tried: &'a [BrokerId],
 }
 
 impl<'a> Relayed<'a> {
-    /// To all who listen there without a queue group.
-    pub(crate) fn to_everybody(server: &'a BrokerId) -> Self {
-        Self { server, to_everybody: true, queues: Vec::new(), tried: &[] }
+    /// To all subscribers there that are not in a queue group.
+    pub(crate) fn to_ungrouped(server: &'a BrokerId) -> Self {
+        Self { server, to_ungrouped: true, queues: Vec::new(), tried: &[] }
     }
 
-    /// To one member of this queue group, after others of it were tried elsewhere.
+    /// To one member of this queue group, after the servers in `tried` have found none to take the message.
     pub(crate) fn to_queue(server: &'a BrokerId, queue: &'a str, tried: &'a [BrokerId]) -> Self {
-        Self { server, to_everybody: false, queues: vec![queue], tried }
+        Self { server, to_ungrouped: false, queues: vec![queue], tried }
     }
 }
 
 /// The endpoints of the cluster's other servers.
 ///
-/// Invariant: each that is linked knows all interest there is here, or is told the rest of it from moment to moment, whatever there
-/// is room for.
+/// Invariant: each linked server either knows the whole interest of this server, or is told the rest of it in
+/// steps, as soon as there is room to send more.
 #[derive(Debug, Default)]
 pub(crate) struct Neighbours {
     /// `None` = there are no other servers.
     frames: Option<Arc<dyn PeerFrames>>,
-    /// Where clients find this endpoint, if others are to know.
+    /// The address at which clients find this endpoint; `None` = other servers are not told one.
     client_address: Option<Arc<str>>,
     told: Mutex<Told>,
-    /// Told when somebody has missed something.
+    /// Signalled when a server has missed a part of the interest.
     missed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Told {
-    /// How many clients listen.
+    /// How many clients listen, by subject and queue group.
     interest: BTreeMap<Interest, u32>,
-    /// The servers that are linked, and what each knows.
+    /// The linked servers, and what each of them knows.
     servers: BTreeMap<BrokerId, Knowledge>,
 }
 
-/// What a server knows of the interest here.
+/// What another server knows of this server's interest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Knowledge {
     /// Everything.
     Whole,
-    /// It is being told everything in order, and has been as far as `up_to`. If it `is_old`, something has not got through since, and
-    /// it is told everything once more.
+    /// The server is being told everything in order, and knows it as far as `up_to`. If `is_old` is set, a change
+    /// before that point did not reach it, and it is told everything once more.
     Part { up_to: Option<Interest>, is_old: bool },
 }
 
 impl Knowledge {
     const NOTHING: Self = Self::Part { up_to: None, is_old: false };
 
-    /// News of this interest have not got through.
+    /// Notes that a change of this interest did not reach the server.
     fn miss(&mut self, interest: &Interest) {
         match self {
             Self::Whole => *self = Self::NOTHING,
@@ -104,25 +106,25 @@ impl Knowledge {
 }
 
 impl Neighbours {
-    /// Those that these frames get to.
+    /// Uses these frames to reach the other servers.
     pub(crate) fn new(frames: Option<Arc<dyn PeerFrames>>, client_address: Option<Arc<str>>) -> Self {
         Self { frames, client_address, ..Self::default() }
     }
 
-    /// A client of this server listens now.
-    pub(crate) fn somebody_came(&self, subject: &str, queue: Option<Arc<str>>) {
+    /// Notes a new listener of this server.
+    pub(crate) fn subscriber_added(&self, subject: &str, queue: Option<Arc<str>>) {
         self.change(Interest { subject: subject.into(), queue }, |count| count.saturating_add(1));
     }
 
-    /// One that listened does so no more.
-    pub(crate) fn somebody_left(&self, subject: &str, queue: Option<Arc<str>>) {
+    /// Notes that a listener of this server has left.
+    pub(crate) fn subscriber_removed(&self, subject: &str, queue: Option<Arc<str>>) {
         self.change(Interest { subject: subject.into(), queue }, |count| count.saturating_sub(1));
     }
 
     fn change(&self, interest: Interest, change: impl Fn(u32) -> u32) {
         let Some(frames) = &self.frames else { return };
-        // Told under the lock, so that news travel in the order in which they happened, and before any message to which
-        // somebody may answer.
+        // Sent under the lock, so that changes arrive in the order in which they happened. They also arrive before
+        // any message that a new listener may be the reply inbox for.
         let mut told = self.told.lock();
         let before = told.interest.get(&interest).copied().unwrap_or(0);
         let count = change(before);
@@ -130,7 +132,7 @@ impl Neighbours {
             0 => told.interest.remove(&interest),
             _ => told.interest.insert(interest.clone(), count),
         };
-        // How many there are matters only where one of them is chosen.
+        // The count matters only for queue groups, where other servers choose by it.
         if interest.queue.is_none() && (before == 0) == (count == 0) {
             return;
         }
@@ -143,21 +145,22 @@ impl Neighbours {
         }
     }
 
-    /// Sends a message to another server; whether it is on its way.
+    /// Sends a message to another server. Returns whether it is on its way.
     pub(crate) fn relay(&self, relayed: &Relayed<'_>, message: &Message<'_>) -> bool {
         let Some(frames) = &self.frames else { return false };
         frames.send(relayed.server, frame::message(relayed, message))
     }
 
-    /// Gives a message back of which no member of these queue groups takes anything here. It does not go to a third server by itself: what
-    /// the sender listens to would be heard of there later than this, and answers be lost.
+    /// Returns a message to the server that sent it, because no member of these queue groups takes it here. This
+    /// server does not pass the message on to a third one. That server might get the message before it knows what
+    /// the sender listens to, and would then drop the answer.
     fn give_back(&self, to: &BrokerId, message: &v1::EndpointMessage, queues: Vec<String>) {
         if let Some(frames) = &self.frames {
             frames.send(to, frame::returned(message, queues));
         }
     }
 
-    /// A server can be spoken to now, or not any more.
+    /// Notes that the link to a server came up or went down.
     fn on_link(&self, server: &BrokerId, is_up: bool) {
         let mut told = self.told.lock();
         if is_up {
@@ -168,7 +171,7 @@ impl Neighbours {
         }
     }
 
-    /// Tells the rest to whoever does not know everything, for as long as it is polled.
+    /// Tells the rest of the interest to each server that does not know all of it. Runs until it is dropped.
     pub(crate) async fn tell_what_is_missing(&self) {
         loop {
             self.missed.notified().await;
@@ -205,7 +208,7 @@ impl Neighbours {
     }
 }
 
-/// What fits a frame of the interest behind `up_to`, and whether there is no more.
+/// The interests after `up_to` that fit into one frame, and whether they are the last ones.
 fn part_behind<'a>(
     interest: &'a BTreeMap<Interest, u32>,
     up_to: Option<&Interest>,

@@ -1,7 +1,7 @@
-//! What a NATS client says, one operation after the other, out of the bytes it sends.
+//! Parses the operations that a NATS client sends.
 //!
-//! Owns the grammar of the client protocol and its bounds. It never copies what a message holds, keeps nothing between two
-//! calls, and does not know what an operation is for.
+//! This module knows the grammar of the client protocol and its limits. It never copies the contents of messages
+//! and keeps nothing between two calls.
 
 use memchr::memchr;
 use thiserror::Error;
@@ -9,53 +9,54 @@ use thiserror::Error;
 use crate::endpoint::message::Message;
 use crate::words::{self, CRLF, is_blank};
 
-/// The longest name of an operation, and the blank behind it.
+/// The longest name of an operation and the blank after it.
 const NAME_BYTES_MAX: usize = 8;
 
-/// One operation of a client. Texts and bytes are parts of what was received.
+/// One operation of a client. Its fields borrow from the received bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation<'a> {
-    /// Who the client is and what it understands, as JSON. Names in it may be in any encoding.
+    /// The client's options and credentials as JSON. Names in it may have any encoding.
     Connect { options: &'a [u8] },
     /// A message, with or without headers.
     Publish(Message<'a>),
-    /// From now on messages on `subject` are wanted, under the name `sid`; of a queue group, one member gets each.
+    /// Subscribes to `subject` under the name `sid`. If there is a queue group, one of its members gets each
+    /// message.
     Subscribe { subject: &'a str, queue: Option<&'a str>, sid: &'a str },
-    /// No more messages are wanted, or none once `after` have been delivered in all.
+    /// Ends a subscription, at once or after `after` deliveries in all.
     Unsubscribe { sid: &'a str, after: Option<u64> },
-    /// A message is published, or messages are wanted, with a word that is no UTF-8.
+    /// A PUB, HPUB or SUB with a word that is not UTF-8. `publishes` is `false` for SUB.
     Unreadable { word: &'a [u8], publishes: bool },
-    /// Are you there?
+    /// Asks whether the server is there.
     Ping,
-    /// Yes.
+    /// The answer to a PING of the server.
     Pong,
-    /// Something only a server has reason to say; it is skipped, as other servers do.
+    /// An operation that only servers send. It is skipped, as in other NATS servers.
     Meaningless,
 }
 
-/// How much a client may say at once.
+/// The limits for one operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OperationBounds {
-    /// Most bytes of a line behind the operation's name.
+    /// The most bytes of a line after the operation's name.
     pub(crate) line_bytes_max: usize,
-    /// Most bytes of a message, headers included.
+    /// The most bytes of a message, headers included.
     pub(crate) payload_bytes_max: usize,
 }
 
 impl OperationBounds {
-    /// Most bytes of an operation, from its name to the end of its message.
+    /// The most bytes of an operation, from its name to the end of its message.
     pub(crate) fn operation_bytes_max(&self) -> usize {
         let line = self.line_bytes_max.saturating_add(NAME_BYTES_MAX);
         line.saturating_add(self.payload_bytes_max).saturating_add(CRLF.len())
     }
 }
 
-/// Bytes that are no operation.
+/// The bytes are not a valid operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum Malformed {
-    #[error("no operation is called that, or its message does not end where it should")]
+    #[error("the operation is unknown, or its message does not end where it should")]
     Unknown,
-    #[error("the words behind the operation's name make no sense")]
+    #[error("the operation's arguments are invalid")]
     Arguments,
     #[error("the line is too long")]
     LineTooLong,
@@ -63,23 +64,25 @@ pub(crate) enum Malformed {
     PayloadTooLarge,
 }
 
-/// What the next bytes are.
+/// The result of parsing the next bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next<'a> {
-    /// An operation, which takes this many bytes.
+    /// An operation, and its length in bytes.
     Operation(Operation<'a>, usize),
-    /// The beginning of one, of which at least this many bytes are missing.
+    /// The beginning of an operation, which lacks at least this many bytes.
     Missing(usize),
 }
 
-/// The operation that `input` begins with.
+/// Parses the operation at the beginning of `input`.
 ///
-/// However the bytes arrive, in one piece or in many, the same operations come out and the same error ends them.
+/// The result does not depend on how the bytes arrive. In one piece or in many, they give the same operations and
+/// end with the same error.
 pub(crate) fn next<'a>(input: &'a [u8], bounds: &OperationBounds) -> Result<Next<'a>, Malformed> {
     let line_bytes_max = bounds.line_bytes_max.saturating_add(NAME_BYTES_MAX);
     let seen = input.get(..line_bytes_max).unwrap_or(input);
     let Some(line_end) = memchr(b'\n', seen) else {
-        // What can only be wrong is not waited for: a client that speaks TLS or HTTP may never end its line.
+        // Refuse bytes that cannot begin an operation at once. A client that speaks TLS or HTTP may never end its
+        // line.
         if !seen.first().is_none_or(|first| b"CHIPSUchipsu+-".contains(first)) {
             return Err(Malformed::Unknown);
         }
@@ -109,7 +112,7 @@ pub(crate) fn next<'a>(input: &'a [u8], bounds: &OperationBounds) -> Result<Next
 
 #[derive(Clone, Copy)]
 enum Name {
-    /// Words follow.
+    /// Words follow the name.
     Worded(Worded),
     Connect,
     Ping,
@@ -125,7 +128,7 @@ enum Worded {
     Unsubscribe,
 }
 
-/// The name of a line's operation and what follows it.
+/// The operation's name at the beginning of a line, and the rest of the line.
 fn name(line: &[u8]) -> Result<(Name, &[u8]), Malformed> {
     let end = line.iter().position(|byte| is_blank(*byte)).unwrap_or(line.len());
     let (name, arguments) = line.split_at(end);
@@ -152,7 +155,7 @@ fn worded<'a>(
     line_length: usize,
     bounds: &OperationBounds,
 ) -> Result<Next<'a>, Malformed> {
-    // nats-server, too, tells a name without anything behind it from a name with the wrong words.
+    // nats-server also has different errors for missing words and for wrong words.
     if text.is_empty() {
         return Err(Malformed::Unknown);
     }
@@ -166,7 +169,8 @@ fn worded<'a>(
     Ok(Next::Operation(operation, line_length))
 }
 
-/// The same where a word is no UTF-8. To nats-server subjects are bytes; here they are texts, as those of streams are.
+/// Like [`worded`], for a line with a word that is not UTF-8. In nats-server subjects are bytes. Here they are
+/// texts, like the subjects of streams.
 fn unreadable<'a>(
     name: Worded,
     arguments: &'a [u8],
@@ -174,7 +178,7 @@ fn unreadable<'a>(
     line_length: usize,
     bounds: &OperationBounds,
 ) -> Result<Next<'a>, Malformed> {
-    // How long it is follows from its other words.
+    // The other words give the length.
     let length = match worded(name, &String::from_utf8_lossy(arguments), input, line_length, bounds)? {
         Next::Missing(missing) => return Ok(Next::Missing(missing)),
         Next::Operation(_, length) => length,
@@ -184,7 +188,7 @@ fn unreadable<'a>(
     let operation = match name {
         Worded::Publish | Worded::PublishWithHeaders => Operation::Unreadable { word, publishes: true },
         Worded::Subscribe => Operation::Unreadable { word, publishes: false },
-        // No subscription is called that, and none is called nothing.
+        // No subscription has such a name, and none has an empty one. So this ends nothing.
         Worded::Unsubscribe => Operation::Unsubscribe { sid: "", after: None },
     };
     Ok(Next::Operation(operation, length))
@@ -212,7 +216,7 @@ fn publication<'a>(
     if length > bounds.payload_bytes_max as u64 {
         return Err(Malformed::PayloadTooLarge);
     }
-    // Neither is larger than a bound that is a `usize`.
+    // Both numbers are within limits of type `usize`, so the conversion cannot fail.
     let [length, headers_length] = [length, headers_length.unwrap_or(0)].map(|n| usize::try_from(n).unwrap_or(0));
     let rest = input.get(line_length..).unwrap_or_default();
     let whole = length + CRLF.len();
@@ -234,13 +238,13 @@ fn subscription(words: Words<'_>) -> Result<Operation<'_>, Malformed> {
 fn unsubscription(words: Words<'_>) -> Result<Operation<'_>, Malformed> {
     match *words.as_slice() {
         [sid] => Ok(Operation::Unsubscribe { sid, after: None }),
-        // Nothing to wait for is the same as no number, and so is what is none.
+        // Zero and anything that is not a number mean the same as no number.
         [sid, after] => Ok(Operation::Unsubscribe { sid, after: words::number(after).filter(|after| *after > 0) }),
         _ => Err(Malformed::Arguments),
     }
 }
 
-/// The words of a line: no operation has more than four.
+/// The words of a line. No operation has more than four.
 type Words<'a> = crate::words::Words<'a, 4>;
 
 fn number(word: &str) -> Result<u64, Malformed> {

@@ -1,7 +1,7 @@
-//! What waits to be written to one client.
+//! The bytes that wait to be written to one client.
 //!
-//! Owns how much of it there may be, and when a client is too slow to keep. It never knows a socket: whoever writes takes the
-//! bytes from here.
+//! The outbox limits how many may wait, and decides when a client is too slow and must be cut off. It does not know
+//! the socket: the connection's task takes the bytes from here and writes them.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -13,49 +13,51 @@ use tokio::sync::Notify;
 
 use crate::endpoint::shared_budget::{Share, SharedBudget};
 
-/// Bytes that are gathered before another piece is begun: enough that the cost of a system call does not show.
+/// The size at which a new piece is begun. A write of this size is so large that the cost of the system call does
+/// not matter.
 const PIECE_BYTES: usize = 64 * 1024;
-/// The first allocation for a client: most are never told more than this at once.
+/// The size of the first piece for a client. Most clients never have more than this waiting.
 const PIECE_BYTES_MIN: usize = 512;
 
-/// Why a client is told nothing any more.
+/// Why an outbox takes no more bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Closed {
-    /// All was said.
+    /// The session has ended.
     Finished,
-    /// More waited than may.
+    /// More bytes waited than the limit allows.
     Slow,
 }
 
-/// What became of something that was to be said.
+/// The result of adding bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pushed {
-    /// It waits to be written.
+    /// The bytes wait to be written.
     Taken {
-        /// Nobody else has promised to [`Outbox::flush`], so whoever said this has to.
+        /// No other task has promised to call [`Outbox::flush`], so the caller has to.
         must_flush: bool,
-        /// The client is about to be too slow: see [`Outbox::until_caught_up`].
+        /// The client is close to being cut off as too slow: see [`Outbox::until_caught_up`].
         is_behind: bool,
     },
-    /// It was not wanted, or the client is gone or cut off because of this.
+    /// The bytes were not added: they were not wanted any more, the client is gone, or these bytes exceeded the
+    /// limit and the client is cut off.
     Refused,
 }
 
-/// What waits to be written to one client.
+/// The bytes that wait to be written to one client.
 #[derive(Debug)]
 pub(crate) struct Outbox {
     bytes_max: usize,
-    waiting: Mutex<Waiting>,
-    /// Told when a client that was behind has caught up, or is gone.
+    waiting: Mutex<OutputBuffer>,
+    /// Notified when a client that was behind has caught up, or is gone.
     caught_up: Notify,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct OutputBuffer {
     pieces: VecDeque<Vec<u8>>,
-    /// A piece that was written, kept for its memory.
+    /// A piece that was written. Its memory is used again.
     spare: Option<Vec<u8>>,
-    /// Bytes in `pieces` and in the one that is being written.
+    /// Bytes in `pieces`, and in the piece that is being written.
     bytes: usize,
     share: Share,
     flush_promised: bool,
@@ -64,9 +66,9 @@ struct Waiting {
 }
 
 impl Outbox {
-    /// An empty one, for at most `bytes_max` bytes, beyond a few of them out of `budget`.
+    /// An empty outbox for at most `bytes_max` bytes. All but the first few of them also need room in `budget`.
     pub(crate) fn new(bytes_max: usize, budget: Arc<SharedBudget>) -> Self {
-        let waiting = Waiting {
+        let waiting = OutputBuffer {
             pieces: VecDeque::new(),
             spare: None,
             bytes: 0,
@@ -78,7 +80,8 @@ impl Outbox {
         Self { bytes_max, waiting: Mutex::new(waiting), caught_up: Notify::new() }
     }
 
-    /// Has `write` add at most `bytes` bytes, if `wanted` at that moment. Both must be quick: others wait for them.
+    /// Calls `write` to add at most `bytes` bytes, if `wanted` returns `true`. Both run under the lock, so they
+    /// must be fast.
     pub(crate) fn push_if(
         &self,
         bytes: usize,
@@ -109,7 +112,7 @@ impl Outbox {
         self.push_if(bytes.len(), || true, |piece| piece.extend_from_slice(bytes))
     }
 
-    /// Has what waits written.
+    /// Wakes the writer, so that it writes the waiting bytes.
     pub(crate) fn flush(&self) {
         let writer = self.waiting.lock().writer.take();
         if let Some(writer) = writer {
@@ -117,7 +120,7 @@ impl Outbox {
         }
     }
 
-    /// Takes nothing more. What waits is still written, unless the client was too slow for it.
+    /// Takes no more bytes. The waiting bytes are still written, unless the client was too slow to read them.
     pub(crate) fn close(&self, reason: Closed) {
         let mut waiting = self.waiting.lock();
         if waiting.closed.is_none() || reason == Closed::Slow {
@@ -133,13 +136,13 @@ impl Outbox {
         self.caught_up.notify_waiters();
     }
 
-    /// The next bytes to write, as soon as there are any; an error when there will be none. Whoever wrote them says so with
-    /// [`Outbox::written`]. Cancelling loses nothing.
+    /// Waits for the next bytes to write. Returns an error when there will be no more. After writing them, the
+    /// caller has to call [`Outbox::written`]. Cancel safe.
     pub(crate) async fn next(&self) -> Result<Vec<u8>, Closed> {
         poll_fn(|context| {
             let mut waiting = self.waiting.lock();
             if let Some(piece) = waiting.pieces.pop_front() {
-                // What is added from now on is another flush.
+                // Bytes that are added from now on need another flush.
                 waiting.flush_promised = !waiting.pieces.is_empty();
                 return Poll::Ready(Ok(piece));
             }
@@ -154,7 +157,7 @@ impl Outbox {
         .await
     }
 
-    /// These bytes, which came from [`Outbox::next`], are the client's.
+    /// Notes that this piece, which came from [`Outbox::next`], was written to the client.
     pub(crate) fn written(&self, mut piece: Vec<u8>) {
         let mut waiting = self.waiting.lock();
         let was_behind = self.is_behind(waiting.bytes);
@@ -171,12 +174,13 @@ impl Outbox {
         }
     }
 
-    /// Gives memory back that was kept for a client that is told nothing at the moment.
+    /// Frees the spare memory of a client that gets nothing at the moment.
     pub(crate) fn rest(&self) {
         self.waiting.lock().spare = None;
     }
 
-    /// Waits until the client is not about to be too slow. Whoever has much to say to it does so, for a moment.
+    /// Waits until the client is not close to being cut off as too slow. A publisher with many messages for it
+    /// waits here for a moment.
     pub(crate) async fn until_caught_up(&self) {
         let told = self.caught_up.notified();
         let is_behind = {
@@ -193,8 +197,8 @@ impl Outbox {
     }
 }
 
-impl Waiting {
-    /// The piece to write `bytes` more bytes to.
+impl OutputBuffer {
+    /// The piece that the next `bytes` bytes go to.
     fn piece_for(&mut self, bytes: usize) -> &mut Vec<u8> {
         let fits = self.pieces.back().is_some_and(|piece| piece.len() + bytes <= PIECE_BYTES);
         if !fits {
@@ -224,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_in_a_row_is_written_at_once_and_flushed_by_one() {
+    fn pieces_pushed_in_a_row_are_written_together_and_only_the_first_asks_for_a_flush() {
         let outbox = outbox();
         assert_eq!(outbox.push(b"a"), Pushed::Taken { must_flush: true, is_behind: false });
         assert_eq!(outbox.push(b"b"), Pushed::Taken { must_flush: false, is_behind: false });
@@ -245,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_said_before_the_end_is_still_written() {
+    fn pieces_pushed_before_the_end_are_still_written() {
         let outbox = outbox();
         outbox.push(b"last words");
         outbox.close(Closed::Finished);
@@ -268,11 +272,11 @@ mod tests {
         assert_eq!(outbox.push(&piece), Pushed::Refused);
         assert_eq!(next(&outbox), Some(Err(Closed::Slow)), "it gets nothing more");
         outbox.written(writing);
-        assert!(caught_up.now_or_never().is_some(), "nobody waits for a client that is gone");
+        assert!(caught_up.now_or_never().is_some(), "no publisher waits for a client that is gone");
     }
 
     #[test]
-    fn whoever_waits_for_a_client_goes_on_when_it_has_caught_up() {
+    fn a_publisher_that_waits_for_a_subscriber_goes_on_when_that_has_caught_up() {
         let outbox = outbox();
         outbox.push(&[0; PIECE_BYTES * 3]);
         outbox.push(b"more");
@@ -284,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_wanted_is_not_said() {
+    fn a_piece_that_is_not_wanted_is_not_written() {
         let outbox = outbox();
         assert_eq!(outbox.push_if(1, || false, |piece| piece.push(b'a')), Pushed::Refused);
         assert_eq!(next(&outbox), None);

@@ -1,36 +1,37 @@
-//! What a user may do on which subjects. Owns the rules, which are those of nats-server; never who the user is.
+//! The subjects that a user may publish on and subscribe to. The rules are those of nats-server.
 
 use liftbridge_types::Subject;
 
-/// What a user may do; by default everything.
+/// What a user may do. The default allows everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Permissions {
-    /// Where it may publish.
+    /// Subjects that the user may publish on.
     pub publish: SubjectRules,
-    /// What it may hear.
+    /// Subjects whose messages the user may get.
     pub subscribe: SubjectRules,
 }
 
 /// Which subjects are allowed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubjectRules {
-    /// Those that one of these matches; `None` = all.
+    /// Subjects must match one of these; `None` = all subjects are allowed.
     pub allow: Option<Vec<Subject>>,
-    /// But none that one of these matches.
+    /// Subjects that match one of these are denied, even if `allow` has them.
     pub deny: Vec<Subject>,
 }
 
 impl Permissions {
-    /// Whether the server may answer the user on `subject`: where it may do nothing itself, nobody is to do it in its place; nor where it is
-    /// denied to publish, because an answer repeats words of the user's.
+    /// Whether the server may send an answer to `subject` on behalf of the user. The user must be allowed to
+    /// publish or subscribe there. Publishing must not be denied there, because an answer repeats words of the
+    /// user's message.
     pub(crate) fn allow_answers_on(&self, subject: &str) -> bool {
         !self.publish.deny(subject) && (self.subscribe.allow(subject) || self.publish.allow(subject))
     }
 }
 
 impl SubjectRules {
-    /// Whether `subject` is allowed. In one that is listened to, a wildcard counts as a word like others; so messages are looked at once
-    /// more before somebody hears them.
+    /// Whether `subject` is allowed. In the subject of a subscription a wildcard counts as a literal token, so each
+    /// message is checked again before it is delivered.
     pub(crate) fn allow(&self, subject: &str) -> bool {
         self.allow.as_deref().is_none_or(|allow| matches(allow, subject)) && !self.deny(subject)
     }
@@ -67,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_denied_is_so_whatever_is_allowed() {
+    fn a_denied_subject_stays_denied_whatever_is_allowed() {
         let subjects = |subjects: &[&str]| subjects.iter().map(|text| Subject::new(text).unwrap()).collect();
         let rules = SubjectRules { allow: Some(subjects(&["a.*", "b.>"])), deny: subjects(&["b.secret", "*.x.>"]) };
         for (subject, is_allowed) in [

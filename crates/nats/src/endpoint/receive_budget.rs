@@ -1,9 +1,10 @@
-//! The memory that messages on their way in may take, for all clients together. Owns who gets room next; never what is
-//! received.
+//! The memory for messages that clients have begun to send, for all clients together. It decides which client gets
+//! room next.
 //!
-//! What a client has sent of a message and not finished has to be kept, for as long as the client likes. A small message always
-//! has room. A larger one gets room for all of it before more of it is read, so that whatever was begun can be finished; who
-//! finds none waits in line, and who holds some for long while others wait has to go.
+//! The server has to keep an unfinished message for as long as the client takes to send the rest. A small message
+//! always has room. A larger one must get room for its whole size before more of it is read, so that the client can
+//! finish each message it has begun. A client that finds no room waits in line. A client that holds room for a long
+//! time while others wait is disconnected.
 
 use std::time::Duration;
 
@@ -12,21 +13,22 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::input::ROOM_BYTES_MAX;
 
-/// Messages up to this size always have room, whatever the other clients do: as much is read at once of anybody who says much.
+/// Messages up to this size always have room, whatever the other clients do. As much is read at once from a client
+/// that sends a lot.
 const FREE_BYTES: usize = ROOM_BYTES_MAX;
-/// Room is given in these.
+/// The size of one permit of the semaphore.
 const UNIT_BYTES: usize = 1024;
 
-/// Bytes that unfinished messages may take, for all clients together.
+/// Room for unfinished messages, for all clients together.
 #[derive(Debug)]
 pub(crate) struct ReceiveBudget {
     free: Semaphore,
-    /// How many clients are in line.
+    /// The number of clients in line.
     waiting: watch::Sender<usize>,
 }
 
 impl ReceiveBudget {
-    /// A budget of so many bytes, of which no message may need more.
+    /// A budget of `bytes` bytes. No message may need more than that.
     pub(crate) fn new(bytes: usize) -> Self {
         let units = bytes.div_ceil(UNIT_BYTES).min(Semaphore::MAX_PERMITS);
         Self { free: Semaphore::new(units), waiting: watch::Sender::new(0) }
@@ -37,7 +39,7 @@ impl ReceiveBudget {
         bytes > FREE_BYTES
     }
 
-    /// Room for a message of this size, as soon as it is this client's turn. Cancelling leaves the line.
+    /// Waits in line for room for a message of this size. Dropping the future leaves the line.
     pub(crate) async fn room_for(&self, bytes: usize) -> Room<'_> {
         let units = u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX);
         let permit = match self.free.try_acquire_many(units) {
@@ -51,7 +53,7 @@ impl ReceiveBudget {
     }
 }
 
-/// Room for one message. It is given back when dropped.
+/// Room for one message. Dropping it gives the room back.
 #[derive(Debug)]
 pub(crate) struct Room<'a> {
     _permit: SemaphorePermit<'a>,
@@ -63,7 +65,7 @@ impl Room<'_> {
     /// Returns once the message has had room for `time_max` and others wait for it.
     pub(crate) async fn overdue(&self, time_max: Duration) {
         sleep_until(self.since + time_max).await;
-        // The sender is borrowed, so there is always another value to come.
+        // This cannot fail: the sender is borrowed, so it is not dropped meanwhile.
         let _ = self.waiting.subscribe().wait_for(|count| *count > 0).await;
     }
 }
@@ -95,23 +97,23 @@ mod tests {
     const TIME_MAX: Duration = Duration::from_secs(10);
 
     #[tokio::test(start_paused = true)]
-    async fn who_finds_no_room_waits_in_line_and_who_holds_it_too_long_is_told() {
+    async fn a_caller_without_room_waits_in_line_and_one_that_holds_room_too_long_is_told() {
         let budget = ReceiveBudget::new(4 * UNIT_BYTES);
         let first = budget.room_for(3 * UNIT_BYTES).await;
         let mut large = pin!(budget.room_for(4 * UNIT_BYTES));
         assert!(large.as_mut().now_or_never().is_none());
-        assert!(budget.room_for(1).now_or_never().is_none(), "nobody overtakes who waits for more");
+        assert!(budget.room_for(1).now_or_never().is_none(), "a small request does not overtake a large one");
         assert!(first.overdue(TIME_MAX).now_or_never().is_none(), "it has its time");
         tokio::time::advance(TIME_MAX).await;
         first.overdue(TIME_MAX).await;
         drop(first);
         let large = large.await;
         tokio::time::advance(TIME_MAX).await;
-        assert!(large.overdue(TIME_MAX).now_or_never().is_none(), "it is in nobody's way");
+        assert!(large.overdue(TIME_MAX).now_or_never().is_none(), "no other request waits for its room");
     }
 
     #[tokio::test]
-    async fn who_leaves_the_line_is_not_waited_for() {
+    async fn a_caller_that_leaves_the_line_is_not_waited_for() {
         let budget = ReceiveBudget::new(UNIT_BYTES);
         let held = budget.room_for(UNIT_BYTES).await;
         assert!(budget.room_for(UNIT_BYTES).now_or_never().is_none());

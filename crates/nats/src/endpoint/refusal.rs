@@ -1,11 +1,12 @@
-//! What a client is told when it asks for something it does not get. Owns the words, which are those of nats-server, and where it has
-//! none: clients compare some of them, and many never connect again after words that they do not know.
+//! The errors for operations that the server refuses. The texts are those of nats-server, and there is no text
+//! where nats-server sends none. Clients compare some of them, and many clients never connect again after an
+//! unknown error.
 
 use thiserror::Error;
 
 use crate::endpoint::operation::Malformed;
 
-/// Something a client does not get.
+/// Why the server refuses an operation or a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum Refusal {
     #[error("Unknown Protocol Operation")]
@@ -22,7 +23,7 @@ pub(crate) enum Refusal {
     Protocol,
     #[error("no responders requires headers support")]
     NoRespondersWithoutHeaders,
-    #[error("the words behind the operation's name make no sense")]
+    #[error("the operation's arguments are invalid")]
     Arguments,
     #[error("the options of CONNECT are no JSON")]
     Options,
@@ -43,7 +44,7 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
-    /// Whether the client may go on all the same.
+    /// Whether the client may stay connected.
     pub(crate) fn is_forgiven(self) -> bool {
         match self {
             Self::TooManySubscriptions | Self::InvalidSubject | Self::InvalidPublishSubject => true,
@@ -63,7 +64,7 @@ impl Refusal {
         }
     }
 
-    /// The line that tells it; empty where nats-server just hangs up, after which clients connect again.
+    /// The error line. It is empty where nats-server only closes the connection, after which clients reconnect.
     pub(crate) fn line(self) -> String {
         match self {
             Self::Arguments | Self::Options | Self::HeadersNotSupported | Self::MessageTimeout => String::new(),

@@ -1,6 +1,7 @@
-//! Who gets a message: this server's subscribers, and other servers that have some.
+//! Finds the receivers of a message: subscribers of this server, and other servers that have subscribers.
 //!
-//! Owns the interest in every subject, and that whoever remembers an answer learns when it is old. It never sends anything.
+//! Publishers remember routes. Each change of the listeners raises a version number, by which a publisher notices
+//! that its routes are old.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,27 +10,27 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use liftbridge_types::BrokerId;
 use parking_lot::RwLock;
 
-use crate::endpoint::subject_tree::{Listening, Place, SubjectTree, is_literal};
+use crate::endpoint::subject_tree::{ListIndex, Listening, SubjectTree, is_literal};
 use crate::endpoint::subscription::Subscription;
 
-/// The memory in which one publisher remembers who listens to the subjects it has published on: enough for more than a thousand of them.
+/// The memory in which one publisher remembers its routes. It is enough for more than a thousand subjects.
 const REMEMBERED_BYTES_MAX: usize = 512 * 1024;
-/// What a remembered subject takes besides its text and its listeners.
+/// Memory of a remembered route, without its subject text and its listeners.
 const ROUTE_BYTES: usize = 256;
-/// What each listener takes there.
+/// Memory of each listener in a remembered route.
 const LISTENER_BYTES: usize = 16;
 
-/// Somebody who wants messages on a subject.
+/// A receiver of messages on a subject.
 #[derive(Clone, Debug)]
 pub(crate) enum Listener {
     /// A client of this server.
     Local(Arc<Subscription>),
-    /// Another server, for its clients.
+    /// Another server, on behalf of its clients.
     Server(Arc<ServerInterest>),
 }
 
 impl Listening for Listener {
-    fn place(&self) -> &Place {
+    fn place(&self) -> &ListIndex {
         match self {
             Self::Local(subscription) => &subscription.place,
             Self::Server(interest) => &interest.place,
@@ -42,15 +43,15 @@ impl Listening for Listener {
 pub(crate) struct ServerInterest {
     pub(crate) server: BrokerId,
     pub(crate) subject: Arc<str>,
-    /// The queue group its clients are members of, if they are of one.
+    /// The queue group of its clients; `None` = they are not members of one.
     pub(crate) queue: Option<Arc<str>>,
-    /// How many members it has there.
+    /// How many members the queue group has at that server.
     pub(crate) members: u32,
-    /// Where it stands among the listeners to the subject.
-    pub(crate) place: Place,
+    /// Its index among the listeners of the subject.
+    pub(crate) place: ListIndex,
 }
 
-/// The listeners to everything.
+/// The listeners of all subjects.
 #[derive(Debug, Default)]
 pub(crate) struct Router {
     listeners: RwLock<SubjectTree<Listener>>,
@@ -66,17 +67,17 @@ impl Router {
         self.version.fetch_add(1, Ordering::Release);
     }
 
-    /// Takes a client's subscription out; `false` when somebody else has done so.
+    /// Removes a client's subscription. Returns `false` if another task has already removed it.
     pub(crate) fn remove_subscription(&self, subscription: &Arc<Subscription>) -> bool {
         self.remove(&subscription.subject, &subscription.place)
     }
 
-    /// Takes another server's interest out; `false` when there was none.
+    /// Removes another server's interest. Returns `false` if there was none.
     pub(crate) fn remove_interest(&self, interest: &Arc<ServerInterest>) -> bool {
         self.remove(&interest.subject, &interest.place)
     }
 
-    fn remove(&self, subject: &str, place: &Place) -> bool {
+    fn remove(&self, subject: &str, place: &ListIndex) -> bool {
         let mut listeners = self.listeners.write();
         let removed = listeners.remove(subject, place).is_some();
         if removed {
@@ -85,7 +86,7 @@ impl Router {
         removed
     }
 
-    /// Whether anybody listens to `subject`.
+    /// Whether `subject` has a listener.
     pub(crate) fn has_listener(&self, subject: &str) -> bool {
         let mut is_found = false;
         self.listeners.read().find(subject, |_| {
@@ -105,17 +106,17 @@ impl Router {
     }
 }
 
-/// Who gets the messages on one subject.
+/// The receivers of the messages on one subject.
 #[derive(Debug, Default)]
 pub(crate) struct Route {
     subject: Box<str>,
-    /// Whether a message can be on it at all, as far as streams are concerned.
+    /// Whether streams accept messages on this subject: it has no wildcards or empty tokens.
     pub(crate) is_literal: bool,
-    /// Each of these gets every message.
+    /// Subscriptions without a queue group. Each gets every message.
     pub(crate) subscriptions: Vec<Arc<Subscription>>,
-    /// One member of each of these does.
+    /// Queue groups. One member of each gets the message.
     pub(crate) queues: Vec<QueueRoute>,
-    /// Each of these servers does, for its own subscribers.
+    /// Servers with subscribers outside of queue groups. Each gets every message, for those subscribers.
     pub(crate) servers: Vec<BrokerId>,
 }
 
@@ -124,7 +125,7 @@ pub(crate) struct Route {
 pub(crate) struct QueueRoute {
     pub(crate) name: Arc<str>,
     pub(crate) members: Vec<Arc<Subscription>>,
-    /// Members at other servers, each as often as it has some.
+    /// Servers that have members of the group, and how many.
     pub(crate) elsewhere: Vec<(BrokerId, u32)>,
 }
 
@@ -144,7 +145,7 @@ impl Route {
         }
     }
 
-    /// The memory it takes, about.
+    /// The approximate memory of this route.
     fn cost_bytes(&self) -> usize {
         let in_queues = self.queues.iter().map(|queue| 1 + queue.members.len() + queue.elsewhere.len());
         let listener_count = self.subscriptions.len() + self.servers.len() + in_queues.sum::<usize>();
@@ -160,21 +161,21 @@ impl Route {
     }
 }
 
-/// What one publisher remembers of the router, for as long as nothing changes there.
+/// The routes that one publisher remembers. They are dropped when the router changes.
 #[derive(Debug, Default)]
 pub(crate) struct RememberedRoutes {
     version: u64,
     routes: HashMap<Box<str>, Arc<Route>>,
-    /// The memory they take.
+    /// The memory of `routes`.
     bytes: usize,
-    /// The one that was asked for last, which most publishers ask for again.
+    /// The route that was asked for last. Most publishers ask for the same one again.
     last: Option<Arc<Route>>,
 }
 
 impl RememberedRoutes {
-    /// Who gets the messages on `subject`.
+    /// The receivers of the messages on `subject`.
     pub(crate) fn of(&mut self, subject: &str, router: &Router) -> Arc<Route> {
-        // Read before the router is asked: what changes meanwhile is asked for again.
+        // Read the version before the router. If the router changes in between, the next call asks it again.
         let version = router.version.load(Ordering::Acquire);
         if version != self.version {
             *self = Self { version, ..Self::default() };
@@ -210,12 +211,12 @@ mod tests {
             subject: subject.into(),
             queue: queue.map(Arc::from),
             members: 1,
-            place: Place::default(),
+            place: ListIndex::default(),
         })
     }
 
     #[test]
-    fn what_is_remembered_is_forgotten_when_somebody_comes_or_goes() {
+    fn remembered_routes_are_forgotten_when_a_listener_comes_or_goes() {
         let (router, mut routes) = (Router::default(), RememberedRoutes::default());
         assert!(routes.of("a.b", &router).servers.is_empty());
         let other = interest("other", "a.*", None);

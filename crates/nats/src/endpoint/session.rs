@@ -1,7 +1,7 @@
-//! What one client asks for, done: the state between its operations and what follows from each.
+//! The session of one client: the state between its operations, and the reaction to each of them.
 //!
-//! Owns the rules of the client protocol. It never waits and knows neither sockets nor clocks: bytes and ticks come in as
-//! arguments, words for the client go to its outbox.
+//! This module implements the rules of the client protocol. It never waits and uses neither sockets nor clocks.
+//! Bytes and ticks come in as arguments, and answers go to the client's outbox.
 
 mod subscriptions;
 
@@ -27,7 +27,7 @@ use crate::endpoint::violation::Violation;
 use crate::{Forbidden, Intake, Published, Sender, Waiting};
 use subscriptions::Subscriptions;
 
-/// What a requester is told when nobody is there to answer.
+/// The headers that a requester gets when its request has no responder.
 const NO_RESPONDERS: &[u8] = b"NATS/1.0 503\r\n\r\n";
 
 /// The rules of an endpoint that concern one client.
@@ -39,13 +39,13 @@ pub(crate) struct SessionConfig {
     pub(crate) subscription_budget: Arc<SharedBudget>,
 }
 
-/// What comes after the operations that were at hand.
+/// What has to happen after the operations that were at hand.
 pub(crate) enum Step {
-    /// They are all done, but for the beginning of one, of which at least this many bytes are missing.
+    /// Read more. All operations are done but the last one, which lacks at least `missing` bytes.
     Read { missing: usize },
-    /// This has to be awaited before the rest is done.
+    /// Await this before the remaining operations are done.
     Await(Waiting),
-    /// Nothing more is taken from this client.
+    /// Read nothing more from this client.
     End,
 }
 
@@ -59,14 +59,14 @@ pub(crate) struct Session {
     options: ClientOptions,
     terms: Arc<Terms>,
     shown: Shown,
-    /// Who it is by its certificate.
+    /// The client's identity by its certificate.
     certified: Identity,
     is_admitted: bool,
-    /// As whom it is admitted.
+    /// The identity and permissions under which the client is admitted.
     sender: Sender,
-    /// Whether it was told that it is let in: only from then on it expects news.
+    /// Whether the client knows that it is admitted. It expects a new INFO only after that.
     is_greeted: bool,
-    /// Whether there is news that it was not told.
+    /// Whether the server information has changed and the client was not told.
     has_old_info: bool,
     subscriptions: Subscriptions,
     was_heard: bool,
@@ -76,7 +76,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// A session that begins, of a client that was told the INFO of these terms; messages for streams go to `intake`.
+    /// A new session of a client that was sent the INFO of these terms. Messages for streams go to `intake`.
     pub(crate) fn new(
         config: Arc<SessionConfig>,
         terms: Arc<Terms>,
@@ -108,13 +108,14 @@ impl Session {
         }
     }
 
-    /// Does what the bytes at hand ask for and takes them out of `input`, up to an operation that has not arrived whole.
+    /// Does all complete operations in `input` and removes them from it.
     pub(crate) fn on_input(&mut self, input: &mut Bytes) -> Step {
         self.was_heard = true;
         let bounds = self.config.limits.of_operations();
         loop {
             let done = match operation::next(input, &bounds) {
-                // Only what publishes has more than its line, and for strangers none of it is kept.
+                // Only PUB and HPUB have more than one line. Nothing of them is kept for clients that are not
+                // admitted.
                 Ok(Next::Missing(_)) if !self.is_admitted && input.contains(&b'\n') => Err(Refusal::Unauthorized),
                 Ok(Next::Missing(missing)) => return Step::Read { missing },
                 Ok(Next::Operation(operation, length)) => {
@@ -136,21 +137,22 @@ impl Session {
         }
     }
 
-    /// No more bytes are at hand: what was published goes on its way. What comes back has to be awaited: room in streams, and a
-    /// subscriber that is about to be too slow, for whom this client is to wait a moment.
+    /// Hands over what was published, because no more bytes are at hand. The caller has to wait for what this
+    /// returns: for room in streams, and for a moment for a subscriber that is close to being cut off as too slow.
     pub(crate) fn hand_over(&mut self) -> (Option<Waiting>, Option<Arc<Client>>) {
         let waiting = self.intake.hand_over();
         (waiting, self.flush())
     }
 
-    /// Has everything written that somebody was told. To be called before anything is awaited.
+    /// Has all outboxes written that this session has filled. Call it before awaiting anything.
     pub(crate) fn flush(&mut self) -> Option<Arc<Client>> {
         let traffic = &self.shared.traffic;
         traffic.came_in(std::mem::take(&mut self.messages_in), std::mem::take(&mut self.bytes_in));
         self.dispatcher.flush()
     }
 
-    /// Time has passed in which the client was to say something; `false` when nothing more is taken from it.
+    /// Handles the end of a period in which the client should have sent something. Returns `false` when nothing
+    /// more is to be read from it.
     pub(crate) fn on_tick(&mut self) -> bool {
         let refusal = match self.is_admitted {
             false => Some(Refusal::AuthorizationTimeout),
@@ -172,12 +174,13 @@ impl Session {
         true
     }
 
-    /// The client takes too long for a message, and others wait for the memory: nothing more is taken from it.
+    /// Refuses the client: it takes too long to send a large message, and others wait for the memory.
     pub(crate) fn on_overdue(&mut self) {
         self.refuse(Refusal::MessageTimeout);
     }
 
-    /// What clients are connected under has changed; `false` when this one may not be here any more, or not as it is.
+    /// Applies changed users, TLS settings or server information. Returns `false` when this client has to
+    /// disconnect, because it is no longer admitted or its permissions have changed.
     pub(crate) fn on_terms(&mut self, terms: Arc<Terms>) -> bool {
         let former = std::mem::replace(&mut self.terms, terms);
         match self.terms.authorization.admit(&self.shown, &self.certified) {
@@ -186,7 +189,8 @@ impl Session {
                 return false;
             }
             None => {}
-            // Libraries connect again when nothing is said, and ask for their subscriptions under the new permissions.
+            // Client libraries reconnect if the connection closes without an error. They then subscribe again,
+            // under the new permissions.
             Some(sender) if self.is_admitted && sender.permissions != self.sender.permissions => return false,
             Some(sender) => (self.is_admitted, self.sender) = (true, sender),
         }
@@ -196,7 +200,7 @@ impl Session {
         true
     }
 
-    /// Whether the client may be here.
+    /// Whether the client is admitted.
     pub(crate) fn is_admitted(&self) -> bool {
         self.is_admitted
     }
@@ -240,7 +244,7 @@ impl Session {
         self.shown = connect.shown();
         let admitted = self.terms.authorization.admit(&self.shown, &self.certified);
         let sender = admitted.ok_or(Refusal::Unauthorized)?;
-        // What it listens to was allowed to whom it was.
+        // The existing subscriptions were allowed for the former identity.
         if self.is_admitted && sender != self.sender {
             return Err(Refusal::Unauthorized);
         }
@@ -261,7 +265,7 @@ impl Session {
         }
         let route = self.dispatcher.route(message.subject);
         let is_stored = route.is_literal && self.intake.reaches(message.subject);
-        // First, so that nobody hears what streams are not to have.
+        // Streams come first: if they refuse the message, subscribers must not get it either.
         let stored = if is_stored { self.store(message, input) } else { Ok(None) };
         let waiting = match stored {
             Ok(waiting) => waiting,
@@ -276,7 +280,7 @@ impl Session {
         let except = (!self.options.echo).then_some(self.client.id);
         let is_delivered = self.dispatcher.dispatch(&route, message, except);
         if let Some(reply) = message.reply.filter(|_| self.options.no_responders && !is_delivered && !is_stored) {
-            self.say_that_nobody_responds(reply);
+            self.send_no_responders(reply);
         }
         if self.options.pedantic && !route.is_literal {
             self.say(Refusal::InvalidPublishSubject.line().as_bytes());
@@ -296,8 +300,8 @@ impl Session {
         self.intake.take(&self.sender, published)
     }
 
-    /// Answers a request in the place of whoever is not there.
-    fn say_that_nobody_responds(&mut self, reply: &str) {
+    /// Tells a requester that its request has no responder.
+    fn send_no_responders(&mut self, reply: &str) {
         let answer = Message { subject: reply, reply: None, headers: Some(NO_RESPONDERS), payload: b"" };
         let route = self.dispatcher.route(reply);
         self.dispatcher.answer(&route, &answer, self.client.id);
@@ -314,14 +318,15 @@ impl Session {
             return Err(Refusal::TooManySubscriptions);
         }
         let subscription = Arc::new(subscription);
-        // A name that is in use already goes on meaning what it meant.
+        // If the client already uses this name, the existing subscription stays.
         if self.subscriptions.begin(sid, &subscription) {
             self.shared.subscribe(subscription);
         }
         Ok(())
     }
 
-    /// Tells the client what has changed. Libraries do not expect that before the answer to their first PING.
+    /// Sends the client the changed server information. Client libraries do not expect it before the answer to
+    /// their first PING.
     fn tell_news(&mut self) {
         if self.is_greeted && self.options.takes_news && std::mem::take(&mut self.has_old_info) {
             self.say(self.terms.info.line(self.client.id, self.client.address).as_bytes());
@@ -334,18 +339,19 @@ impl Session {
         }
     }
 
-    /// Tells the client that it may not do something. It may go on.
+    /// Tells the client that it lacks a permission. The client may go on.
     fn forbid(&mut self, violation: Violation<'_>) {
         debug!(client = self.client.id, identity = %self.sender.identity, ?violation, "a NATS client has no permission");
         self.say(violation.line().as_bytes());
     }
 
-    /// Tells the client something; it is written with the next flush.
+    /// Puts a line into the client's outbox. It is written with the next flush.
     fn say(&mut self, words: &[u8]) {
         self.dispatcher.say(&self.client, words);
     }
 
-    /// The last words to this client. What it published before is still to be handed over.
+    /// Sends the client its last line, the reason for the end. What it has published before still has to be handed
+    /// over.
     fn refuse(&mut self, refusal: Refusal) {
         debug!(client = self.client.id, %refusal, "a NATS client is sent away");
         if !self.is_admitted {

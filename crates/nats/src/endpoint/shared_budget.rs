@@ -1,27 +1,28 @@
-//! Memory that all clients share, for one purpose. Owns the sum; never what it is taken for.
+//! Memory that all clients share for one purpose.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// What every client may have waiting whatever the others have: it takes nothing from the budget.
+/// Each client may use this much without taking anything from the budget.
 const FREE_BYTES: usize = 16 * 1024;
-/// Taken and given back at once, so that the sum is not touched for every message.
+/// Memory is taken and returned in steps of this size, so that the shared counter does not change with every
+/// message.
 const STEP_BYTES: usize = 64 * 1024;
 
-/// Bytes for all clients together.
+/// The memory for all clients together.
 #[derive(Debug)]
 pub(crate) struct SharedBudget {
     free: AtomicUsize,
 }
 
 impl SharedBudget {
-    /// A budget of so many bytes.
+    /// A budget of `bytes` bytes.
     pub(crate) fn new(bytes: usize) -> Self {
         Self { free: AtomicUsize::new(bytes) }
     }
 }
 
-/// One client's part of the budget. It is given back when dropped.
+/// One client's part of the budget. Dropping it returns the memory.
 #[derive(Debug)]
 pub(crate) struct Share {
     budget: Arc<SharedBudget>,
@@ -29,12 +30,13 @@ pub(crate) struct Share {
 }
 
 impl Share {
-    /// Nothing yet.
+    /// A part without any memory yet.
     pub(crate) fn of(budget: Arc<SharedBudget>) -> Self {
         Self { budget, taken: 0 }
     }
 
-    /// Makes it large enough for so many bytes; `false` when there is not that much left.
+    /// Takes memory until this part is enough for `bytes` bytes. Returns `false` if the budget does not have that
+    /// much left.
     pub(crate) fn cover(&mut self, bytes: usize) -> bool {
         let missing = bytes.saturating_sub(self.taken.saturating_add(FREE_BYTES));
         if missing == 0 {
@@ -47,7 +49,7 @@ impl Share {
         taken
     }
 
-    /// Gives back what is more than so many bytes need.
+    /// Returns the memory that `bytes` bytes do not need.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
         let needed = bytes.saturating_sub(FREE_BYTES).next_multiple_of(STEP_BYTES);
         if needed < self.taken {
@@ -68,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_little_is_everybodys_and_the_rest_is_shared() {
+    fn a_little_is_free_for_each_share_and_the_rest_comes_from_the_common_budget() {
         let budget = Arc::new(SharedBudget::new(2 * STEP_BYTES));
         let [mut first, mut second] = [(); 2].map(|()| Share::of(Arc::clone(&budget)));
         assert!(first.cover(FREE_BYTES + STEP_BYTES + 1));

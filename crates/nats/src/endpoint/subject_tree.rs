@@ -1,17 +1,19 @@
-//! Who listens to which subjects, as a tree of their tokens. Owns what is legal and what matches; never who listens.
+//! The listeners of all subjects, in a tree of subject tokens. This module also defines which subjects are legal
+//! and which ones match.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The most tokens of a subject that is listened to: the tree is walked by recursion, and people use a handful.
+/// The most tokens in a subject of a subscription. The tree is walked by recursion, so its depth needs a limit.
+/// Usual subjects have a handful of tokens.
 const TOKENS_MAX: usize = 256;
-/// Stands for any one token.
+/// Matches any one token.
 const ANY: &str = "*";
-/// Stands, last, for one token or more.
+/// Matches one or more tokens. Only allowed as the last token.
 const REST: &str = ">";
 
-/// Whether a client may listen to `subject`. As in nats-server any character will do but blanks: a client that is refused a subject may
-/// close for good.
+/// Whether a client may subscribe to `subject`. As in nats-server, every character but white space is allowed.
+/// Being strict would do harm: a client may close for good when a subject is refused.
 pub(crate) fn is_legal(subject: &str) -> bool {
     let mut count = 0;
     let mut is_over = false;
@@ -25,7 +27,7 @@ pub(crate) fn is_legal(subject: &str) -> bool {
     count <= TOKENS_MAX && !has_blank(subject)
 }
 
-/// Whether `subject` is one a message can be on: legal, and without wildcards.
+/// Whether a message can be published on `subject`: it is legal and has no wildcards.
 pub(crate) fn is_literal(subject: &str) -> bool {
     subject.split('.').all(|token| !matches!(token, "" | ANY | REST)) && !has_blank(subject)
 }
@@ -34,17 +36,20 @@ fn has_blank(subject: &str) -> bool {
     subject.contains(|c: char| c.is_ascii_whitespace())
 }
 
-/// Where somebody stands among those who listen to the same subject. Only the tree changes it, and only while it is changed itself.
+/// The index of a listener among the listeners of the same subject. Only the tree changes it, in methods
+/// that take `&mut self`.
 #[derive(Debug, Default)]
-pub(crate) struct Place(AtomicUsize);
+pub(crate) struct ListIndex(AtomicUsize);
 
-/// Somebody who can listen: at most once, and knowing its place, so that it is found among any number of others at once.
+/// A listener in the tree. It is in the tree at most once and knows its index there, so removing it takes the same
+/// time however many other listeners there are.
 pub(crate) trait Listening {
-    /// Its place, always the same object.
-    fn place(&self) -> &Place;
+    /// The listener's index. Must always return the same object.
+    fn place(&self) -> &ListIndex;
 }
 
-/// Listeners by subject. Finding those of a message takes a step for each of its tokens, however many others there are.
+/// Listeners by subject. Finding the listeners of a message takes one step for each token of its subject, however
+/// many listeners there are.
 #[derive(Debug)]
 pub(crate) struct SubjectTree<T> {
     root: Node<T>,
@@ -52,11 +57,11 @@ pub(crate) struct SubjectTree<T> {
 
 #[derive(Debug)]
 struct Node<T> {
-    /// Below a token that is meant literally.
+    /// Children for literal tokens.
     literal: HashMap<Box<str>, Box<Node<T>>>,
-    /// Below `*`.
+    /// The child for `*`.
     any: Option<Box<Node<T>>>,
-    /// Listeners to everything below, through `>`.
+    /// Listeners whose subject ends with `>` here: they match everything below.
     rest: Vec<T>,
     /// Listeners whose subject ends here.
     here: Vec<T>,
@@ -88,19 +93,20 @@ impl<T: Listening> SubjectTree<T> {
         push(&mut node.here, listener);
     }
 
-    /// Takes out who has this place among the listeners to exactly this subject.
-    pub(crate) fn remove(&mut self, subject: &str, place: &Place) -> Option<T> {
+    /// Removes the listener with this place from the listeners of exactly this subject.
+    pub(crate) fn remove(&mut self, subject: &str, place: &ListIndex) -> Option<T> {
         self.root.remove(subject.split('.'), place)
     }
 
-    /// Shows `found` every listener whose subject matches that of a message, until it returns `false`.
+    /// Calls `found` with each listener whose subject matches the subject of a message, until `found` returns
+    /// `false`.
     pub(crate) fn find<'a>(&'a self, published: &str, mut found: impl FnMut(&'a T) -> bool) {
         if !published.split('.').any(str::is_empty) {
             self.root.find(published, &mut found);
         }
     }
 
-    /// Whether nobody listens to anything.
+    /// Whether the tree has no listeners.
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.root.is_empty()
@@ -112,15 +118,15 @@ fn push<T: Listening>(listeners: &mut Vec<T>, listener: T) {
     listeners.push(listener);
 }
 
-fn take<T: Listening>(listeners: &mut Vec<T>, place: &Place) -> Option<T> {
+fn take<T: Listening>(listeners: &mut Vec<T>, place: &ListIndex) -> Option<T> {
     let number = place.0.load(Ordering::Relaxed);
-    // Whoever was taken out already has the number of somebody else.
+    // A listener that was already removed still has its old index, at which another listener may be by now.
     listeners.get(number).filter(|listener| std::ptr::eq(listener.place(), place))?;
     let listener = listeners.swap_remove(number);
     if let Some(moved) = listeners.get(number) {
         moved.place().0.store(number, Ordering::Relaxed);
     }
-    // Memory that many listeners took is given back once they are gone.
+    // Give memory back once most listeners are gone.
     if listeners.len() * 4 < listeners.capacity() {
         listeners.shrink_to(listeners.len() * 2);
     }
@@ -132,7 +138,7 @@ impl<T: Listening> Node<T> {
         self.literal.is_empty() && self.any.is_none() && self.rest.is_empty() && self.here.is_empty()
     }
 
-    fn remove<'s>(&mut self, mut tokens: impl Iterator<Item = &'s str>, place: &Place) -> Option<T> {
+    fn remove<'s>(&mut self, mut tokens: impl Iterator<Item = &'s str>, place: &ListIndex) -> Option<T> {
         match tokens.next() {
             None => take(&mut self.here, place),
             Some(REST) => take(&mut self.rest, place),
@@ -155,7 +161,7 @@ impl<T: Listening> Node<T> {
         }
     }
 
-    /// Returns whether to go on.
+    /// Calls `found` with each match. Returns `false` once `found` has asked to stop.
     fn find<'a>(&'a self, rest: &str, found: &mut impl FnMut(&'a T) -> bool) -> bool {
         if !self.rest.iter().all(&mut *found) {
             return false;
@@ -181,18 +187,18 @@ mod tests {
     #[derive(Debug, Default)]
     struct Numbered {
         number: usize,
-        place: Place,
+        place: ListIndex,
     }
 
     impl Listening for Arc<Numbered> {
-        fn place(&self) -> &Place {
+        fn place(&self) -> &ListIndex {
             &self.place
         }
     }
 
     type Tree = SubjectTree<Arc<Numbered>>;
 
-    /// Everybody who listens to these subjects, in their order, and the tree they are in.
+    /// A tree with one listener for each of these subjects, and the listeners in the order of the subjects.
     fn tree(subjects: &[String]) -> (Tree, Vec<Arc<Numbered>>) {
         let mut tree = SubjectTree::default();
         let listeners = (0..subjects.len()).map(|number| Arc::new(Numbered { number, ..Numbered::default() }));
@@ -221,7 +227,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_finds_whom_each_subject_matches_and_nobody_who_left(
+        fn a_tree_finds_the_listeners_that_each_subject_matches_and_none_that_left(
             subjects in prop::collection::vec(pattern(), 0..12),
             leaving in prop::collection::vec(any::<bool>(), 12),
             published in subject(&["a", "b", "c"]),
@@ -240,7 +246,7 @@ mod tests {
         }
 
         #[test]
-        fn nothing_is_left_of_those_who_left(subjects in prop::collection::vec(pattern(), 0..12)) {
+        fn nothing_is_left_of_listeners_that_left(subjects in prop::collection::vec(pattern(), 0..12)) {
             let (mut tree, listeners) = tree(&subjects);
             for (subject, listener) in subjects.iter().zip(&listeners) {
                 tree.remove(subject, &listener.place);
@@ -250,10 +256,10 @@ mod tests {
     }
 
     #[test]
-    fn hundreds_of_thousands_who_listen_to_one_subject_leave_at_little_cost() {
+    fn hundreds_of_thousands_of_listeners_to_one_subject_leave_at_little_cost() {
         let subjects = vec!["news".to_owned(); 300_000];
         let (mut tree, listeners) = tree(&subjects);
-        // Those who came last are last, and were found last.
+        // Remove the listeners from last to first.
         for listener in listeners.iter().rev() {
             assert!(tree.remove("news", &listener.place).is_some());
         }
@@ -284,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_on_an_illegal_subject_reaches_nobody() {
+    fn a_message_on_an_illegal_subject_reaches_no_listener() {
         let (tree, _) = tree(&[">".to_owned()]);
         assert_eq!(found(&tree, "a..b"), Vec::<usize>::new());
         assert_eq!(found(&tree, "a.b"), [0]);

@@ -1,4 +1,5 @@
-//! The endpoint's subscribers as streams see them. Owns that what comes from streams goes to NATS clients and nowhere else.
+//! The endpoint's subscribers, as streams publish to them. Messages from streams go to NATS clients only and are
+//! not stored again.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -9,7 +10,7 @@ use crate::endpoint::message::Message;
 use crate::endpoint::subject_tree::is_legal;
 use crate::words::LINE_BYTES_MAX;
 
-/// The endpoint's subscribers, and those of the cluster's other endpoints.
+/// The subscribers of this endpoint and of the cluster's other ones.
 #[derive(Debug)]
 pub(crate) struct Subscribers {
     shared: Dispatch,
@@ -17,7 +18,7 @@ pub(crate) struct Subscribers {
 }
 
 impl Subscribers {
-    /// Those of this endpoint.
+    /// The subscribers that `shared` knows.
     pub(crate) fn new(shared: Dispatch) -> Self {
         let dispatcher = Mutex::new(Dispatcher::new(shared.clone(), 0));
         Self { shared, dispatcher }
@@ -30,7 +31,8 @@ impl Network for Subscribers {
     }
 
     fn publish(&self, subject: &str, payload: Bytes) {
-        // A partition on a wildcard subject publishes there, too: a NATS server has it reach who listens to all of that.
+        // A wildcard is allowed here, because a partition on a wildcard subject publishes there. Clients that
+        // subscribe to the same wildcard get the message, as with a NATS server.
         if !is_legal(subject) || subject.len() > LINE_BYTES_MAX {
             return;
         }
@@ -38,7 +40,7 @@ impl Network for Subscribers {
         let mut dispatcher = self.dispatcher.lock();
         let route = dispatcher.route(subject);
         dispatcher.dispatch(&route, &message, None);
-        // A stream never waits for a NATS client.
+        // A slow client never makes a stream wait.
         let _ = dispatcher.flush();
     }
 }

@@ -1,4 +1,5 @@
-//! One client's wish to get messages on a subject. Owns how many it still wants; never what else its client wants.
+//! One client's subscription to a subject. It counts its deliveries and ends after the number that the client has
+//! set.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,63 +10,65 @@ use parking_lot::Mutex;
 use crate::endpoint::message::Message;
 use crate::endpoint::outbox::{Outbox, Pushed};
 use crate::endpoint::permissions::Permissions;
-use crate::endpoint::subject_tree::Place;
+use crate::endpoint::subject_tree::ListIndex;
 
-/// What a subscription takes in memory besides its texts and tokens: itself, and its places in the tables of its client and, for other
-/// servers, of all interest here.
+/// The memory of a subscription without its texts and subject tokens: the subscription itself, its entry in the
+/// client's table, and its entry in the table of interest that other servers are told.
 const OWN_BYTES: usize = 512;
-/// What each token of its subject takes in the tree of subjects, if nobody else has it there.
+/// The memory of each subject token in the tree of subjects, if no other subscription shares it.
 const TOKEN_BYTES: usize = 288;
-/// How often its texts are kept.
+/// The number of copies of its texts.
 const TEXT_COPIES: usize = 3;
-/// Stands for no limit of deliveries.
+/// No limit of deliveries.
 const NO_LIMIT: u64 = u64::MAX;
 
-/// A connected client, as those who send to it know it.
+/// A connected client, as publishers see it.
 #[derive(Debug)]
 pub(crate) struct Client {
-    /// No two clients of one run have the same.
+    /// Unique during one run of the server.
     pub(crate) id: u64,
     pub(crate) address: SocketAddr,
     pub(crate) outbox: Outbox,
-    /// Names of subscriptions that have ended with their last message, and of which the client's session has not heard.
+    /// Names of subscriptions that ended with their last delivery. The client's session has not taken note of them
+    /// yet.
     ended: Mutex<Vec<Box<str>>>,
 }
 
 impl Client {
-    /// One that has just come.
+    /// A client that has just connected.
     pub(crate) fn new(id: u64, address: SocketAddr, outbox: Outbox) -> Self {
         Self { id, address, outbox, ended: Mutex::default() }
     }
 
-    /// What the client calls its subscriptions that have ended since this was asked last. It may call new ones so by now.
+    /// The names of the subscriptions that have ended since the last call. The client may have given a name to a
+    /// new subscription since then.
     pub(crate) fn take_ended(&self) -> Vec<Box<str>> {
         std::mem::take(&mut self.ended.lock())
     }
 }
 
-/// One client's wish to get messages on a subject.
+/// One client's subscription to a subject.
 #[derive(Debug)]
 pub(crate) struct Subscription {
     pub(crate) subject: Box<str>,
-    /// Of the members of a queue group one gets each message.
+    /// The queue group. One member of a group gets each message.
     pub(crate) queue: Option<Arc<str>>,
     pub(crate) client: Arc<Client>,
-    /// Where it stands among those to the same subject.
-    pub(crate) place: Place,
-    /// What the client calls it.
+    /// Its index among the subscriptions to the same subject.
+    pub(crate) place: ListIndex,
+    /// The name that the client gave to the subscription.
     sid: Box<str>,
     /// Whether the client understands headers.
     takes_headers: bool,
     permissions: Arc<Permissions>,
-    /// Changed only by whoever holds the lock of the client's outbox.
+    /// Changed only under the lock of the client's outbox.
     delivered: AtomicU64,
-    /// It is over after so many deliveries.
+    /// The subscription ends after this number of deliveries.
     delivered_max: AtomicU64,
 }
 
 impl Subscription {
-    /// A subscription to everything that comes and that its client may hear.
+    /// A subscription without a limit of deliveries.
     pub(crate) fn new(
         client: Arc<Client>,
         subject: &str,
@@ -78,7 +81,7 @@ impl Subscription {
             subject: subject.into(),
             queue: queue.map(Arc::from),
             client,
-            place: Place::default(),
+            place: ListIndex::default(),
             sid: sid.into(),
             takes_headers,
             permissions,
@@ -87,19 +90,19 @@ impl Subscription {
         }
     }
 
-    /// The memory it takes, at most.
+    /// The most memory that this subscription takes.
     pub(crate) fn cost_bytes(&self) -> usize {
         let text = self.sid.len() + self.subject.len() + self.queue.as_ref().map_or(0, |queue| queue.len());
         OWN_BYTES + self.subject.split('.').count() * TOKEN_BYTES + text * TEXT_COPIES
     }
 
-    /// Whether its client may hear what is published on `subject`, which it matches.
+    /// Whether the client's permissions allow messages on `subject`. The subject must match the subscription.
     pub(crate) fn may_hear(&self, subject: &str) -> bool {
         self.permissions.subscribe.allow(subject)
     }
 
-    /// Delivers a message if it is still wanted. Whoever delivered the last one sees that the subscription [is
-    /// over](Self::is_over) and removes it.
+    /// Delivers a message if the subscription has not ended. After the last delivery the subscription [is
+    /// over](Self::is_over), and the caller has to remove it.
     pub(crate) fn deliver(&self, message: &Message<'_>) -> Pushed {
         let count = || {
             let delivered = self.delivered.load(Ordering::Relaxed);
@@ -113,12 +116,12 @@ impl Subscription {
         self.client.outbox.push_if(message.written_bytes_max(&self.sid), count, write)
     }
 
-    /// Ends it once so many messages have been delivered, those up to now included.
+    /// Ends the subscription after `delivered_max` deliveries, counted from its beginning.
     pub(crate) fn end_after(&self, delivered_max: u64) {
         self.delivered_max.store(delivered_max, Ordering::Relaxed);
     }
 
-    /// Tells its client's session that the last message was delivered.
+    /// Tells the client's session that the last message was delivered.
     pub(crate) fn tell_end(&self) {
         self.client.ended.lock().push(self.sid.clone());
     }

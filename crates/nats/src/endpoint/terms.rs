@@ -1,5 +1,5 @@
-//! What clients are connected under, as far as it changes while they are: who may be here, and what they are told of this server
-//! and the cluster's others. Owns that every connection hears of a change; never what it does about it.
+//! The terms of all connections, which can change while clients are connected: users and TLS settings, and the
+//! information about this server and the cluster's other ones. Every connection is notified of a change.
 
 use std::sync::Arc;
 
@@ -9,20 +9,20 @@ use crate::endpoint::authorization::Authorization;
 use crate::endpoint::config::{EndpointConfig, EndpointTls};
 use crate::endpoint::info::Info;
 
-/// What clients are connected under.
+/// The terms that hold for all connections.
 #[derive(Clone, Debug)]
 pub(crate) struct Terms {
     pub(crate) info: Info,
     pub(crate) authorization: Authorization,
-    /// `None` = nothing is encrypted.
+    /// `None` = connections are not encrypted.
     pub(crate) tls: Option<EndpointTls>,
 }
 
-/// What clients are connected under at the moment.
+/// The current terms.
 #[derive(Debug)]
 pub(crate) struct CurrentTerms(watch::Sender<Arc<Terms>>);
 
-/// The same as somebody knows it who hears of changes.
+/// The terms as one connection knows them. It is notified of changes.
 #[derive(Clone, Debug)]
 pub(crate) struct KnownTerms {
     known: Arc<Terms>,
@@ -30,18 +30,18 @@ pub(crate) struct KnownTerms {
 }
 
 impl CurrentTerms {
-    /// Those that an endpoint with this configuration and this INFO begins with.
+    /// The terms at the start of an endpoint with this configuration and this INFO.
     pub(crate) fn new(config: &EndpointConfig, info: Info) -> Self {
         let (authorization, tls) = (config.authorization.clone(), config.tls.clone());
         Self(watch::Sender::new(Arc::new(Terms { info, authorization, tls })))
     }
 
-    /// Changes them. `change` says whether it did: then every connection hears of it.
+    /// Changes the terms. `change` returns whether it has changed anything; only then are connections notified.
     pub(crate) fn change(&self, change: impl FnOnce(&mut Terms) -> bool) {
         self.0.send_if_modified(|terms| change(Arc::make_mut(terms)));
     }
 
-    /// Those of now, and what becomes of them.
+    /// The current terms, with notifications of later changes.
     pub(crate) fn subscribe(&self) -> KnownTerms {
         let mut current = self.0.subscribe();
         let known = Arc::clone(&current.borrow_and_update());
@@ -50,21 +50,21 @@ impl CurrentTerms {
 }
 
 impl KnownTerms {
-    /// What is known.
+    /// The terms that the connection has taken note of.
     pub(crate) fn known(&self) -> &Arc<Terms> {
         &self.known
     }
 
-    /// The next that are different, or nothing when there will be none because the endpoint is gone. Cancel safe.
+    /// Waits for changed terms; `None` = the endpoint is gone, so there will be no more changes. Cancel safe.
     pub(crate) async fn changed(&mut self) -> Option<&Arc<Terms>> {
         self.current.changed().await.ok()?;
         self.known = Arc::clone(&self.current.borrow_and_update());
         Some(&self.known)
     }
 
-    /// Returns once the server stops. What is known stays that.
+    /// Returns when the server stops. Does not change what [`KnownTerms::known`] returns.
     pub(crate) async fn until_stopping(&self) {
-        // When the endpoint is gone, all is over as well.
+        // An error means that the endpoint is gone, which counts as stopping.
         let _ = self.current.clone().wait_for(|terms| terms.info.is_stopping).await;
     }
 }

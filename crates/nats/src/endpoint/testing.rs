@@ -1,4 +1,4 @@
-//! An endpoint without a network, and clients that say what a test has them say.
+//! An endpoint without a network, and clients whose lines a test writes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,23 +25,23 @@ use crate::endpoint::subscription::Client;
 use crate::endpoint::terms::CurrentTerms;
 use crate::{Forbidden, Intake, Published, Sender, Waiting};
 
-/// Users with these names and passwords, who may do everything.
+/// Users with these names and passwords. They may do everything.
 pub(crate) fn users<const N: usize>(users: [(&str, &str); N]) -> Authorization {
     let user = |password| EndpointUser { password: EndpointSecret::new(password), permissions: Arc::default() };
     Authorization::Users(users.map(|(name, password)| (name.to_owned(), user(password))).into())
 }
 
-/// Nobody may publish here, as answers would go where nobody may do anything.
+/// Publishing here is forbidden, as if the acknowledgement went to a forbidden subject.
 pub(crate) const FORBIDDEN: &str = "stream.forbidden";
 
-/// What a stream took in: subject, reply, headers and payload, in one text.
+/// The messages that streams took, each as one text: subject, reply, headers and payload.
 pub(crate) type Stored = Arc<Mutex<Vec<String>>>;
 
-/// Streams that are on every subject that begins with `stream.`.
+/// Streams on every subject that begins with `stream.`.
 #[derive(Clone, Default)]
 pub(crate) struct Streams {
     pub(crate) stored: Stored,
-    /// Whether a message has to wait before the next one.
+    /// Whether the next message has to wait.
     pub(crate) is_full: Arc<AtomicBool>,
 }
 
@@ -67,7 +67,7 @@ impl Intake for Streams {
     }
 }
 
-/// Where clients of other endpoints are told to find one.
+/// The address at which clients of other endpoints find this one.
 pub(crate) const ADDRESS: &str = "10.0.0.1:4222";
 
 /// An endpoint without a network.
@@ -84,7 +84,7 @@ impl Endpoint {
         Self::among(authorization, None)
     }
 
-    /// One of several.
+    /// An endpoint that is linked to others.
     pub(crate) fn among(authorization: Authorization, frames: Option<Arc<dyn PeerFrames>>) -> Self {
         let limits = EndpointLimits { subscriptions_max: 3, payload_bytes_max: 100, ..EndpointLimits::default() };
         let shared = Dispatch {
@@ -100,7 +100,7 @@ impl Endpoint {
         Self { config, terms, shared, streams: Streams::default(), clients: 0 }
     }
 
-    /// A client that has said nothing.
+    /// A client that has not sent anything.
     pub(crate) fn stranger(&mut self) -> Caller {
         self.clients += 1;
         let outbox = Outbox::new(4096, Arc::new(SharedBudget::new(0)));
@@ -112,7 +112,7 @@ impl Endpoint {
         Caller { client, session }
     }
 
-    /// A client as libraries are.
+    /// A client with the options that client libraries send.
     pub(crate) fn client(&mut self) -> Caller {
         self.client_with("\"no_responders\":true")
     }
@@ -133,7 +133,7 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// Has it say something, which must be understood; whether it may say more.
+    /// Sends lines, which must be complete. Returns whether the client may send more.
     #[track_caller]
     pub(crate) fn says(&mut self, words: &str) -> bool {
         let mut input = Bytes::copy_from_slice(words.as_bytes());
@@ -149,7 +149,7 @@ impl Caller {
         goes_on
     }
 
-    /// What it is told.
+    /// Returns what the client was sent.
     pub(crate) fn hears(&self) -> String {
         let mut words = Vec::new();
         while let Some(Ok(piece)) = self.client.outbox.next().now_or_never() {
@@ -159,14 +159,14 @@ impl Caller {
         String::from_utf8(words).unwrap()
     }
 
-    /// Asserts that these words get this answer.
+    /// Asserts that these lines get this answer.
     #[track_caller]
     pub(crate) fn check(&mut self, words: &str, answer: &str) {
         self.says(words);
         assert_eq!(self.hears(), answer, "to {words:?}");
     }
 
-    /// Asserts that these words get this answer and are the last.
+    /// Asserts that these lines get this answer and end the connection.
     #[track_caller]
     pub(crate) fn check_last(&mut self, words: &str, answer: &str) {
         assert!(!self.says(words), "{words:?} are the last words");

@@ -1,4 +1,4 @@
-//! The endpoint as clients meet it: real sockets, and a client that others wrote.
+//! Tests the endpoint over real sockets, with the NATS client library.
 
 use async_nats::{Client, ConnectOptions, Event, HeaderMap, Request};
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use super::*;
 use crate::endpoint::testing::users;
 use crate::{Forbidden, Intake, Published, Sender, Waiting};
 
-/// Longer than anything in a test takes, shorter than a test's author waits.
+/// The timeout for each step. Nothing in a test takes this long.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
@@ -20,7 +20,7 @@ async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     }
 }
 
-/// No streams.
+/// An intake without streams.
 struct Nowhere;
 
 impl Intake for Nowhere {
@@ -59,12 +59,12 @@ async fn connect_with(endpoint: &Endpoint, options: ConnectOptions) -> Result<Cl
     within("a connection", options.connect(url(endpoint))).await
 }
 
-/// Everything the client was told to send is done.
+/// Waits until the server has done everything that the client has sent.
 async fn settled(client: &Client) {
     within("a flush", client.flush()).await.unwrap();
-    // The answer to a request comes after everything that was said before it.
-    let nobody = within("an answer", client.request("nobody", "".into())).await;
-    assert_eq!(nobody.unwrap_err().kind(), async_nats::RequestErrorKind::NoResponders);
+    // The answer to a request comes after the answers to everything before it.
+    let no_responders = within("an answer", client.request("absent", "".into())).await;
+    assert_eq!(no_responders.unwrap_err().kind(), async_nats::RequestErrorKind::NoResponders);
 }
 
 #[tokio::test]
@@ -100,18 +100,18 @@ async fn a_message_as_large_as_any_arrives_and_a_larger_one_is_refused() {
     }
     let mut raw = TcpStream::connect(endpoint.address()).await.unwrap();
     let mut told = String::new();
-    // The client goes on sending, and still gets to know why it is sent away.
+    // The client goes on sending, and still gets the reason for its disconnection.
     raw.write_all(format!("PUB a {}\r\n{}", largest.len() + 1, "x".repeat(100_000)).as_bytes()).await.unwrap();
     within("the refusal", raw.read_to_string(&mut told)).await.unwrap();
     assert!(told.ends_with("-ERR 'Maximum Payload Violation'\r\n"), "{told}");
 }
 
 #[tokio::test]
-async fn requests_are_answered_and_nobody_is_waited_for_who_is_not_there() {
+async fn requests_are_answered_and_a_missing_responder_is_not_waited_for() {
     let endpoint = start(config()).await;
     let (requester, responder) = (connect(&endpoint).await, connect(&endpoint).await);
-    let nobody = requester.request("double", "21".into()).await.unwrap_err();
-    assert_eq!(nobody.kind(), async_nats::RequestErrorKind::NoResponders);
+    let no_responders = requester.request("double", "21".into()).await.unwrap_err();
+    assert_eq!(no_responders.kind(), async_nats::RequestErrorKind::NoResponders);
     let mut requests = responder.queue_subscribe("double", "workers".to_owned()).await.unwrap();
     settled(&responder).await;
     let answering = tokio::spawn(async move {
@@ -144,14 +144,14 @@ async fn a_queue_group_shares_the_work_and_unsubscribing_after_some_messages_end
     let mut done = 0;
     for member in members {
         let count = within("the end of a subscription", member.count()).await;
-        assert!(count > 0, "everybody gets some");
+        assert!(count > 0, "every member gets some");
         done += count;
     }
     assert_eq!((done, within("the end", few.count()).await), (COUNT, 3));
 }
 
 #[tokio::test]
-async fn who_wants_no_echo_gets_none() {
+async fn a_client_that_wants_no_echo_gets_none() {
     let endpoint = start(config()).await;
     let options = ConnectOptions::new().no_echo();
     let (client, other) = (connect_with(&endpoint, options).await.unwrap(), connect(&endpoint).await);
@@ -163,7 +163,7 @@ async fn who_wants_no_echo_gets_none() {
 }
 
 #[tokio::test]
-async fn only_who_knows_the_password_or_the_token_gets_in() {
+async fn only_clients_that_know_the_password_or_the_token_get_in() {
     let authorization = users([("ada", "one"), ("bob", "two")]);
     let endpoint = start(EndpointConfig { authorization, ..config() }).await;
     let by_password = |user: &str, password: &str| ConnectOptions::with_user_and_password(user.into(), password.into());
@@ -217,7 +217,7 @@ async fn clients_are_spoken_to_in_private() {
     let mut plain = TcpStream::connect(endpoint.address()).await.unwrap();
     plain.write_all(b"CONNECT {}\r\nPING\r\n").await.unwrap();
     let mut told = Vec::new();
-    // How it ends does not matter, as long as nothing is answered.
+    // How the connection ends does not matter, as long as there is no answer.
     let _ = within("the end", plain.read_to_end(&mut told)).await;
     assert!(!String::from_utf8_lossy(&told).contains("PONG"));
 
@@ -247,7 +247,12 @@ async fn one_client_too_many_is_turned_away_until_another_goes() {
     assert!(greeting.starts_with("INFO {"), "{greeting}");
     assert_eq!(refusal, "-ERR 'maximum connections exceeded'\r\n");
     drop(first);
-    let let_in = async { while connect_with(&endpoint, ConnectOptions::new()).await.is_err() {} };
+    let mut tries = tokio::time::interval(Duration::from_millis(5));
+    let let_in = async {
+        while connect_with(&endpoint, ConnectOptions::new()).await.is_err() {
+            tries.tick().await;
+        }
+    };
     within("room for another", let_in).await;
 }
 
@@ -291,7 +296,7 @@ async fn a_client_that_does_not_read_is_cut_off() {
     settled(&publisher).await;
 }
 
-/// The largest messages have room one after the other here.
+/// Here there is only room for one message of the largest size at a time.
 #[tokio::test]
 async fn half_sent_messages_take_no_more_than_their_part_of_memory() {
     const BYTES: usize = 1024 * 1024;
@@ -329,7 +334,7 @@ async fn streams_reach_subscribers_and_know_whether_there_are_any() {
 }
 
 #[tokio::test]
-async fn who_stops_says_so_and_everything_said_before_is_still_heard() {
+async fn a_server_that_stops_says_so_and_still_delivers_everything_published_before() {
     let endpoint = start(config()).await;
     let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
     let options = ConnectOptions::new().event_callback(move |event| {
@@ -349,7 +354,7 @@ async fn who_stops_says_so_and_everything_said_before_is_still_heard() {
     within("the end of the connection", until_over).await;
 }
 
-/// Streams that store what is handed over, and nothing before.
+/// Streams that store messages only when they are handed over.
 #[derive(Clone, Default)]
 struct Patient {
     taken: Vec<Bytes>,
@@ -373,7 +378,7 @@ impl Intake for Patient {
 }
 
 #[tokio::test]
-async fn what_was_published_before_a_mistake_is_stored() {
+async fn messages_published_before_a_mistake_are_stored() {
     let streams = Patient::default();
     let mut endpoint = Endpoint::bind(config()).await.unwrap();
     let intake = streams.clone();

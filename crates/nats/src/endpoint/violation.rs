@@ -1,9 +1,9 @@
-//! What a client is told when it may not do something on a subject. Owns the words, which are those of nats-server: libraries know them
-//! by their beginning and go on, where any other refusal ends the connection for some.
+//! The error lines for missing permissions on a subject. The texts are those of nats-server. Client libraries
+//! recognise their beginning and go on, while some end the connection after any other error.
 
 use std::fmt::Write as _;
 
-/// Something a client may not do. Subjects are as it wrote them.
+/// An operation for which the client lacks the permission. Subjects are the bytes that the client has sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Violation<'a> {
     Publish {
@@ -13,14 +13,14 @@ pub(crate) enum Violation<'a> {
         subject: &'a [u8],
         queue: Option<&'a str>,
     },
-    /// Have somebody answer there.
+    /// To have an answer sent to this subject.
     Answer {
         subject: &'a [u8],
     },
 }
 
 impl Violation<'_> {
-    /// The line that tells it.
+    /// The line that the client is sent.
     pub(crate) fn line(self) -> String {
         let what = match self {
             Self::Publish { subject } => format!("Publish to {}", quoted(subject)),
@@ -34,7 +34,7 @@ impl Violation<'_> {
     }
 }
 
-/// The subject in quotes, on one line whatever is in it.
+/// Quotes the subject and escapes its control characters, so that it stays on one line.
 fn quoted(subject: &[u8]) -> String {
     let mut text = String::from("\"");
     for chunk in subject.utf8_chunks() {
@@ -46,7 +46,7 @@ fn quoted(subject: &[u8]) -> String {
             }
         }
         for byte in chunk.invalid() {
-            // Writing to a text cannot fail.
+            // Writing to a string cannot fail.
             let _ = write!(text, "\\x{byte:02x}");
         }
     }

@@ -13,7 +13,7 @@ use crate::envelope::{self, EnvelopeKind};
 use crate::testing::{Sent, broker_with_orders};
 use crate::{Permissions, SubjectRules};
 
-/// A broker with a stream `orders` on `orders.*`, and the network its answers go to.
+/// A broker with a stream `orders` on `orders.*`, and the network that gets its acknowledgements.
 async fn orders() -> (Broker, Arc<Sent>, SubjectIntake) {
     let broker = broker_with_orders(1024 * 1024).await;
     let network = Arc::new(Sent::default());
@@ -30,23 +30,24 @@ async fn stop(broker: Broker) {
 async fn take(intake: &mut SubjectIntake, reply: Option<&str>, headers: Option<&'static str>, payload: Bytes) {
     let headers = headers.map(|block| Bytes::from_static(block.as_bytes()));
     let published = Published { subject: "orders.eu", reply, headers, payload };
-    let waiting = intake.take(&Sender::default(), published).expect("who has no permissions may do everything");
+    let waiting = intake.take(&Sender::default(), published).expect("a sender without rules may do everything");
     for waiting in [waiting, intake.hand_over()].into_iter().flatten() {
         waiting.await;
     }
 }
 
-/// The next answer, which a thread of the broker gives.
+/// Waits for the next acknowledgement, which a thread of the broker sends.
 async fn answered(network: &Sent) -> (String, Bytes) {
+    let mut looks = tokio::time::interval(Duration::from_millis(2));
     loop {
         if let Some(answer) = network.take().pop() {
             return answer;
         }
-        tokio::task::yield_now().await;
+        looks.tick().await;
     }
 }
 
-/// Everything that is stored.
+/// All stored records.
 async fn stored(broker: &Broker) -> Vec<Record> {
     let request = Subscribe {
         stream: "orders".to_owned(),
@@ -82,8 +83,9 @@ async fn a_plain_message_is_stored_with_its_headers_and_answered_when_it_asks_fo
     take(&mut intake, Some("inbox"), Some("NATS/1.0\r\nLiftbridge-Ack: maybe\r\n\r\n"), "lost".into()).await;
     let (_, refusal) = answered(&network).await;
     assert!(String::from_utf8_lossy(&refusal).contains("`all` or `leader`"), "{refusal:?}");
+    let mut looks = tokio::time::interval(Duration::from_millis(2));
     while stored(&broker).await.len() < 2 {
-        tokio::task::yield_now().await;
+        looks.tick().await;
     }
     assert!(network.take().is_empty());
     stop(broker).await;
@@ -111,7 +113,7 @@ async fn an_enveloped_message_is_acked_to_its_inbox() {
 }
 
 #[tokio::test]
-async fn who_may_not_be_answered_somewhere_has_nobody_answer_there() {
+async fn no_ack_is_sent_to_a_subject_that_the_publisher_may_not_subscribe_to() {
     let (broker, network, mut intake) = orders().await;
     let allow = Some(vec![Subject::new("inbox.*").unwrap()]);
     let only_inboxes = SubjectRules { allow, deny: Vec::new() };
@@ -139,9 +141,10 @@ async fn who_may_not_be_answered_somewhere_has_nobody_answer_there() {
         waiting.await;
     }
     let mut answers = Vec::new();
+    let mut looks = tokio::time::interval(Duration::from_millis(2));
     while answers.len() < 2 {
         answers.extend(network.take().into_iter().map(|(inbox, _)| inbox));
-        tokio::task::yield_now().await;
+        looks.tick().await;
     }
     assert_eq!(answers, ["inbox.1", "inbox.2"]);
     assert_eq!(stored(&broker).await.len(), 3);

@@ -1,4 +1,4 @@
-//! What servers say to each other about tunnels, as bytes. Nothing else knows both.
+//! The frames about tunnels that servers send each other, and their encoding.
 
 use bytes::Bytes;
 use liftbridge_proto::v1;
@@ -6,26 +6,26 @@ use liftbridge_proto::v1::endpoint_frame::Frame;
 use liftbridge_proto::v1::nats_tunnel::Step as WireStep;
 use prost::Message as _;
 
-/// What every encoded frame about tunnels begins with: the number and type of its only field. By this the frames of endpoints, which are
-/// many, are told apart without reading them.
+/// The first byte of each encoded frame about tunnels: the number and type of its only field. It tells these frames
+/// from those of endpoints, which are many, without decoding them.
 const TUNNEL_TAG: u8 = 3 << 3 | 2;
 
-/// One thing that a server says.
+/// The content of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// From now on the sender makes connections for others, or does not.
+    /// Whether the sender offers connections to other servers from now on.
     Offer(bool),
-    /// Make this connection.
+    /// Asks for a connection.
     Open,
-    /// Bytes of the connection.
+    /// Data of the connection.
     Data(Bytes),
-    /// The connection is over.
+    /// The connection has ended.
     Close,
-    /// Publish this at the NATS servers.
+    /// Asks to publish a message at the NATS servers.
     Publish { subject: String, payload: Bytes },
 }
 
-/// A step of the connection with this number; steps about no connection have number 0.
+/// Encodes a step of the connection with this number. For a step without a connection the number is 0.
 pub(super) fn write(connection: u64, step: Step) -> Bytes {
     let step = match step {
         Step::Offer(is_offered) => WireStep::Offer(is_offered),
@@ -43,7 +43,7 @@ pub(super) fn is_about_tunnels(frame: &[u8]) -> bool {
     frame.first() == Some(&TUNNEL_TAG)
 }
 
-/// What a frame says; `None` when it makes no sense to this server.
+/// Decodes a frame; `None` = this server does not understand it.
 pub(super) fn read(frame: Bytes) -> Option<(u64, Step)> {
     let Frame::Tunnel(v1::NatsTunnel { connection, step }) = v1::EndpointFrame::decode(frame).ok()?.frame? else {
         return None;

@@ -1,41 +1,42 @@
-//! Bytes that came over a tunnel and wait to be written to the connection. Owns how many may wait.
+//! Bytes that came over a tunnel and wait to be written to the connection. Their number is limited.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-/// Most bytes that wait for one connection. A link between two servers holds up to 32 MiB while it stands still, and hands all of that over
-/// at once. Messages that come meanwhile need room, too.
+/// The most bytes that wait for one connection. A link between two servers that was blocked holds up to 32 MiB and
+/// delivers them all at once. The rest of the room is for data that comes meanwhile.
 pub(super) const BYTES_MAX: usize = 64 * 1024 * 1024;
-/// What a waiting frame costs besides its data. The link counts more for a frame, so small frames fit in here whenever they fit there.
+/// The memory of a waiting frame besides its data. The link counts more for each frame, so small frames that fit
+/// there also fit here.
 const FRAME_OVERHEAD_BYTES: usize = 64;
 
-/// A frame that waits. It takes up room until it is dropped.
-pub(super) struct Waiting {
+/// A waiting frame. It takes up room until it is dropped.
+pub(super) struct QueuedFrame {
     pub(super) data: Bytes,
     _room: OwnedSemaphorePermit,
 }
 
-/// Takes in the frames of one connection. Dropping it ends the connection, after what waits.
+/// Takes the frames for one connection. Dropping it ends the connection after the waiting frames are written.
 pub(super) struct Inbound {
-    frames: mpsc::UnboundedSender<Waiting>,
+    frames: mpsc::UnboundedSender<QueuedFrame>,
     room: Arc<Semaphore>,
 }
 
 impl Inbound {
-    /// An empty queue, and its other end.
-    pub(super) fn new() -> (Self, mpsc::UnboundedReceiver<Waiting>) {
-        // The semaphore bounds it.
+    /// An empty queue: the sending end and the receiving end.
+    pub(super) fn new() -> (Self, mpsc::UnboundedReceiver<QueuedFrame>) {
+        // The semaphore limits the queue.
         let (frames, received) = mpsc::unbounded_channel();
         (Self { frames, room: Arc::new(Semaphore::new(BYTES_MAX)) }, received)
     }
 
-    /// Takes a frame in if there is room; whether there is. Never waits.
+    /// Queues a frame. Returns `false` if there is no room. Never waits.
     pub(super) fn push(&self, data: Bytes) -> bool {
         let Ok(cost) = u32::try_from(data.len().saturating_add(FRAME_OVERHEAD_BYTES)) else { return false };
         let room = Arc::clone(&self.room).try_acquire_many_owned(cost);
-        room.is_ok_and(|room| self.frames.send(Waiting { data, _room: room }).is_ok())
+        room.is_ok_and(|room| self.frames.send(QueuedFrame { data, _room: room }).is_ok())
     }
 }
 

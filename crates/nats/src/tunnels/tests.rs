@@ -4,7 +4,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
 use super::*;
 
-/// A link between two servers, as one end sees it. Frames arrive at once.
+/// One end of a link between two servers. Frames arrive at once.
 struct Side {
     own: BrokerId,
     inbox: OnceLock<Arc<dyn FrameInbox>>,
@@ -36,7 +36,7 @@ fn side(own: &str) -> Arc<Side> {
     Arc::new(Side { own: id(own), inbox: OnceLock::new(), other: OnceLock::new() })
 }
 
-/// An attached server `a` and another one `b`, which are linked.
+/// Two linked servers: `a`, which is attached, and `b`.
 fn pair() -> [Arc<Tunnels>; 2] {
     let sides = ["a", "b"].map(side);
     let tunnels = [&sides[0], &sides[1]].map(|side| Tunnels::over(Arc::clone(side) as Arc<dyn PeerFrames>));
@@ -52,7 +52,7 @@ fn link([attached, other]: &[Arc<Tunnels>; 2], is_up: bool) {
     Inbox(Arc::clone(other)).on_link(&id("a"), is_up);
 }
 
-/// What is read until the stream ends.
+/// Reads the stream to its end.
 async fn rest(stream: &mut (impl AsyncRead + Unpin)) -> String {
     let mut text = String::new();
     let read = tokio::time::timeout(Duration::from_secs(30), stream.read_to_string(&mut text));
@@ -125,7 +125,7 @@ async fn a_connection_that_is_not_made_is_closed() {
 }
 
 #[tokio::test]
-async fn all_that_a_link_holds_may_come_at_once() {
+async fn all_the_bytes_that_a_link_holds_may_come_at_once() {
     const LINK_BYTES_MAX: usize = 32 * 1024 * 1024;
     let [attached, other] = pair();
     let mut requests = attached.requests(|_, _| {}).unwrap();
@@ -159,7 +159,7 @@ fn no_acknowledgement_of_a_burst_waits_for_a_task() {
 }
 
 #[tokio::test]
-async fn what_a_server_asked_for_before_it_restarted_does_not_close_its_new_connection() {
+async fn a_request_from_before_a_servers_restart_does_not_close_its_new_connection() {
     let [attached, other] = pair();
     let mut requests = attached.requests(|_, _| {}).unwrap();
     let _lost = other.connect(&id("a"));

@@ -1,4 +1,4 @@
-//! This server's end of a tunnel. Owns the order of the bytes and that the other end hears when it is over.
+//! This server's end of a tunnel. It keeps the bytes in order and tells the other end when the tunnel is closed.
 
 use std::io;
 use std::sync::Arc;
@@ -11,25 +11,25 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::frame::{self, Step};
-use super::inbound::Waiting;
+use super::inbound::QueuedFrame;
 use super::{TunnelId, Tunnels};
 
-/// Bytes that are read of a connection at once, and sent in one frame.
+/// The most bytes that are read from a connection at once and sent in one frame.
 const CHUNK_BYTES_MAX: usize = 64 * 1024;
-/// How long it takes until a frame is tried again for which there was no room.
+/// The time after which a frame is sent again if there was no room for it.
 const REPEAT_AFTER: Duration = Duration::from_millis(5);
-/// How long a frame may wait for room. A link without any for so long is as good as broken.
+/// How long a frame may wait for room. A link that has none for so long counts as broken.
 const ROOM_PATIENCE: Duration = Duration::from_secs(10);
 
 /// This server's end of a tunnel. Dropping it closes the tunnel.
 pub(crate) struct TunnelEnd {
     tunnels: Arc<Tunnels>,
     id: TunnelId,
-    received: mpsc::UnboundedReceiver<Waiting>,
+    received: mpsc::UnboundedReceiver<QueuedFrame>,
 }
 
 impl TunnelEnd {
-    pub(super) fn new(tunnels: Arc<Tunnels>, id: TunnelId, received: mpsc::UnboundedReceiver<Waiting>) -> Self {
+    pub(super) fn new(tunnels: Arc<Tunnels>, id: TunnelId, received: mpsc::UnboundedReceiver<QueuedFrame>) -> Self {
         Self { tunnels, id, received }
     }
 
@@ -38,16 +38,17 @@ impl TunnelEnd {
         &self.id.0
     }
 
-    /// Says something to the other end; whether that is on its way.
+    /// Sends a step to the other end. Returns whether it is on its way.
     pub(super) fn say(&self, step: Step) -> bool {
         let (server, connection) = &self.id;
         self.tunnels.frames.send(server, frame::write(*connection, step))
     }
 
-    /// Passes on what comes from either side until one of them ends. `first` was read of the stream already.
+    /// Passes data on in both directions until one side ends. `first` holds the bytes that were already read from
+    /// the stream.
     ///
     /// # Errors
-    /// When the stream fails, or the link has no room.
+    /// When the stream fails, or the link has no room for too long.
     pub(crate) async fn carry(mut self, stream: impl AsyncRead + AsyncWrite, first: Bytes) -> io::Result<()> {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let (tunnels, id) = (Arc::clone(&self.tunnels), self.id.clone());
@@ -76,7 +77,7 @@ impl TunnelEnd {
     }
 }
 
-/// Sends bytes of a connection as soon as there is room.
+/// Sends data of a connection as soon as there is room.
 async fn send(tunnels: &Tunnels, (server, connection): &TunnelId, data: Bytes) -> io::Result<()> {
     let (frame, begin) = (frame::write(*connection, Step::Data(data)), Instant::now());
     while !tunnels.frames.send(server, frame.clone()) {
@@ -91,7 +92,7 @@ async fn send(tunnels: &Tunnels, (server, connection): &TunnelId, data: Bytes) -
 impl Drop for TunnelEnd {
     fn drop(&mut self) {
         self.tunnels.open.lock().remove(&self.id);
-        // An end that does not hear it finds out when it says something.
+        // If this frame is lost, the other end learns of the end when it sends more data.
         let _ = self.say(Step::Close);
     }
 }

@@ -16,7 +16,7 @@ fn tail(epoch: Option<u64>, end: u64) -> LogTail {
     LogTail { epoch: epoch.map(LeaderEpoch::new), end: offset(end) }
 }
 
-/// A follower `b` of leader `a` in epoch 30, whose log has these epochs.
+/// The follower `b` of leader `a` in epoch 30, with a log of given epochs.
 struct Fixture(Follower);
 
 impl Fixture {
@@ -157,13 +157,13 @@ fn a_follower_cuts_to_the_smaller_end_and_asks_again() {
         let effects = follower.hear(Body::EpochEnd { asked, answer: tail(answer.0, answer.1) });
         assert_eq!(effects, [FollowerEffect::Truncate { end: offset(cut) }, position(then.0, then.1)]);
     }
-    // The leader's part of the epoch is shorter.
+    // The epoch ends earlier in the leader's log.
     check(&[(10, 0)], 6, (Some(10), 4), 4, (Some(10), 4));
-    // Mine is shorter, and what came after it is of an epoch the leader does not have.
+    // The epoch ends earlier in the follower's log, and the follower's next epoch is not in the leader's.
     check(&[(10, 0), (20, 3)], 6, (Some(10), 5), 3, (Some(10), 3));
-    // I do not have the leader's epoch: the end of my largest one below (KIP-279).
+    // The follower does not have the leader's epoch, so it cuts at the end of its own largest epoch below (KIP-279).
     check(&[(10, 0), (20, 3), (25, 5)], 8, (Some(22), 7), 5, (Some(20), 5));
-    // Three fast fail-overs: one round is not enough, the next question goes on from here.
+    // After three quick failovers, one round is not enough. The follower's next question starts from here.
     check(&[(10, 0), (20, 3)], 6, (Some(15), 5), 3, (Some(10), 3));
 }
 
@@ -176,12 +176,12 @@ fn an_answer_about_a_log_that_is_no_more_is_ignored() {
 }
 
 #[test]
-fn what_is_committed_is_never_cut() {
+fn committed_records_are_never_cut() {
     let (mut follower, _) = Fixture::of(&[(10, 0)], 6, 5);
     let fault = FollowerFault { cut: offset(4), high_watermark: offset(5), leader_epoch: EPOCH };
     let answer = Body::EpochEnd { asked: tail(Some(10), 6), answer: tail(Some(10), 4) };
     assert_eq!(follower.hear(answer), [FollowerEffect::Fail(fault)]);
-    assert_eq!(follower.hear(Body::Begin), [], "who failed does nothing more");
+    assert_eq!(follower.hear(Body::Begin), [], "a follower that failed does nothing more");
 
     let (mut follower, _) = Fixture::of(&[(10, 0)], 6, 5);
     let reset = Body::Reset { asked: tail(Some(10), 6), start: offset(4) };
@@ -195,7 +195,7 @@ fn a_follower_that_is_too_far_behind_begins_where_the_leaders_log_starts() {
     assert_eq!(
         follower.hear(reset),
         [FollowerEffect::Reset { start: offset(9) }, advance(9), position(None, 9)],
-        "what retention has removed was committed"
+        "records that retention has removed were committed"
     );
     assert_eq!(follower.append(Some(20), 9, 9), [FollowerEffect::Append]);
 }
@@ -210,7 +210,7 @@ fn other_leaderships_and_other_brokers_are_not_believed() {
     let fenced = FollowerEffect::Send { to: broker("c"), message: Message::new(EPOCH, Body::Fenced) };
     assert_eq!(say(&mut follower, "c", 29), [fenced]);
     assert_eq!(say(&mut follower, "a", 31), [], "the metadata here will say so too");
-    assert_eq!(say(&mut follower, "c", 30), [], "somebody else leads in this epoch");
+    assert_eq!(say(&mut follower, "c", 30), [], "another broker leads in this epoch");
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn damage_is_told_until_it_is_repaired() {
     let damaged = damage(&[(2, 3)]);
     let told = Body::Damaged { incarnation: BrokerIncarnation::new(5), damaged: damaged.clone() };
     let repair = Body::Repair { start: offset(2), batches: Vec::new() };
-    assert_eq!(follower.hear(repair.clone()), [], "nobody asked for it");
+    assert_eq!(follower.hear(repair.clone()), [], "the follower did not ask for it");
     assert_eq!(follower.step(FollowerEvent::Damaged { damaged: &damaged }), [send(told)]);
     assert_eq!(follower.hear(Body::Begin), [position_of(Some(10), 6, &[(2, 3)])]);
     assert_eq!(follower.hear(repair), [FollowerEffect::Repair]);
@@ -230,7 +230,7 @@ fn damage_is_told_until_it_is_repaired() {
 }
 
 #[test]
-fn of_what_the_leader_has_let_go_of_as_much_goes_as_is_damaged() {
+fn of_the_records_the_leader_trimmed_a_follower_trims_those_up_to_its_last_damage() {
     let (mut follower, _) = Fixture::of(&[(10, 0)], 9, 8);
     assert_eq!(follower.hear(Body::Trimmed { start: offset(5) }), [], "it can be read");
     let mut check = |ranges: &[(u64, u64)], leader_start, start: Option<u64>| {
@@ -246,7 +246,7 @@ fn of_what_the_leader_has_let_go_of_as_much_goes_as_is_damaged() {
 }
 
 #[test]
-fn who_begins_to_follow_says_at_once_what_it_cannot_read() {
+fn a_broker_that_begins_to_follow_says_at_once_what_it_cannot_read() {
     let me = BrokerLife { id: broker("b"), incarnation: BrokerIncarnation::new(5) };
     let log = LogState { damaged: damage(&[(0, 1)]), ..LogState::empty() };
     let mut effects = Vec::new();
@@ -255,7 +255,7 @@ fn who_begins_to_follow_says_at_once_what_it_cannot_read() {
 }
 
 #[test]
-fn what_is_cut_off_is_not_damaged_any_more() {
+fn records_that_are_cut_off_are_not_damaged_any_more() {
     let (mut follower, _) = Fixture::of(&[(10, 0)], 6, 2);
     follower.step(FollowerEvent::Damaged { damaged: &damage(&[(4, 6)]) });
     let parted = |from, end| Body::EpochEnd { asked: tail(Some(10), from), answer: tail(Some(10), end) };
@@ -294,7 +294,7 @@ fn a_follower_without_room_says_so_once_and_takes_nothing_until_it_has_some() {
 }
 
 #[test]
-fn who_begins_to_follow_without_room_says_so_at_once() {
+fn a_broker_that_begins_to_follow_without_room_says_so_at_once() {
     let me = BrokerLife { id: broker("b"), incarnation: BrokerIncarnation::new(5) };
     let mut effects = Vec::new();
     Follower::new(me, broker("a"), EPOCH, LogState::empty(), true, &mut effects);

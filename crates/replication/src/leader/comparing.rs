@@ -1,12 +1,19 @@
-//! Whether another replica has more than the leader. Owns when a leader compares before it lets anything in, and to whom it
-//! gives way; the controller decides.
+//! After a restart, a leader may have to check whether another replica has more records than itself. This
+//! module decides when it checks before it accepts publishes, and which replica it asks the controller to elect
+//! instead.
 //!
-//! A server cannot tell that its files were set back: a copy was restored, or a disk forgot what it had confirmed. Where enough are
-//! in sync that cannot matter, because who restarts leaves the in-sync replicas. Where fewer are, what this log lacks would be cut
-//! from logs that have it. So a leader that has restarted since anything was written here first hears how the others' logs end.
-//! Of two logs the one with the later last epoch has more, or else the longer one. It has everything committed if the other has:
-//! leaders have, and two logs with a record of the same epoch are the same up to there (Raft, §5.4.1).
-//! A log that retention has emptied has no epoch left. All that it had was committed, so its end alone tells.
+//! A server cannot tell that its files were set back, for example because an old copy was restored or a disk
+//! lost writes that it had confirmed. That does no harm while enough replicas are in sync, because a restarted
+//! broker leaves the in-sync replicas. With fewer, the other replicas would cut their logs to match the
+//! leader's, and records that only they have would be lost. So a leader that has restarted, and has written
+//! nothing to this log since, first asks the other replicas how their logs end.
+//!
+//! Of two logs, the one with the later last epoch has more records. If the last epochs are equal, the longer
+//! log has more. If the shorter log has every committed record, so has the longer one: every leader has them,
+//! and two logs with a record of the same epoch are equal up to that record (Raft, §5.4.1).
+//!
+//! A log that retention has emptied has no epoch left. Everything it held was committed, so only its end
+//! counts.
 
 use std::time::Duration;
 
@@ -16,27 +23,29 @@ use super::Leader;
 use crate::divergence::LogTail;
 use crate::effect::Effect;
 
-/// A leader that does not know yet whether another replica has more.
+/// The state of a leader that does not know yet whether another replica has more records.
 #[derive(Debug)]
 pub(super) struct Comparing {
-    /// Who has everything committed as far as is agreed on, and no more than the leader.
+    /// The replicas that have every committed record, according to the agreed state, and no more records than
+    /// the leader.
     heard: Vec<BrokerId>,
-    /// When the leader goes on with what it has.
+    /// When the leader stops waiting and continues with its own log.
     until: Duration,
 }
 
 impl Leader {
-    /// Whether it compares before it lets anything in. Until then nobody should go by its log.
+    /// Whether the leader is still comparing its log with those of other replicas. Until it has finished, it
+    /// accepts no publishes, and no caller should rely on its log.
     pub fn is_comparing(&self) -> bool {
         self.comparing.is_some()
     }
 
-    /// When it stops waiting for others to compare with.
+    /// When the leader stops waiting for replicas to compare with.
     pub(super) fn compares_until(&self) -> Option<Duration> {
         self.comparing.as_ref().map(|comparing| comparing.until)
     }
 
-    /// Begins to compare, if it has to.
+    /// Starts the comparison, if one is necessary.
     pub(super) fn maybe_compare(&mut self) {
         let assignment = self.replicas.assignment();
         let wrote_since =
@@ -46,14 +55,16 @@ impl Leader {
         self.comparing = is_due.then(|| Comparing { heard: Vec::new(), until: self.compared_by() });
     }
 
-    /// A follower's log ends with `tail`, and can be read or not. Says whether there is more to hear before it is answered.
+    /// A follower's log ends with `tail`; `intact` says whether the follower can read all of it. Returns
+    /// whether the leader has to hear from more replicas before it answers this one.
     pub(super) fn compare(&mut self, from: &BrokerId, tail: LogTail, intact: bool, effects: &mut Vec<Effect>) -> bool {
         let (until, own) = (self.compared_by(), self.history.tail());
         let has_all = self.replicas.assignment().has_all(from);
         let to = self.replicas.life_of(from);
         let enough = self.replicas.assignment().minimum_for_all().min(self.others_with_all() + 1);
         let Some(comparing) = &mut self.comparing else { return false };
-        // Of an emptied log everything was committed, and one that is longer may hold something else instead.
+        // An emptied log held only committed records. A longer log may hold other records at the same offsets,
+        // unless its replica is known to have every committed record.
         let is_trusted = has_all || own.epoch.is_some() || own.end == Offset::ZERO;
         if has_more(tail, own) && is_trusted {
             if intact {
@@ -71,7 +82,8 @@ impl Leader {
         self.is_comparing()
     }
 
-    /// Goes on with what it has. Who was not answered is asked anew.
+    /// Ends the comparison and continues with the leader's own log. Asks the followers that got no answer again
+    /// where their logs end.
     pub(super) fn stop_comparing(&mut self) {
         if self.comparing.take().is_none() {
             return;
@@ -85,14 +97,14 @@ impl Leader {
         self.elapsed.saturating_add(self.options.lag_max)
     }
 
-    /// How many followers have everything committed, as far as is agreed on.
+    /// The number of followers that have every committed record, according to the agreed state.
     fn others_with_all(&self) -> usize {
         let assignment = self.replicas.assignment();
         self.replicas.followers().iter().filter(|follower| assignment.has_all(&follower.id)).count()
     }
 }
 
-/// Whether a log that ends with `one` has more than one that ends with `other`.
+/// Whether a log that ends with `one` has more records than a log that ends with `other`.
 fn has_more(one: LogTail, other: LogTail) -> bool {
     let is_either_empty = one.epoch.is_none() || other.epoch.is_none();
     if is_either_empty { one.end > other.end } else { (one.epoch, one.end) > (other.epoch, other.end) }

@@ -1,5 +1,5 @@
-//! What a leader can say of its partition to a person: how far each replica is, and what committing waits for. Owns the
-//! reasons and their words; changes nothing.
+//! Describes a partition to its operator, as the leader sees it: how far each replica is, and what keeps
+//! records from being committed. Changes nothing.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,82 +9,83 @@ use liftbridge_types::{BrokerId, Offset};
 use super::Leader;
 use crate::follower_progress::FollowerProgress;
 
-/// How a partition stands, as its leader sees it.
+/// The state of a partition, as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
-    /// The end of what is committed.
+    /// The end of the committed records.
     pub high_watermark: Offset,
-    /// The end of what is written.
+    /// The end of the leader's log.
     pub log_end: Offset,
-    /// The end of what is on the leader's own stable storage.
+    /// The end of the leader's records on its own stable storage.
     pub durable_end: Offset,
     /// The followers, in the order of the assignment.
     pub followers: Vec<FollowerStanding>,
-    /// Who might lead instead, see [`Leader::successor`].
+    /// The replica that could take over the lead, see [`Leader::successor`].
     pub successor: Option<BrokerId>,
-    /// Who is in an in-sync set that was asked for and is not answered.
+    /// The replicas in the in-sync sets that the leader proposed and the controller has not answered.
     pub proposed: Vec<BrokerId>,
-    /// What committing waits for; nothing = everything written is committed, and more would be.
+    /// What keeps records from being committed. Empty if every record is committed and new ones would be.
     pub waits: Vec<Wait>,
 }
 
-/// How far a follower is, as its leader knows.
+/// The state of a follower, as its leader knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerStanding {
-    /// Which broker.
+    /// The follower's id.
     pub id: BrokerId,
-    /// The end of what it has on stable storage; `None` while that is not known in this leadership.
+    /// The end of the follower's records on stable storage. `None` while the leader does not know it in this
+    /// leadership.
     pub durable_end: Option<Offset>,
-    /// How long it has not had everything the leader has; zero while it has.
+    /// How long the follower has lacked some of the leader's records. Zero if it lacks none.
     pub behind_for: Duration,
-    /// How long nothing was heard from it; `None` = nothing in this leadership.
+    /// How long ago the follower's last message arrived. `None` if none has arrived in this leadership.
     pub silent_for: Option<Duration>,
-    /// Whether there is a link to it.
+    /// Whether there is a connection to the follower.
     pub is_linked: bool,
-    /// Whether it said that what it has is damaged.
+    /// Whether the follower reported damaged records.
     pub is_damaged: bool,
-    /// Whether it said that it has no room for more.
+    /// Whether the follower reported that its disk is full.
     pub is_full: bool,
 }
 
-/// Something without which nothing more is committed.
+/// A reason why no more records are committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wait {
     /// This leadership has ended.
     Resigned,
     /// The leader has not heard from the controller for a session timeout.
     Lapsed,
-    /// Somebody spoke of a later leadership.
+    /// Another broker reported a later leadership.
     Superseded,
-    /// The leader has restarted, and others may have more than it.
+    /// The leader has restarted, and other replicas may have more records than it.
     Comparing,
-    /// Fewer replicas are in sync than it takes.
+    /// There are fewer in-sync replicas than the minimum.
     TooFewInSync {
-        /// How many are.
+        /// The number of in-sync replicas.
         in_sync_count: usize,
-        /// How many it takes.
+        /// The minimum.
         minimum: usize,
     },
-    /// The leader's own storage.
+    /// The leader's own storage has not synced every record.
     OwnStorage {
-        /// The end of what it has.
+        /// The end of the leader's records on stable storage.
         durable_end: Offset,
-        /// The end of what is written.
+        /// The end of the leader's log.
         log_end: Offset,
     },
-    /// A follower that counts as in sync, or may.
+    /// A follower lacks records, and it is an in-sync replica or proposed as one.
     Follower {
-        /// How it stands.
+        /// The state of the follower.
         standing: FollowerStanding,
-        /// The end of what is written.
+        /// The end of the leader's log.
         log_end: Offset,
-        /// Whether it only is proposed as an in-sync replica.
+        /// Whether the follower is only proposed as an in-sync replica.
         only_proposed: bool,
     },
 }
 
 impl Leader {
-    /// How the partition stands at `elapsed`, in the driver's time.
+    /// The state of the partition at `elapsed`, in the driver's time.
     pub fn explain(&self, elapsed: Duration) -> Explanation {
         let now = self.elapsed.max(elapsed);
         let followers = self.replicas.followers().iter().map(|follower| self.standing(follower, now));
@@ -99,8 +100,8 @@ impl Leader {
         }
     }
 
-    /// Since when, in the driver's time, an in-sync follower has not had everything the leader has; the longest of them. `None`
-    /// while all have.
+    /// Since when an in-sync follower has lacked some of the leader's records, in the driver's time. Of several
+    /// such followers the one that has lacked them longest counts. `None` if no in-sync follower lacks any.
     pub fn behind_since(&self) -> Option<Duration> {
         let log_end = self.log_end();
         let assignment = self.replicas.assignment();
@@ -144,7 +145,7 @@ impl Leader {
         (durable_end < log_end).then_some(Wait::OwnStorage { durable_end, log_end })
     }
 
-    /// That a follower lacks something, if that matters.
+    /// The reason to wait for this follower. `None` if it lacks no record, or if commits do not depend on it.
     fn wait_for(&self, follower: &FollowerProgress, now: Duration) -> Option<Wait> {
         let is_agreed = self.replicas.assignment().is_in_sync(&follower.id);
         let counts = is_agreed || self.replicas.is_proposed(&follower.id);
@@ -187,7 +188,7 @@ impl fmt::Display for Wait {
 }
 
 impl FollowerStanding {
-    /// What keeps it from having more, if that is known.
+    /// What keeps the follower from receiving more records, if the leader knows it.
     fn fault(&self) -> Option<&'static str> {
         match (self.is_linked, self.is_damaged, self.is_full) {
             (false, _, _) => Some("there is no connection to it"),
@@ -214,7 +215,7 @@ mod tests {
         BrokerId::new(name).unwrap()
     }
 
-    /// A leader `a` of these replicas, all in sync, with a log that is empty.
+    /// The leader `a` of these replicas, with an empty log.
     fn leader(replicas: &[&str], in_sync: &[&str]) -> Leader {
         let life = |name: &&str| BrokerLife { id: broker(name), incarnation: BrokerIncarnation::new(1) };
         let assignment = Assignment {
@@ -236,7 +237,7 @@ mod tests {
         leader.step(Timestamp::from_nanos(1), event, &mut Vec::new());
     }
 
-    /// Appends one message, which is on the leader's disk if it is `synced`.
+    /// Appends one message. If `synced`, it is on the leader's stable storage.
     fn append(leader: &mut Leader, synced: bool) {
         let proposal =
             Proposal { id: ProposalId::new(1), message_count: 1, ack_policy: AckPolicy::Leader, expected_offset: None };
@@ -266,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_on_the_own_disk_is_waited_for() {
+    fn records_that_are_not_on_the_leaders_own_disk_are_waited_for() {
         let mut leader = leader(&["a"], &["a"]);
         append(&mut leader, false);
         assert_eq!(

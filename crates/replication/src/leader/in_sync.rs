@@ -1,15 +1,19 @@
-//! The leader's part in who is in sync. Owns when it asks the controller for another set; the controller decides.
+//! When the leader asks the controller to change the set of in-sync replicas. The controller decides.
 //!
-//! - A replica that has not been abreast for longer than the lag allowed goes: who waits for `ALL` waits for it no longer.
-//! - A replica comes in once it has everything before the high watermark and before the offset at which this leadership
-//!   began. The second because a new leader may know of a lower high watermark than its predecessor had reached: what was
-//!   committed by then lies below the log end the new leader began with, and nowhere else for certain (Kafka, KAFKA-7128).
-//! - It comes in under the life it was heard in, so that a broker that has come back without its data meanwhile is refused
-//!   (KIP-903).
-//! - Who said that it cannot read all it had is named, so that it does not count as eligible to lead either.
-//! - While a change is asked for and not answered, old and new set both decide what is committed: either may elect the next
-//!   leader. An answer that never comes is asked for again, perhaps with another set: all follow the same version of the
-//!   partition, so at most one of them is ever agreed on, and the next version ends the doubt (KIP-497).
+//! - A replica that has lacked records for longer than the allowed lag leaves the set. Publishers under `ALL`
+//!   then no longer wait for it.
+//! - A replica joins the set once it has every record before the high watermark and before the offset at which
+//!   this leadership began. The second condition is necessary because a new leader may know a lower high
+//!   watermark than its predecessor had reached. Only the log end at which the new leader began is certain to
+//!   lie above everything committed by then (Kafka, KAFKA-7128).
+//! - A replica joins in the incarnation in which the leader heard from it. If its broker has restarted without
+//!   its data since, the controller refuses the change (KIP-903).
+//! - The request also names the replicas that reported damaged records, so that they do not count as eligible
+//!   to lead.
+//! - While the controller has not answered a change, both the old and the new set decide what is committed,
+//!   because either may elect the next leader. If no answer comes, the leader asks again, perhaps for another
+//!   set. All these requests follow the same version of the partition, so the controller agrees to one of them
+//!   at most, and the next version settles which (KIP-497).
 
 use std::time::Duration;
 
@@ -19,17 +23,17 @@ use super::Leader;
 use crate::assignment::{Assignment, BrokerLife};
 use crate::effect::{Effect, InSyncChange};
 
-/// How long the controller's answer is waited for before it is asked again.
+/// How long the leader waits for the controller's answer before it asks again.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Leader {
-    /// The controller agreed on another version of the partition, under this same leadership.
+    /// The controller has agreed on another version of the partition, within this leadership.
     pub(super) fn on_assigned(&mut self, now: Timestamp, assignment: Assignment, effects: &mut Vec<Effect>) {
         if !self.replicas.agree(assignment, self.elapsed) {
             return;
         }
         if self.replicas.followers().is_empty() {
-            // Nobody else can lead it, and nobody is left to compare with.
+            // No other replica is left that could lead, or that the log could be compared with.
             self.lapsed = false;
             self.stop_comparing();
         }
@@ -37,7 +41,8 @@ impl Leader {
         self.maybe_propose_in_sync(effects);
     }
 
-    /// Asks for another set if the agreed one is not what it should be, or one asked for is not answered.
+    /// Asks for another in-sync set if the agreed one is not the right one, or if the controller has not
+    /// answered the last request in time.
     pub(super) fn maybe_propose_in_sync(&mut self, effects: &mut Vec<Effect>) {
         if self.replicas.followers().is_empty() || !self.leading || !self.is_sure() {
             return;
@@ -45,7 +50,8 @@ impl Leader {
         let (in_sync, damaged) = (self.wanted_in_sync(), self.damaged());
         match self.replicas.proposed() {
             Some(proposed) if self.elapsed < proposed.retry_at => return,
-            // Even the agreed set: it makes a new version, which no earlier proposal follows.
+            // The leader asks even if it wants the set that is already agreed: the request creates a new
+            // version, and that makes every earlier request invalid.
             Some(_) => {}
             None if self.is_agreed(&in_sync, &damaged) => return,
             None => {}
@@ -55,7 +61,7 @@ impl Leader {
         effects.push(Effect::ProposeInSync(Box::new(InSyncChange { leader_epoch, epoch, in_sync, damaged })));
     }
 
-    /// When there will be something to ask for if nothing happens; `None` = never.
+    /// When the leader will have to ask for another set if no event happens. `None` if never.
     pub(super) fn propose_at(&self) -> Option<Duration> {
         if self.replicas.followers().is_empty() || !self.leading || !self.is_sure() {
             return None;
@@ -64,7 +70,7 @@ impl Leader {
         let assignment = self.replicas.assignment();
         let in_sync = self.replicas.followers().iter().filter(|follower| assignment.is_in_sync(&follower.id));
         let lagging_at = in_sync.filter_map(|follower| follower.lagging_at(self.log_end(), self.options.lag_max)).min();
-        // While one proposal waits for its answer, nothing else is asked for.
+        // The leader asks for nothing else while it waits for an answer.
         retry_at.or(lagging_at)
     }
 
@@ -80,7 +86,7 @@ impl Leader {
         std::iter::once(me).chain(followers.map(|follower| self.replicas.life_of(&follower.id))).collect()
     }
 
-    /// The followers that cannot read all they had.
+    /// The followers that have damaged records.
     fn damaged(&self) -> Vec<BrokerId> {
         let damaged = self.replicas.followers().iter().filter(|follower| follower.is_damaged());
         damaged.map(|follower| follower.id.clone()).collect()

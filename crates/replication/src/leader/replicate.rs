@@ -1,4 +1,5 @@
-//! The leader's part in bringing followers up to date. Owns whom it tells what and when; never the log that is read for them.
+//! How the leader brings its followers up to date: which message it sends to which follower, and when. The
+//! driver reads the records from the log.
 
 use std::time::Duration;
 
@@ -11,14 +12,15 @@ use crate::effect::Effect;
 use crate::message::{Body, Message};
 
 impl Leader {
-    /// When [`Event::Tick`](crate::Event::Tick) is due though nothing happens, in the driver's time; `None` = never. A leader
-    /// whose followers are all linked and abreast never needs one.
+    /// When the driver has to report the next [`Event::Tick`](crate::Event::Tick) even if no other event
+    /// happens, in the driver's time. `None` if never: a leader whose followers are all connected and have
+    /// every record needs no ticks.
     pub fn next_tick(&self) -> Option<Duration> {
         let speaking = self.replicas.followers().iter().filter_map(|follower| follower.speak_at());
         speaking.chain(self.propose_at()).chain(self.compares_until()).min()
     }
 
-    /// The message that carries `batches`, which begin at `start` or before, to a follower.
+    /// The message that carries `batches` to a follower. The batches begin at `start` or before.
     pub fn append_message(&self, start: Offset, batches: Vec<Bytes>) -> Message {
         let previous = LogTail { epoch: self.history.epoch_before(start), end: start };
         let body = Body::Append { previous, high_watermark: self.high_watermark(), batches };
@@ -50,7 +52,7 @@ impl Leader {
             return effects.push(Effect::Send { to: from.clone(), message: Box::new(answer) });
         }
         if message.leader_epoch > self.leader_epoch() && message.body == Body::Fenced {
-            // The metadata here will say so too, some time.
+            // This broker's own metadata will show the later leadership soon.
             self.superseded = true;
         }
         if message.leader_epoch != self.leader_epoch() || !self.leading {
@@ -77,7 +79,7 @@ impl Leader {
                     self.on_follower_damaged(from, damaged, effects);
                 }
             }
-            // A leader's words, or what only another epoch can mean.
+            // Messages that only a leader sends, or that only count if they carry another epoch.
             Body::Begin
             | Body::EpochEnd { .. }
             | Body::Reset { .. }
@@ -100,7 +102,7 @@ impl Leader {
         }
     }
 
-    /// Has every follower sent what it lacks, as far as its window goes.
+    /// Asks the driver to send each follower the records it lacks, up to the size of the follower's window.
     pub(super) fn push_to_all(&mut self, effects: &mut Vec<Effect>) {
         let (log_end, window_bytes) = (self.log_end(), self.options.window_bytes);
         for follower in self.replicas.followers_mut() {
@@ -119,7 +121,8 @@ impl Leader {
         }
     }
 
-    /// A follower whose log is newly agreed on is told so at once, and alone if there is nothing to append.
+    /// Tells a follower whose log now agrees with the leader's that it does. If there are no records to send,
+    /// the message carries only the high watermark.
     fn greet(&mut self, to: &BrokerId, effects: &mut Vec<Effect>) {
         let (now, log_end, high_watermark) = (self.elapsed, self.log_end(), self.high_watermark());
         if let Some(follower) = self.replicas.follower_mut(to)
@@ -131,7 +134,7 @@ impl Leader {
         }
     }
 
-    /// A follower says how its log ends.
+    /// A follower reports where its log ends.
     fn on_position(
         &mut self,
         from: &BrokerId,
@@ -162,7 +165,7 @@ impl Leader {
         effects.push(Effect::Send { to: from.clone(), message });
     }
 
-    /// A follower has no room for more.
+    /// A follower reports that its disk is full.
     fn on_full(&mut self, from: &BrokerId) {
         let elapsed = self.elapsed;
         if let Some(follower) = self.replicas.follower_mut(from) {
@@ -170,7 +173,8 @@ impl Leader {
         }
     }
 
-    /// Other records than before cannot be read here. A follower that lacks nothing else has as much as there is.
+    /// The set of records that this leader cannot read has changed. A follower that lacks only records of this
+    /// set is not damaged, because the leader cannot repair them.
     pub(super) fn on_damaged(&mut self, damaged: Damage, effects: &mut Vec<Effect>) {
         self.damaged = damaged;
         let now = self.elapsed;
@@ -178,8 +182,9 @@ impl Leader {
         self.maybe_propose_in_sync(effects);
     }
 
-    /// A follower cannot read these records, or do its part at all. What is gone here it does not lack: it is told so, or it would say
-    /// for ever that it is damaged.
+    /// A follower cannot read these records, or cannot work at all. Records that the leader no longer keeps
+    /// need no repair. The leader tells the follower where its log starts; otherwise the follower would report
+    /// them as damaged forever.
     fn on_follower_damaged(&mut self, from: &BrokerId, damaged: Damage, effects: &mut Vec<Effect>) {
         let (now, start, can_follow) = (self.elapsed, self.history.start(), !damaged.is_empty());
         if damaged.first().is_some_and(|first| first.start < start) {
@@ -197,8 +202,9 @@ impl Leader {
         }
     }
 
-    /// Only who is out of every set that may be the valid one gets its damaged records anew: until then it might be elected,
-    /// and the others be cut to what it has.
+    /// Sends damaged records again, but only to a follower that is in no in-sync set, agreed or proposed. A
+    /// follower that still is in one might be elected before the repair is complete, and the other replicas
+    /// would cut their logs to match its log.
     fn maybe_repair(&self, to: &BrokerId, lacks: &Damage, effects: &mut Vec<Effect>) {
         let is_out = !self.replicas.assignment().is_in_sync(to) && !self.replicas.is_proposed(to);
         if let Some(offsets) = lacks.first().filter(|_| is_out) {
@@ -206,7 +212,7 @@ impl Leader {
         }
     }
 
-    /// Says what is due by now.
+    /// Sends every message that is due by now.
     fn speak(&mut self, effects: &mut Vec<Effect>) {
         let (now, high_watermark, leader_epoch) = (self.elapsed, self.high_watermark(), self.leader_epoch());
         let Self { replicas, history, .. } = self;

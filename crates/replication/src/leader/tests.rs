@@ -25,7 +25,7 @@ fn epoch_entries(entries: &[(u64, u64)]) -> Vec<(LeaderEpoch, Offset)> {
     entries.iter().map(|(epoch, start)| (LeaderEpoch::new(*epoch), Offset::new(*start))).collect()
 }
 
-/// A log with these epochs, all of it durable up to `durable_end`.
+/// A log with these epochs, durable up to `durable_end`.
 fn log(epochs: &[(u64, u64)], end: u64, durable_end: u64, high_watermark: u64) -> LogState {
     LogState {
         high_watermark: Offset::new(high_watermark),
@@ -35,7 +35,7 @@ fn log(epochs: &[(u64, u64)], end: u64, durable_end: u64, high_watermark: u64) -
     }
 }
 
-/// A leader and a driver that does what it is told.
+/// A leader with a driver that carries out its effects.
 struct Fixture {
     leader: Leader,
     effects: Vec<Effect>,
@@ -70,7 +70,7 @@ impl Fixture {
         Self::with(&["a"], None)
     }
 
-    /// Two replicas, linked and agreed on an empty log.
+    /// Two connected replicas that agree on an empty log.
     fn pair() -> Self {
         let mut fixture = Self::with(&["a", "b"], Some(1));
         fixture.link("b", true);
@@ -108,14 +108,14 @@ impl Fixture {
         self.step(Event::Appended { offsets, time: Timestamp::from_nanos(time) })
     }
 
-    /// Has one message written under `LEADER`.
+    /// Writes one message under `LEADER`.
     fn store(&mut self) -> Vec<Effect> {
         self.propose(900, AckPolicy::Leader, None);
         let effects = self.append(0);
         effects.into_iter().filter(|effect| !matches!(effect, Effect::Acknowledge { .. })).collect()
     }
 
-    /// Replica `a` is this leader; others say so themselves.
+    /// Reports a durable end. Replica `a` is this leader; other replicas send a message.
     fn durable(&mut self, replica: &str, end: u64) -> Vec<Effect> {
         let end = Offset::new(end);
         if replica == "a" {
@@ -157,7 +157,7 @@ impl Fixture {
         self.step(Event::Tick { elapsed: Duration::from_secs(seconds) })
     }
 
-    /// The controller agrees on another set.
+    /// The controller agrees on another in-sync set.
     fn agree(&mut self, in_sync: &[&str]) -> Vec<Effect> {
         self.version += 1;
         let in_sync = in_sync.iter().map(|name| broker(name)).collect();
@@ -184,7 +184,7 @@ fn notice(to: &str, epoch: Option<u64>, end: u64, high_watermark: u64) -> Effect
     send(to, Body::Append { previous, high_watermark, batches: Vec::new() })
 }
 
-/// The sets asked for in these effects, as `broker/incarnation`.
+/// The in-sync sets that these effects ask for, as `broker/incarnation`.
 fn asked(effects: &[Effect]) -> Vec<String> {
     let change = |effect: &Effect| match effect {
         Effect::ProposeInSync(change) => {
@@ -313,7 +313,7 @@ fn resigning_answers_everyone_and_later_proposals_too() {
     fixture.propose(1, AckPolicy::Leader, None);
     assert_eq!(fixture.step(Event::Resigned), [refuse(0, Refusal::Resigned), refuse(1, Refusal::Resigned)]);
     assert_eq!(fixture.propose(2, AckPolicy::Leader, None), [refuse(2, Refusal::Resigned)]);
-    assert_eq!(fixture.durable("a", 1), [], "who resigned commits nothing");
+    assert_eq!(fixture.durable("a", 1), [], "a leader that resigned commits nothing");
 }
 
 fn sole_on(log: LogState) -> Leader {
@@ -362,7 +362,7 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// What the invariants are checked against, knowing nothing of how the leader works.
+/// Checks the invariants without knowing how the leader works.
 #[derive(Default)]
 struct Checker {
     proposals: HashMap<usize, (u32, AckPolicy)>,

@@ -1,4 +1,5 @@
-//! What must be true, whatever happens. Knows logs and watermarks; nothing of how the protocol gets there.
+//! The properties that must hold in every history. The checker sees only logs and watermarks, and does not know how
+//! the protocol works.
 
 use std::collections::HashMap;
 
@@ -6,15 +7,15 @@ use crate::model_log::{ModelLog, Record};
 
 #[derive(Debug, Default)]
 pub(crate) struct Checker {
-    /// Everything that was ever committed, by offset.
+    /// Every record that was ever committed, by offset.
     ledger: Vec<Record>,
-    /// In which epoch each of it was.
+    /// The epoch in which each of these records was committed.
     committed_in: Vec<u64>,
-    /// What publishers under `ALL` were told, by offset.
+    /// The records that were acknowledged to publishers under `ALL`, by offset.
     acknowledged: HashMap<u64, Record>,
-    /// Who led in which epoch: the broker and its life.
+    /// The leader of each epoch: the broker and its incarnation.
     leaders: HashMap<u64, (usize, u64)>,
-    /// The high watermark of each broker in its present life.
+    /// The high watermark of each broker in its current incarnation.
     watermarks: HashMap<usize, u64>,
 }
 
@@ -23,8 +24,9 @@ impl Checker {
         self.ledger.len() as u64
     }
 
-    /// A broker takes the lead: nobody else must have led in this epoch, and it must have everything that was committed in
-    /// earlier ones. What later ones have committed by then is nothing to one that learns late that it was to lead.
+    /// A broker takes the lead. No other broker may have led in this epoch, and the new leader must have every
+    /// record that was committed in earlier epochs. Records committed in later epochs do not count, because a broker
+    /// may learn late that it was elected.
     pub(crate) fn on_leads(&mut self, broker: usize, incarnation: u64, epoch: u64, log: &ModelLog) {
         let before = self.leaders.insert(epoch, (broker, incarnation));
         assert!(before.is_none(), "two leaders in epoch {epoch}: {before:?} and n{broker}/{incarnation}");
@@ -37,7 +39,7 @@ impl Checker {
         self.watermarks.remove(&broker);
     }
 
-    /// A broker shows a high watermark: what lies below is the same as on every other one, for good.
+    /// A broker shows a high watermark. The records below it must be the same on every broker, permanently.
     pub(crate) fn on_watermark(&mut self, broker: usize, leads_in: Option<u64>, end: u64, log: &ModelLog) {
         let shown = self.watermarks.insert(broker, end);
         assert!(
@@ -53,7 +55,7 @@ impl Checker {
                 self.committed_in.push(epoch);
             }
         }
-        assert!(end <= self.committed_count(), "n{broker} shows what nobody has committed");
+        assert!(end <= self.committed_count(), "n{broker} shows what is not committed");
         self.check_committed(broker, log, end);
     }
 
@@ -67,7 +69,7 @@ impl Checker {
         assert!(twice.is_none(), "offset {offset} is acknowledged twice");
     }
 
-    /// A broker cuts its log to `end`: never what is committed.
+    /// A broker cuts its log to `end`. It must not cut committed records.
     pub(crate) fn on_cut(&self, broker: usize, log: &ModelLog, end: u64) {
         for offset in end.max(log.start)..log.end() {
             let committed = self.ledger.get(usize::try_from(offset).expect("small"));
@@ -75,7 +77,7 @@ impl Checker {
         }
     }
 
-    /// At the end all have the same.
+    /// At the end, all replicas must have the same log.
     pub(crate) fn on_healed(&self, logs: &[&ModelLog]) {
         let end = logs[0].end();
         assert_eq!(self.committed_count(), end, "not everything is committed");

@@ -1,5 +1,5 @@
-//! The controller as the metadata state machine will be: one partition, compare-and-set, fencing, elections. It never fails
-//! here; how it agrees with itself is raft's matter.
+//! A model of the controller, with the rules of the metadata state machine: one partition, compare-and-set, fencing,
+//! elections. This controller never fails. How the real controllers agree among themselves is tested with raft.
 
 use liftbridge_replication::{Assignment, BrokerLife, InSyncChange};
 use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch};
@@ -8,20 +8,21 @@ use crate::random::Random;
 
 #[derive(Debug)]
 pub(crate) struct Controller {
-    /// Index of the last decision.
+    /// The index of the last decision.
     index: u64,
     pub(crate) fenced: Vec<bool>,
     /// Every version of the partition, the first one first.
     pub(crate) versions: Vec<Assignment>,
 }
 
-/// What became of a proposal.
+/// The controller's answer to a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Agreed,
-    /// It follows another version than there is: perhaps because it was agreed on before.
+    /// The proposal is based on another version than the current one. Perhaps the controller has already agreed to
+    /// it.
     Stale,
-    /// It was not agreed on.
+    /// The controller did not agree.
     Refused,
 }
 
@@ -48,7 +49,7 @@ impl Controller {
         self.versions.last().expect("there is a first one")
     }
 
-    /// A broker starts, with its data or without.
+    /// A broker starts, with or without its data.
     pub(crate) fn register(&mut self, broker: usize, kept_log: bool, random: &mut Random) -> BrokerIncarnation {
         self.index += 1;
         let incarnation = BrokerIncarnation::new(self.index);
@@ -77,7 +78,7 @@ impl Controller {
         self.decide(next, random, false);
     }
 
-    /// Another in-sync replica leads from now on, if there is one.
+    /// Elects another in-sync replica as leader, if there is one.
     pub(crate) fn move_leader(&mut self, random: &mut Random) {
         let mut next = self.current().clone();
         let before = next.leader.take();
@@ -87,7 +88,8 @@ impl Controller {
         }
     }
 
-    /// A leader without room wants another one to lead, and not to be in sync meanwhile.
+    /// A leader that may not lead on, for example for lack of room, asks for another leader and leaves the in-sync
+    /// replicas.
     pub(crate) fn step_aside(&mut self, epoch: PartitionEpoch, to: &BrokerId) {
         let mut next = self.current().clone();
         let is_serving = (0..self.fenced.len()).any(|broker| broker_id(broker) == *to && !self.fenced[broker]);

@@ -1,8 +1,9 @@
-//! The whole protocol, simulated: several brokers with model logs, a model controller, and a network that loses, doubles,
-//! delays and reorders. Everything that happens follows from a seed, which a failure names.
+//! A simulation of the whole protocol: several brokers with model logs, a model controller, and a network that
+//! loses, duplicates, delays and reorders messages. A seed determines everything that happens, and a failure prints
+//! its seed.
 //!
-//! Run more of it with `SEEDS=5000 cargo test -p liftbridge-replication --test protocol`; one history again with
-//! `SEED=17`.
+//! To run more histories: `SEEDS=5000 cargo test -p liftbridge-replication --test protocol`. To repeat one history,
+//! set `SEED=17` instead.
 
 mod checker;
 mod controller;
@@ -15,9 +16,9 @@ use std::time::Duration;
 
 use world::World;
 
-/// Histories run by default: a part of a second.
+/// The number of histories that run by default. They take a fraction of a second.
 const SEEDS: u64 = 150;
-/// Things that happen in one history before the faults end.
+/// The number of steps in one history before the faults end.
 const STEPS: u32 = 1500;
 
 fn from_environment(name: &str) -> Option<u64> {
@@ -33,7 +34,7 @@ fn run(seed: u64, steps: u32) -> World {
     world
 }
 
-/// Prints the seed of a history that fails, however it does.
+/// Prints the seed of a history that panics.
 struct Told(u64);
 
 impl Drop for Told {
@@ -60,11 +61,11 @@ fn nothing_committed_is_lost_or_changed_whatever_happens() {
     assert!(committed >= least, "only {committed} records were committed in {count} histories: they prove little");
 }
 
-/// Long enough for a few exchanges, and much less than a replica may lag.
+/// Long enough for a few round trips, and much shorter than the allowed lag of a replica.
 const SOON: Duration = Duration::from_secs(2);
 
 #[test]
-fn one_full_disk_holds_nobody_up_for_long() {
+fn one_full_disk_does_not_delay_acknowledgements_for_long() {
     for seed in 0..60 {
         let told = Told(seed);
         let mut world = World::fair(seed);

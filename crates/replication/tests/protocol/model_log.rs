@@ -1,4 +1,4 @@
-//! A log as a list, with what of it survives a crash.
+//! A log as a list of records, which knows what survives a crash.
 
 use bytes::Bytes;
 use liftbridge_replication::{History, LogState};
@@ -6,14 +6,14 @@ use liftbridge_types::{Damage, LeaderEpoch, Offset};
 
 use crate::random::Random;
 
-/// A record: whose leadership wrote it, and something no other record has.
+/// A record: the epoch of the leadership that wrote it, and a value that no other record has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) epoch: u64,
     pub(crate) value: u64,
 }
 
-/// Bytes a record counts for in a follower's window.
+/// The size of a record in a follower's window, in bytes.
 pub(crate) const RECORD_BYTES: usize = 100;
 
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ pub(crate) struct ModelLog {
     pub(crate) start: u64,
     records: Vec<Record>,
     pub(crate) durable_end: u64,
-    /// The high watermark a crash leaves.
+    /// The high watermark that survives a crash.
     pub(crate) checkpointed: u64,
 }
 
@@ -57,18 +57,18 @@ impl ModelLog {
         *self = Self { start, records: Vec::new(), durable_end: start, checkpointed: start };
     }
 
-    /// Retention.
+    /// Removes records from the start, as retention does.
     pub(crate) fn trim(&mut self, start: u64) {
         let gone = start.saturating_sub(self.start).min(self.records.len() as u64);
         self.records.drain(..usize::try_from(gone).expect("small"));
         self.start += gone;
     }
 
-    /// What was not synced is lost, all of it or the later part.
+    /// A crash loses all records that were not synced, or the later ones of them.
     pub(crate) fn crash(&mut self, random: &mut Random) {
         let end = self.durable_end + random.below(self.end() - self.durable_end + 1);
         self.truncate(end);
-        // What the crash left is on the medium now.
+        // What survived the crash is on the disk.
         self.durable_end = end;
     }
 

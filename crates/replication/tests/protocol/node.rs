@@ -1,4 +1,4 @@
-//! One broker: its log, its role, and a driver that carries out what the role decides.
+//! One broker: its log, its role, and the driver that carries out the role's decisions.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -30,28 +30,29 @@ pub(crate) struct Node {
     pub(crate) incarnation: BrokerIncarnation,
     pub(crate) log: ModelLog,
     state: State,
-    /// How many versions of the partition it has heard of.
+    /// The number of versions of the partition that this node has applied.
     pub(crate) applied: usize,
     pub(crate) high_watermark: u64,
-    /// Whether records can be stored, and whether it was found that they cannot.
+    /// Whether the disk has room for records, and whether the node has noticed that it has none.
     pub(crate) has_room: bool,
     is_full: bool,
     links: Vec<bool>,
     next_id: usize,
-    /// Publishes that are owed an answer: what they sent, and under which policy.
-    owed: HashMap<usize, (u64, AckPolicy)>,
+    /// Publishes without an answer yet: their values and ack policies.
+    pending_replies: HashMap<usize, (u64, AckPolicy)>,
 }
 
-/// What a node does to the world around it.
+/// What a node sends to the rest of the world.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     pub(crate) messages: Vec<(usize, Message)>,
     pub(crate) changes: Vec<InSyncChange>,
-    /// Who is to lead instead of this node, and which version of the partition that follows.
+    /// The replica that should lead instead of this node, and the version of the partition on which the request is
+    /// based.
     pub(crate) successor: Option<(PartitionEpoch, BrokerId)>,
 }
 
-/// What a node needs of the world.
+/// What a node needs from the world.
 pub(crate) struct Around<'a> {
     pub(crate) now: Duration,
     pub(crate) random: &'a mut Random,
@@ -76,7 +77,7 @@ impl Node {
             is_full: false,
             links: vec![true; brokers],
             next_id: 0,
-            owed: HashMap::new(),
+            pending_replies: HashMap::new(),
         }
     }
 
@@ -101,7 +102,7 @@ impl Node {
 
     pub(crate) fn crash(&mut self, loses_disk: bool, random: &mut Random) {
         self.state = State::Down;
-        self.owed.clear();
+        self.pending_replies.clear();
         if loses_disk {
             self.log = ModelLog::default();
         } else {
@@ -116,13 +117,13 @@ impl Node {
         self.state = State::Waiting;
         self.high_watermark = self.log.checkpointed;
         self.is_full = false;
-        // Its own metadata may be behind what it had carried out.
+        // The node's stored metadata may be older than the versions it had already carried out.
         self.applied = self.applied.saturating_sub(usize::from(around.random.chance(30)));
         self.links.fill(true);
         around.checker.on_life(self.broker);
     }
 
-    /// Hears of the next version of the partition.
+    /// Applies the next version of the partition.
     pub(crate) fn apply_next(&mut self, controller: &Controller, around: &mut Around<'_>) {
         let Some(assignment) = controller.versions.get(self.applied) else { return };
         self.applied += 1;
@@ -137,9 +138,9 @@ impl Node {
             return;
         }
         self.step(Event::Resigned, around);
-        assert!(self.owed.is_empty(), "who resigns answers everybody");
+        assert!(self.pending_replies.is_empty(), "a leader that resigns answers every publisher");
         let me = BrokerLife { id: broker_id(self.broker), incarnation: self.incarnation };
-        // Whoever begins a role has everything it has on its medium.
+        // When a role begins, the whole log must be on the disk.
         self.log.sync();
         let state = self.log.state(self.high_watermark);
         match assignment.role_of(&me) {
@@ -204,10 +205,10 @@ impl Node {
         }
     }
 
-    /// Retention, never above the watermark.
+    /// Removes records from the start, as retention does, but never above the high watermark.
     pub(crate) fn trim(&mut self, around: &mut Around<'_>) {
         let room = self.high_watermark.saturating_sub(self.log.start);
-        // Often everything that is committed goes.
+        // Often retention removes every committed record.
         let gone = if around.random.chance(40) { room } else { around.random.below(room + 1) };
         let start = self.log.start + gone;
         self.log.trim(start);
@@ -216,7 +217,7 @@ impl Node {
         self.step_following(FollowerEvent::Trimmed { start }, None, around);
     }
 
-    /// Some publishers come at once; their messages are one batch.
+    /// Several publishers send messages at once. The messages form one batch.
     pub(crate) fn publish(&mut self, value: &mut u64, around: &mut Around<'_>) {
         if !self.leads() {
             return;
@@ -227,7 +228,7 @@ impl Node {
             let ack_policy = if around.random.chance(70) { AckPolicy::All } else { AckPolicy::Leader };
             let id = ProposalId::new(self.next_id);
             self.next_id += 1;
-            self.owed.insert(id.get(), (*value, ack_policy));
+            self.pending_replies.insert(id.get(), (*value, ack_policy));
             let is_in = self
                 .step(Event::Proposed(Proposal { id, message_count: 1, ack_policy, expected_offset: None }), around);
             if is_in {
@@ -282,7 +283,7 @@ impl Node {
         }
     }
 
-    /// Has the leader, if this is one, take in an event; says whether a message goes into the batch.
+    /// Passes an event to the leader, if this node leads. Returns whether a message was added to the batch.
     fn step(&mut self, event: Event, around: &mut Around<'_>) -> bool {
         let mut is_in = false;
         let mut events = vec![event];
@@ -303,7 +304,7 @@ impl Node {
         match effect {
             Effect::AddToBatch { .. } => {}
             Effect::Acknowledge { id, offset, .. } => {
-                let (value, ack_policy) = self.owed.remove(&id.get()).expect("answered once");
+                let (value, ack_policy) = self.pending_replies.remove(&id.get()).expect("answered once");
                 let record = self.log.get(offset.get()).expect("it is stored");
                 assert_eq!(record.value, value, "acknowledged at an offset that is another's");
                 if ack_policy == AckPolicy::All {
@@ -311,7 +312,7 @@ impl Node {
                 }
             }
             Effect::Refuse { id, .. } => {
-                self.owed.remove(&id.get()).expect("answered once");
+                self.pending_replies.remove(&id.get()).expect("answered once");
             }
             Effect::AdvanceHighWatermark { end } => self.show_watermark(end.get(), around),
             Effect::Send { to, message } => around.out.messages.push((number(&to), *message)),
@@ -367,7 +368,7 @@ impl Node {
     fn append(&mut self, message: &Message, around: &mut Around<'_>) {
         let Body::Append { batches, .. } = &message.body else { panic!("an append is to be appended") };
         let mut spans = Vec::new();
-        // A disk fills up in the middle of something.
+        // The disk fills up after some of the batches.
         let room = if self.has_room { batches.len() } else { around.random.index(batches.len()) };
         for batch in &batches[..room] {
             let (offset, record) = decode(batch);

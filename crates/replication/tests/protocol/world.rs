@@ -1,4 +1,4 @@
-//! Everything there is, and what can happen to it.
+//! The simulated world: the brokers, the network and the controller, and everything that can happen to them.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use crate::node::{Around, LAG_MAX, Node, Outgoing};
 use crate::random::Random;
 
 const BROKERS: usize = 3;
-/// Messages under way; more are lost.
+/// The most messages in flight. Further ones are lost.
 const IN_FLIGHT_MAX: usize = 60;
-/// Steps within which everything must be well once the faults have ended.
+/// After the faults have ended, everything must have recovered within this many steps.
 const HEALING_STEPS: u32 = 4000;
-/// The longest that one step takes, as a rule.
+/// The usual maximum duration of one step, in milliseconds.
 const STEP_MAX_MS: u64 = 40;
-/// Steps shown of a history that failed.
+/// How many of its last steps a failed history prints.
 const TOLD_STEPS: usize = 60;
 
 #[derive(Debug)]
@@ -35,12 +35,12 @@ pub(crate) struct World {
     nodes: Vec<Node>,
     controller: Controller,
     network: Vec<InFlight>,
-    /// Changes on their way to the controller, and refusals on their way back.
+    /// Changes on their way to the controller, and refusals on their way back to the brokers.
     changes: Vec<(usize, InSyncChange)>,
     refusals: Vec<(usize, InSyncChange)>,
     value: u64,
     faulty: bool,
-    /// The longest that one step takes.
+    /// The maximum duration of one step, in milliseconds.
     step_max_ms: u64,
     publishing: bool,
     pub(crate) checker: Checker,
@@ -66,14 +66,14 @@ impl World {
         }
     }
 
-    /// One without faults, where a second is long.
+    /// A world without faults, whose steps are so short that many fit into a second.
     pub(crate) fn fair(seed: u64) -> Self {
         let mut world = Self::new(seed);
         (world.faulty, world.step_max_ms) = (false, 4);
         world
     }
 
-    /// The disk of one broker is full. How long it takes until so many more records are committed.
+    /// Fills the disk of one broker. Returns how long it takes until `count` more records are committed.
     pub(crate) fn fill_and_wait(&mut self, broker: usize, count: u64) -> Duration {
         self.nodes[broker].has_room = false;
         let (began, wanted) = (self.now, self.checker.committed_count() + count);
@@ -83,13 +83,13 @@ impl World {
         self.now - began
     }
 
-    /// Who leads, by what is agreed on.
+    /// The leader, according to the agreed state.
     pub(crate) fn leader(&self) -> usize {
         let leader = self.controller.current().leader.as_ref();
-        (0..BROKERS).find(|broker| leader == Some(&broker_id(*broker))).expect("somebody leads")
+        (0..BROKERS).find(|broker| leader == Some(&broker_id(*broker))).expect("a broker leads")
     }
 
-    /// One thing happens.
+    /// Lets one random thing happen.
     pub(crate) fn step(&mut self) {
         self.now += Duration::from_millis(self.random.below(self.step_max_ms));
         let broker = self.random.index(BROKERS);
@@ -131,7 +131,7 @@ impl World {
         writeln!(self.trace, "{:?} {}", self.now, state.join(", ")).expect("a string takes everything");
     }
 
-    /// The faults end: everything must come to rest, the same everywhere.
+    /// Ends the faults. Then every replica must reach the same state and stay there.
     pub(crate) fn heal(&mut self) {
         (self.faulty, self.step_max_ms) = (false, STEP_MAX_MS);
         for broker in 0..BROKERS {
@@ -181,12 +181,12 @@ impl World {
         }
     }
 
-    /// A message arrives, is lost, or arrives and stays under way.
+    /// A message arrives, is lost, or arrives and stays in flight as a duplicate.
     fn deliver(&mut self) {
         if self.network.is_empty() {
             return;
         }
-        // Most arrive in order.
+        // Most messages arrive in order.
         let index = if self.random.chance(60) { 0 } else { self.random.index(self.network.len()) };
         let InFlight { from, to, message } = self.network.remove(index);
         if self.faulty && self.random.chance(5) {
@@ -228,7 +228,7 @@ impl World {
         }
     }
 
-    /// A broker that is up and knows of its own registration is let in again.
+    /// The controller unfences a broker that is up and knows of its own registration.
     fn heartbeat(&mut self, broker: usize) {
         let node = &self.nodes[broker];
         let registered = self.controller.versions.iter().position(|version| {
@@ -243,12 +243,12 @@ impl World {
 
     fn crash(&mut self, broker: usize) {
         let is_last = self.controller.current().in_sync == [broker_id(broker)];
-        // More than a minority without its disk is more than anybody promises.
+        // The protocol does not protect against the loss of more disks than a minority.
         let loses_disk = !is_last && self.nodes[broker].is_up() && self.random.chance(15);
         if self.nodes[broker].is_up() {
             self.nodes[broker].crash(loses_disk, &mut self.random);
             if loses_disk {
-                // It is back at once: until it registers, nobody may elect it.
+                // The broker restarts at once. The controller must not elect it until it has registered.
                 self.register(broker, false);
             }
         }
@@ -268,7 +268,7 @@ impl World {
     }
 }
 
-/// A history that fails shows how it came to that.
+/// A history that fails prints its last steps.
 impl Drop for World {
     fn drop(&mut self) {
         if std::thread::panicking() {

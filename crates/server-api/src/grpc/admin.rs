@@ -1,4 +1,4 @@
-//! Service `liftbridge.v1.Admin`: what people who run a cluster ask. Owns the order in which a call is checked; never an answer.
+//! Service `liftbridge.v1.Admin`, the calls for administrators. Each call is checked and then passed to the broker.
 
 use liftbridge_auth::Action;
 use liftbridge_broker::{ElectLeader, GroupPlace, PreferLeader, RemoveMember};
@@ -11,9 +11,9 @@ use super::service::unary;
 use super::{ApiService, convert, status};
 use crate::gate::{EVERYTHING, identity_of};
 
-/// The most consumer groups listed at once.
+/// How many consumer groups one answer lists at most.
 const GROUPS_MAX: usize = 1000;
-/// The most positions of one group listed at once.
+/// How many positions of one group an answer lists at most.
 const PLACES_MAX: usize = 10_000;
 
 #[tonic::async_trait]
@@ -116,7 +116,7 @@ impl ApiService {
             .gate
             .admit_question(&identity_of(&request), Action::DescribeConsumerGroups, EVERYTHING)
             .map_err(|denied| status::denied(&denied))?;
-        let groups = self.broker.describe_groups(&admitted, &request.into_inner().after, GROUPS_MAX);
+        let groups = self.broker.groups().describe_groups(&admitted, &request.into_inner().after, GROUPS_MAX);
         Ok(v1::ListGroupsResponse { groups: groups.into_iter().map(convert::group_summary).collect() })
     }
 
@@ -132,12 +132,12 @@ impl ApiService {
         let partition = PartitionId::new(cursors_partition).ok_or_else(|| Status::not_found("No such partition"))?;
         let mut listed = v1::ListGroupPositionsResponse::default();
         if let Some(group) = group {
-            let places = self.broker.places_of_group(&admitted, partition, &group, PLACES_MAX).await;
+            let places = self.broker.cursors().places_of_group(&admitted, partition, &group, PLACES_MAX).await;
             let places = places.map_err(|error| status::cursor(&error))?.into_iter();
             let place = |GroupPlace { stream, partition }| v1::GroupPlace { stream, partition };
             listed.places = places.map(place).collect();
         } else {
-            let groups = self.broker.groups_with_positions(&admitted, partition, &after, GROUPS_MAX).await;
+            let groups = self.broker.cursors().groups_with_positions(&admitted, partition, &after, GROUPS_MAX).await;
             listed.groups = groups.map_err(|error| status::cursor(&error))?;
         }
         Ok(listed)
@@ -153,7 +153,7 @@ impl ApiService {
             .gate
             .admit_question(&identity, Action::DescribeConsumerGroups, &id)
             .map_err(|denied| status::denied(&denied))?;
-        let described = self.broker.describe_members(&admitted, &id);
+        let described = self.broker.groups().describe_members(&admitted, &id);
         let (group, members) = described.ok_or_else(|| Status::not_found("consumer group does not exist"))?;
         let members = members.into_iter().map(convert::group_member).collect();
         Ok(v1::DescribeGroupResponse { group: Some(convert::group_summary(group)), members })
@@ -169,7 +169,7 @@ impl ApiService {
             .map_err(|denied| status::denied(&denied))?;
         let page = convert::troubled_page(&request.into_inner());
         let warnings = self.size_warning(&admitted).into_iter().collect();
-        Ok(convert::cluster_status(self.broker.describe_cluster(&admitted, page), warnings))
+        Ok(convert::cluster_status(self.broker.admin().describe_cluster(&admitted, page), warnings))
     }
 
     async fn on_remove_member(
@@ -180,7 +180,7 @@ impl ApiService {
         let wire = request.into_inner();
         let remove = RemoveMember { id: wire.id, forced: wire.force };
         let remove = self.gate.admit(&identity, remove).map_err(|denied| status::denied(&denied))?;
-        self.broker.remove_member(remove).await.map_err(|error| status::remove_member(&error))?;
+        self.broker.admin().remove_member(remove).await.map_err(|error| status::remove_member(&error))?;
         Ok(v1::RemoveMemberResponse {})
     }
 
@@ -222,7 +222,8 @@ impl ApiService {
         let identity = identity_of(&request);
         let trim = convert::trim_partition(request.into_inner()).map_err(|error| status::invalid(&error))?;
         let trim = self.gate.admit(&identity, trim).map_err(|denied| status::denied(&denied))?;
-        let log_start = self.broker.trim_partition(trim).await.map_err(|error| status::trim_partition(&error))?;
+        let log_start =
+            self.broker.admin().trim_partition(trim).await.map_err(|error| status::trim_partition(&error))?;
         Ok(v1::TrimPartitionResponse { log_start: log_start.get() })
     }
 
@@ -234,7 +235,7 @@ impl ApiService {
         let v1::PreferLeaderRequest { stream, partition, leader } = request.into_inner();
         let prefer = PreferLeader { stream, partition, leader };
         let prefer = self.gate.admit(&identity, prefer).map_err(|denied| status::denied(&denied))?;
-        self.broker.prefer_leader(prefer).await.map_err(|error| status::prefer_leader(&error))?;
+        self.broker.admin().prefer_leader(prefer).await.map_err(|error| status::prefer_leader(&error))?;
         Ok(v1::PreferLeaderResponse {})
     }
 
@@ -245,7 +246,7 @@ impl ApiService {
         let identity = identity_of(&request);
         let wanted = convert::move_replicas(request.into_inner()).map_err(|error| status::invalid(&error))?;
         let wanted = self.gate.admit(&identity, wanted).map_err(|denied| status::denied(&denied))?;
-        let moves = self.broker.move_replicas(wanted).await.map_err(|error| status::move_replicas(&error))?;
+        let moves = self.broker.admin().move_replicas(wanted).await.map_err(|error| status::move_replicas(&error))?;
         Ok(v1::MoveReplicasResponse { moves: moves.iter().map(convert::replica_move).collect() })
     }
 
@@ -257,7 +258,7 @@ impl ApiService {
         let v1::ElectLeaderRequest { stream, partition, leader } = request.into_inner();
         let elect = ElectLeader { stream, partition, leader };
         let elect = self.gate.admit(&identity, elect).map_err(|denied| status::denied(&denied))?;
-        let leader = self.broker.elect_leader(elect).await.map_err(|error| status::elect_leader(&error))?;
+        let leader = self.broker.admin().elect_leader(elect).await.map_err(|error| status::elect_leader(&error))?;
         Ok(v1::ElectLeaderResponse { leader: leader.map(|leader| leader.as_str().to_owned()).unwrap_or_default() })
     }
 
@@ -265,7 +266,7 @@ impl ApiService {
         let identity = identity_of(&request);
         let change = convert::keys_change(&request.into_inner()).map_err(|error| status::invalid(&error))?;
         let change = self.gate.admit(&identity, change).map_err(|denied| status::denied(&denied))?;
-        let report = self.broker.master_keys(change).await;
+        let report = self.broker.admin().master_keys(change).await;
         report.map(convert::keys_report).map_err(|error| Status::failed_precondition(error.to_string()))
     }
 
@@ -279,7 +280,8 @@ impl ApiService {
             .gate
             .admit_question(&identity, Action::ExplainPartition, &wire.stream)
             .map_err(|denied| status::denied(&denied))?;
-        let explained = self.broker.explain_partition(&admitted, &wire.stream, wire.partition, wire.agreed_only).await;
+        let explained =
+            self.broker.admin().explain_partition(&admitted, &wire.stream, wire.partition, wire.agreed_only).await;
         explained.map(convert::explained_partition).map_err(|error| status::explain_partition(&error))
     }
 }

@@ -1,5 +1,5 @@
-//! A call's body that is waited for only as long as the server runs: what has not arrived by then is nothing to finish. Owns
-//! that end; never what arrives.
+//! A request body that ends with an error when the server stops before the body has arrived completely. Such a
+//! request was never carried out, so there is nothing to finish.
 
 use std::pin::Pin;
 use std::task::Context;
@@ -9,20 +9,20 @@ use tonic::Status;
 
 use super::watched_body::{Polled, Watch, WatchedBody};
 
-/// A body that ends with an error when it is waited for while the server stops.
+/// A body that ends with an error if its reader has to wait while the server stops.
 pub(super) type ArrivingBody<B> = WatchedBody<B, UntilStop>;
 
 impl<B> ArrivingBody<B> {
-    /// A body that is waited for until `stopping`.
+    /// A body whose reader waits at most until `stopping`.
     pub(super) fn until(stopping: CancellationToken, body: B) -> Self {
         Self::new(body, UntilStop { stopping, stopped: None })
     }
 }
 
-/// The end of waiting.
+/// Ends the wait for a body when the server stops.
 pub(super) struct UntilStop {
     stopping: CancellationToken,
-    /// There once the body has been waited for: those that come with their request never are.
+    /// `None` until a reader has to wait. Most bodies arrive together with their request.
     stopped: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
 }
 

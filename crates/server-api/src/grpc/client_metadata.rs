@@ -1,4 +1,4 @@
-//! Metadata in the form that existing clients can use. Owns what an answer leaves out for them; never what there is.
+//! Shortens metadata to a form that existing clients can use.
 //!
 //! Whenever they connect, existing clients ask for the metadata of all streams. They have two limits:
 //!
@@ -15,11 +15,11 @@ use tonic::metadata::MetadataMap;
 /// The largest message that gRPC clients accept by default.
 pub(super) const CLIENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Changes a stream's metadata so that it takes fewer bytes.
+/// Removes some of a stream's metadata to make it smaller.
 type Omission = fn(&mut StreamMetadata);
 
-/// What a large answer leaves out, one after the other until it fits. What few programs miss comes first. Clients connect, publish
-/// and read without any of it.
+/// What a large answer leaves out, one step after the other until it fits. The first steps remove what few programs
+/// need. Clients can connect, publish and read without any of it.
 const OMISSIONS: [Omission; 6] = [
     |stream| each_partition(stream, |partition| partition.replicas.clear()),
     |stream| each_partition(stream, without_event_times),
@@ -27,16 +27,17 @@ const OMISSIONS: [Omission; 6] = [
     |stream| each_partition(stream, without_offsets),
     // The .NET client needs the empty times.
     |stream| each_partition(stream, without_empty_times),
-    // One stays: clients that read from any in-sync replica pick one at random, and crash when there is none.
+    // One replica stays in the list: clients that read from any in-sync replica choose one at random, and crash on an
+    // empty list.
     |stream| each_partition(stream, |partition| partition.isr.truncate(1)),
 ];
 
-/// Whether the caller wants everything, whatever its size and whichever brokers are listed.
+/// Whether the caller wants the complete answer, whatever its size and whichever brokers are listed.
 pub(super) fn wants_everything(headers: &MetadataMap) -> bool {
     headers.get(METADATA).is_some_and(|value| value == METADATA_COMPLETE)
 }
 
-/// Makes the answer about all streams fit for existing clients, which accept so many bytes.
+/// Adapts the answer about all streams to existing clients, which accept at most `bytes_max` bytes.
 pub(super) fn adapt(answer: &mut FetchMetadataResponse, bytes_max: usize) {
     name_listed_brokers(answer);
     for omission in OMISSIONS {
@@ -47,11 +48,11 @@ pub(super) fn adapt(answer: &mut FetchMetadataResponse, bytes_max: usize) {
     }
 }
 
-/// Why the size of the answer about all streams is a problem for clients that accept so many bytes, or will be one soon. `None` when
-/// there is room for half as many streams more.
+/// A warning if the answer about all streams is too large for clients that accept `bytes_max` bytes, or will be soon.
+/// `None` if half as many streams again would still fit.
 pub(super) fn size_warning(answer: &FetchMetadataResponse, bytes_max: usize) -> Option<String> {
     let is_worth_it = |bytes: &usize| *bytes > bytes_max / 3 * 2;
-    // Most answers are far from the limit, and are not looked at any closer.
+    // Most answers are far below the limit and need no exact calculation.
     is_worth_it(&answer.encoded_len()).then_some(())?;
     let bytes = Some(shortest_len(answer)).filter(is_worth_it)?;
     let streams = answer.stream_metadata.len();
@@ -68,7 +69,7 @@ pub(super) fn size_warning(answer: &FetchMetadataResponse, bytes_max: usize) -> 
     ))
 }
 
-/// The size of the answer about all streams when everything is left out that can be.
+/// The size of the answer about all streams after all omissions.
 fn shortest_len(answer: &FetchMetadataResponse) -> usize {
     let shortened = |stream: &StreamMetadata| {
         let mut stream = stream.clone();
@@ -79,14 +80,15 @@ fn shortest_len(answer: &FetchMetadataResponse) -> usize {
     answer.stream_metadata.iter().map(|stream| framed(shortened(stream).encoded_len())).sum()
 }
 
-/// Takes out brokers that are not in the answer's list.
+/// Removes brokers that are not in the answer's list of brokers.
 fn name_listed_brokers(answer: &mut FetchMetadataResponse) {
     let listed: Vec<&str> = answer.brokers.iter().map(|broker| broker.id.as_str()).collect();
     let partitions = answer.stream_metadata.iter_mut().flat_map(|stream| stream.partitions.values_mut());
     partitions.for_each(|partition| name_only(partition, &listed));
 }
 
-/// Takes out of a partition's metadata every broker that is not among `listed`, which begins with the broker that answers.
+/// Removes every broker that is not in `listed` from a partition's metadata. `listed` starts with the broker that
+/// answers.
 pub(super) fn name_only(partition: &mut PartitionMetadata, listed: &[&str]) {
     if !listed.contains(&partition.leader.as_str()) {
         partition.leader.clear();
@@ -95,8 +97,8 @@ pub(super) fn name_only(partition: &mut PartitionMetadata, listed: &[&str]) {
     let is_any_in_sync = !partition.isr.is_empty();
     partition.isr.retain(|id| listed.contains(&id.as_str()));
     if is_any_in_sync && partition.isr.is_empty() {
-        // No in-sync replica can be reached. A client that reads from any of them would crash on an empty list. The broker named
-        // here refuses the read, and the client tries again.
+        // No listed broker is in sync. A client that reads from any in-sync replica would crash on an empty list. The
+        // broker that is named instead refuses the read, and the client tries again.
         let refuses = partition.replicas.first().map(String::as_str).or(listed.first().copied());
         partition.isr.extend(refuses.map(ToOwned::to_owned));
     }

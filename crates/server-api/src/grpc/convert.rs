@@ -1,7 +1,7 @@
-//! Protobuf to domain values and back: the one place where both are known.
+//! Converts between protobuf messages and domain types.
 //!
-//! Owns how absent, negative and unknown wire values are read, and the inclusive numbers of the API (-1 = none). It
-//! never decides whether something is allowed or exists.
+//! This module defines the meaning of absent, negative and unknown values on the wire. It also converts the inclusive
+//! offsets of the API, where -1 means none. It does not check whether a stream exists or a request is allowed.
 
 mod activity;
 mod admin;
@@ -33,9 +33,9 @@ pub(crate) use metadata::{broker, inclusive, partition, stream, unknown_stream};
 pub(crate) use publish::{
     ReplyTo, ack, ack_policy, nack, publish, publish_to_subject, wanted_compression, wire_ack_policy,
 };
-pub(crate) use subscribe::{Envelope, subscribe};
+pub(crate) use subscribe::subscribe;
 
-/// A request that means nothing, whatever the server's state.
+/// A request that is invalid in any state of the server.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum InvalidRequest {
     #[error(transparent)]
@@ -78,7 +78,7 @@ pub(crate) enum InvalidRequest {
     TooLong { field: &'static str, bytes: usize, limit: usize },
 }
 
-/// Refuses a text that must be there and is not.
+/// Refuses a required text that is empty.
 fn required(field: &'static str, text: &str) -> Result<(), InvalidRequest> {
     if text.is_empty() { Err(InvalidRequest::Missing { field }) } else { Ok(()) }
 }

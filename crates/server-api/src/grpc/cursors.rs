@@ -1,9 +1,9 @@
-//! Setting cursors and looking them up.
+//! The calls that set and fetch cursors.
 
 use liftbridge_proto::api;
 use tonic::{Request, Status};
 
-use super::serve::came_on;
+use super::serve::connection_id;
 use super::{ApiService, convert, status};
 use crate::gate::identity_of;
 
@@ -12,10 +12,10 @@ impl ApiService {
         &self,
         request: Request<api::SetCursorRequest>,
     ) -> Result<api::SetCursorResponse, Status> {
-        let (identity, came_on) = (identity_of(&request), came_on(&request));
-        let set = convert::set_cursor(request.into_inner(), came_on).map_err(|error| status::invalid(&error))?;
+        let (identity, connection_id) = (identity_of(&request), connection_id(&request));
+        let set = convert::set_cursor(request.into_inner(), connection_id).map_err(|error| status::invalid(&error))?;
         let set = self.gate.admit(&identity, set).map_err(|denied| status::denied(&denied))?;
-        self.broker.set_cursor(set).await.map_err(|error| status::cursor(&error))?;
+        self.broker.cursors().set_cursor(set).await.map_err(|error| status::cursor(&error))?;
         Ok(api::SetCursorResponse {})
     }
 
@@ -23,10 +23,11 @@ impl ApiService {
         &self,
         request: Request<api::FetchCursorRequest>,
     ) -> Result<api::FetchCursorResponse, Status> {
-        let (identity, came_on) = (identity_of(&request), came_on(&request));
-        let fetch = convert::fetch_cursor(request.into_inner(), came_on).map_err(|error| status::invalid(&error))?;
+        let (identity, connection_id) = (identity_of(&request), connection_id(&request));
+        let fetch =
+            convert::fetch_cursor(request.into_inner(), connection_id).map_err(|error| status::invalid(&error))?;
         let fetch = self.gate.admit(&identity, fetch).map_err(|denied| status::denied(&denied))?;
-        let found = self.broker.fetch_cursor(fetch).await.map_err(|error| status::cursor(&error))?;
+        let found = self.broker.cursors().fetch_cursor(fetch).await.map_err(|error| status::cursor(&error))?;
         Ok(convert::found_cursor(found))
     }
 }

@@ -1,4 +1,4 @@
-//! How long a caller waits, from the `grpc-timeout` header. Owns its syntax; never what happens at the deadline.
+//! The caller's deadline, from the header `grpc-timeout`.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
 const HEADER: &str = "grpc-timeout";
-/// The most digits the protocol allows.
+/// How many digits the protocol allows.
 const DIGITS_MAX: usize = 8;
-/// Nobody waits longer, and a time further away might not be representable.
+/// The longest timeout that counts. A later deadline might not be representable.
 const PATIENCE_MAX: Duration = Duration::from_hours(24 * 365);
 
-/// When the caller of `request` stops waiting; `None` when it did not say.
+/// The time at which the caller of `request` stops waiting; `None` if the request has no timeout.
 pub(crate) fn deadline<T>(request: &Request<T>) -> Result<Option<Instant>, Status> {
     let timeout = timeout(request.metadata())?;
     Ok(timeout.map(|timeout| Instant::now() + timeout.min(PATIENCE_MAX)))

@@ -1,4 +1,4 @@
-//! Joining and leaving consumer groups, and what members say to their coordinator and about it.
+//! The calls of consumer groups: join, leave, fetch assignments, and report a coordinator.
 
 use liftbridge_proto::api;
 use tonic::{Request, Status};
@@ -14,8 +14,8 @@ impl ApiService {
         let identity = identity_of(&request);
         let join = convert::join_group(request.into_inner()).map_err(|error| status::invalid(&error))?;
         let join = self.gate.admit(&identity, join).map_err(|denied| status::denied(&denied))?;
-        let joined = self.broker.join_group(join).await.map_err(|error| status::join_group(&error))?;
-        Ok(convert::joined_group(joined, self.broker.group_timeouts()))
+        let joined = self.broker.groups().join_group(join).await.map_err(|error| status::join_group(&error))?;
+        Ok(convert::joined_group(joined, self.broker.groups().group_timeouts()))
     }
 
     pub(super) async fn on_leave_consumer_group(
@@ -25,7 +25,7 @@ impl ApiService {
         let identity = identity_of(&request);
         let leave = convert::leave_group(&request.into_inner()).map_err(|error| status::invalid(&error))?;
         let leave = self.gate.admit(&identity, leave).map_err(|denied| status::denied(&denied))?;
-        self.broker.leave_group(leave).await.map_err(|error| status::leave_group(&error))?;
+        self.broker.groups().leave_group(leave).await.map_err(|error| status::leave_group(&error))?;
         Ok(api::LeaveConsumerGroupResponse {})
     }
 
@@ -36,7 +36,7 @@ impl ApiService {
         let identity = identity_of(&request);
         let fetch = convert::fetch_assignments(&request.into_inner()).map_err(|error| status::invalid(&error))?;
         let fetch = self.gate.admit(&identity, fetch).map_err(|denied| status::denied(&denied))?;
-        let assigned = self.broker.fetch_assignments(fetch).await;
+        let assigned = self.broker.groups().fetch_assignments(fetch).await;
         assigned.map(convert::group_assignment).map_err(|error| status::fetch_assignments(&error))
     }
 
@@ -47,7 +47,7 @@ impl ApiService {
         let identity = identity_of(&request);
         let report = convert::report_coordinator(&request.into_inner()).map_err(|error| status::invalid(&error))?;
         let report = self.gate.admit(&identity, report).map_err(|denied| status::denied(&denied))?;
-        self.broker.report_coordinator(report).await.map_err(|error| status::report_coordinator(&error))?;
+        self.broker.groups().report_coordinator(report).await.map_err(|error| status::report_coordinator(&error))?;
         Ok(api::ReportConsumerGroupCoordinatorResponse {})
     }
 }

@@ -1,4 +1,4 @@
-//! Questions about brokers, streams and partitions.
+//! The calls that return metadata of brokers, streams and partitions.
 
 use std::sync::atomic::Ordering;
 
@@ -31,7 +31,7 @@ impl ApiService {
             let stream_metadata = wire.streams.iter().cloned().map(describe).collect();
             api::FetchMetadataResponse { stream_metadata, ..self.brokers(&admitted) }
         };
-        let describe_group = |id: String| match self.broker.describe_group(&admitted, &id) {
+        let describe_group = |id: String| match self.broker.groups().describe_group(&admitted, &id) {
             Some(described) => convert::group(described),
             None => convert::unknown_group(id, self.broker.id()),
         };
@@ -43,7 +43,7 @@ impl ApiService {
         Ok(answer)
     }
 
-    /// Why the number of streams is a problem for existing clients, or will be one soon.
+    /// A warning if the number of streams is a problem for existing clients, or will be one soon.
     pub(super) fn size_warning(&self, admitted: &Authorized<()>) -> Option<String> {
         client_metadata::size_warning(&self.all_metadata(admitted), CLIENT_BYTES_MAX)
     }

@@ -1,8 +1,10 @@
-//! One message, one answer.
+//! The call `Publish`: one message and one answer.
+
+use std::time::Duration;
 
 use liftbridge_broker::{AckInbox, Acked, PublishError, PublishOutcome, PublishReply};
 use liftbridge_proto::api;
-use liftbridge_types::AckPolicy;
+use liftbridge_types::{AckPolicy, duration_text};
 use tokio::sync::oneshot;
 use tonic::{Request, Status};
 
@@ -10,6 +12,11 @@ use super::convert::ReplyTo;
 use super::deadline::deadline;
 use super::{ApiService, convert, status};
 use crate::gate::identity_of;
+
+/// How long a publish waits for its outcome if the caller has set no deadline. Some client libraries set none and
+/// would wait forever. This is longer than it takes to replace a lost leader (2 s), and as long as the Go and Rust
+/// clients wait for an ack.
+const ACK_WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl ApiService {
     pub(super) async fn on_publish(
@@ -26,17 +33,25 @@ impl ApiService {
         let policy = publish.ack_policy;
         let publish = self.gate.admit(&identity, publish).map_err(|denied| status::denied(&denied))?;
         let (reply, outcome) = PublishReply::one();
-        self.broker.publish_with_acks(publish, reply, ack_inbox(&reply_to, None, policy)).await;
-        let acked = match waits(policy, has_deadline) {
-            true => self.heard(outcome).await.map(Some),
-            false => refused_at_once(outcome),
+        // A refusal must come before the wait ends, or its reason would be lost.
+        let broker = if has_deadline { self.broker.clone() } else { self.broker.answering_within(ACK_WAIT_MAX) };
+        let handing_over = broker.publish_with_acks(publish, reply, ack_inbox(&reply_to, None, policy));
+        let acked = if policy == AckPolicy::None {
+            handing_over.await;
+            refused_at_once(outcome)
+        } else {
+            let heard = async {
+                handing_over.await;
+                self.heard(outcome).await
+            };
+            in_time(has_deadline, heard).await?.map(Some)
         };
         let acked = acked.map_err(|error| status::publish(&error))?;
         let ack = acked.map(|acked| convert::ack(&acked, policy, reply_to));
         Ok(api::PublishResponse { ack, ..api::PublishResponse::default() })
     }
 
-    /// What became of the message, however long that takes while the server runs.
+    /// Waits for the outcome of the message, for as long as the server runs.
     async fn heard(&self, outcome: oneshot::Receiver<PublishOutcome>) -> PublishOutcome {
         match self.lifetime.giving_up.run_until_cancelled(outcome).await {
             Some(outcome) => outcome.unwrap_or(Err(PublishError::Closed)),
@@ -45,7 +60,7 @@ impl ApiService {
     }
 }
 
-/// The inbox that the publisher names for its acks, which go there besides the answer to the call.
+/// The inbox that the publisher has named for its acks. It gets the ack in addition to the answer to the call.
 pub(super) fn ack_inbox(reply_to: &ReplyTo, subject: Option<String>, ack_policy: AckPolicy) -> Option<AckInbox> {
     if reply_to.ack_inbox.is_empty() {
         return None;
@@ -54,15 +69,45 @@ pub(super) fn ack_inbox(reply_to: &ReplyTo, subject: Option<String>, ack_policy:
     Some(AckInbox { inbox, correlation_id, subject, ack_policy })
 }
 
-/// Whether the publisher waits for an outcome: one without a deadline would do so forever, and is answered at once.
-pub(super) fn waits(policy: AckPolicy, has_deadline: bool) -> bool {
-    policy != AckPolicy::None && has_deadline
+/// Waits for `outcome`. The caller's deadline limits the wait, or [`ACK_WAIT_MAX`] if the caller has set none.
+pub(super) async fn in_time<T>(has_deadline: bool, outcome: impl Future<Output = T>) -> Result<T, Status> {
+    if has_deadline {
+        return Ok(outcome.await);
+    }
+    tokio::time::timeout(ACK_WAIT_MAX, outcome).await.map_err(|_| {
+        let after = duration_text(ACK_WAIT_MAX);
+        Status::deadline_exceeded(format!("the message was not acknowledged within {after}: it may have been stored"))
+    })
 }
 
-/// A refusal that needed no log and so is known already. That it was stored is not said to one who does not wait.
+/// Returns a refusal that is already known, because the server did not need the partition's log for it. A publisher
+/// with the ack policy `NONE` gets no other errors.
 fn refused_at_once(mut outcome: oneshot::Receiver<PublishOutcome>) -> Result<Option<Acked>, PublishError> {
     match outcome.try_recv() {
         Ok(Err(refused)) => Err(refused),
         Ok(Ok(_)) | Err(_) => Ok(None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use tokio::time::{Instant, timeout};
+    use tonic::Code;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_caller_without_a_deadline_is_told_after_a_while_that_the_outcome_is_unknown() {
+        let start = Instant::now();
+        let status = in_time(false, pending::<()>()).await.unwrap_err();
+        assert_eq!((status.code(), start.elapsed()), (Code::DeadlineExceeded, ACK_WAIT_MAX));
+        assert!(status.message().ends_with("it may have been stored"), "{status}");
+        assert_eq!(in_time(false, ready(7)).await.unwrap(), 7);
+        assert!(
+            timeout(ACK_WAIT_MAX * 10, in_time(true, pending::<()>())).await.is_err(),
+            "the caller's deadline ends it"
+        );
     }
 }

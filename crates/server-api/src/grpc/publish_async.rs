@@ -1,7 +1,9 @@
-//! Many messages one after the other, answered as they are stored.
+//! The call `PublishAsync`: many messages on one stream, answered as they are stored.
 //!
-//! Messages are taken in one by one; what became of them leaves in the order in which it happened, refusals that nothing
-//! had to be looked up for ahead of it. The call itself never fails because of a message. It lives as long as the client keeps it open, idle or not.
+//! The server accepts one message after the other. Answers leave in the order in which the outcomes become known.
+//! Refusals that need no lookup leave before them. A message makes the call itself fail only if the server cannot
+//! receive it, for example because it is too large. The call lasts for as long as the client keeps it open, even if
+//! it is idle.
 
 mod answer;
 mod codec;
@@ -28,15 +30,16 @@ use super::{ApiService, convert, status};
 use crate::gate::identity_of;
 use crate::metrics::{Counted, PUBLISH_ASYNC, StoredLatency, request_finished};
 use answer::Answer;
-use intake::{Intake, IntakeEnd, Owed};
+use intake::{Intake, IntakeEnd, PendingReply};
 use message::PublishMessage;
 pub(crate) use route::PublishAsyncRoute;
 
-/// Most messages of one call that were taken in and whose answers have not left. No more are read while it is reached.
+/// How many messages of one call may be accepted without their answers having left. At this limit the server reads no
+/// more messages.
 const WINDOW_MESSAGES: usize = 8192;
-/// Messages for which a call keeps room while nothing is under way.
+/// For how many messages an idle call keeps memory.
 const KEPT_MESSAGES: usize = 64;
-/// How long answers are still waited for when no more messages will come.
+/// How long the server still waits for outcomes when no more messages will come.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl ApiService {
@@ -64,11 +67,11 @@ impl ApiService {
         };
         Ok(Answers {
             phase: Phase::TakingIn(Box::new(intake)),
-            owed: Slab::new(),
+            pending: Slab::new(),
             replies,
             outcomes: VecDeque::new(),
             outcomes_at: Instant::now(),
-            stored: StoredLatency::new(),
+            stored: StoredLatency::of(PUBLISH_ASYNC),
             refused: VecDeque::new(),
             has_stood_back: false,
             waits: Some(self.lifetime.publishes.token()),
@@ -78,34 +81,34 @@ impl ApiService {
 }
 
 enum Phase {
-    /// Messages may still come.
+    /// More messages may come.
     TakingIn(Box<Intake<Streaming<PublishMessage>>>),
-    /// No more messages come; answers that are still owed are waited for, then the call ends.
+    /// No more messages come. The call ends after the outstanding answers.
     Draining { until: Pin<Box<Sleep>>, end: Result<(), Status> },
-    /// Everything was said.
+    /// The call has ended.
     Ended,
 }
 
-/// The answers of one call. Messages are taken in only when no answer is ready to leave, and by the same task, so a
-/// client that does not read its answers stops being read.
+/// The answers of one call. The same task accepts messages and sends answers. It accepts messages only when no answer
+/// is ready to leave. So the server stops reading from a client that does not read its answers.
 ///
-/// Invariant: the answers owed and those that have not left are at most [`WINDOW_MESSAGES`]. Dropping the stream stops the
-/// intake; what was handed over by then is stored, and its answers go nowhere.
+/// Invariant: at most [`WINDOW_MESSAGES`] answers are outstanding or have not left. Dropping the stream stops the
+/// intake. Messages that were handed to the broker by then are stored, and their answers are discarded.
 pub(crate) struct Answers {
     phase: Phase,
-    /// What is known of the messages that wait for an outcome, by ticket.
-    owed: Slab<Owed>,
+    /// The messages that wait for an outcome, by ticket.
+    pending: Slab<PendingReply>,
     replies: ReplyQueue,
-    /// Outcomes whose answers have not left.
+    /// Outcomes whose answers have not left yet.
     outcomes: VecDeque<QueuedOutcome>,
-    /// When they were known.
+    /// When these outcomes became known.
     outcomes_at: Instant,
     stored: StoredLatency,
-    /// Refusals that needed no outcome and have not left.
+    /// Refusals that have not left yet. They needed no outcome from the broker.
     refused: VecDeque<Answer>,
-    /// Whether it has stood back since it last had nothing to do.
+    /// Whether this task has let others run first since it was last idle.
     has_stood_back: bool,
-    /// Until everything was said.
+    /// Present until the last answer has left. The server's stop waits for it.
     waits: Option<TaskTrackerToken>,
     _counted: Counted,
 }
@@ -123,36 +126,37 @@ impl Answers {
                 }
             }
             self.stored.record();
-            // Without anything owed nothing can come, and nobody is to be woken.
-            if self.owed.is_empty() || self.replies.poll_take(context, &mut self.outcomes).is_pending() {
+            // Without outstanding messages no outcome can come, so no waker is needed.
+            if self.pending.is_empty() || self.replies.poll_take(context, &mut self.outcomes).is_pending() {
                 return Poll::Pending;
             }
             self.outcomes_at = Instant::now();
         }
     }
 
-    /// The last look before there is nothing to do: what was taken in just now may be answered already, and is to wake this
-    /// when it is not.
+    /// Checks for answers once more before the task goes idle. Messages that were accepted just now may have an
+    /// outcome already. If not, this registers the waker for it.
     fn poll_rest(&mut self, context: &mut Context<'_>) -> Poll<Answer> {
-        let owed_before = self.owed.len();
+        let pending_before = self.pending.len();
         let answer = self.poll_answer(context);
-        // Outcomes that need no answer have made room in a window that was full; nobody else would have messages taken in.
-        let made_room = answer.is_pending() && self.owed.len() < owed_before;
+        // Outcomes without an answer have made room in a full window. Nothing else would wake this task to accept
+        // more messages.
+        let made_room = answer.is_pending() && self.pending.len() < pending_before;
         if made_room {
             context.waker().wake_by_ref();
-        } else if answer.is_pending() && self.owed.is_empty() {
+        } else if answer.is_pending() && self.pending.is_empty() {
             self.shrink();
         }
         self.has_stood_back = answer.is_ready() || made_room;
         answer
     }
 
-    /// Gives memory back that a burst left behind: calls stay open for as long as their client lives.
+    /// Releases the memory that a burst needed. A call can stay open for as long as its client runs.
     fn shrink(&mut self) {
-        if self.owed.capacity() <= KEPT_MESSAGES {
+        if self.pending.capacity() <= KEPT_MESSAGES {
             return;
         }
-        self.owed = Slab::new();
+        self.pending = Slab::new();
         self.outcomes = VecDeque::new();
         self.refused = VecDeque::new();
         self.replies.shrink();
@@ -161,9 +165,9 @@ impl Answers {
         }
     }
 
-    /// The answer to one message; `None` when its publisher does not want to hear of a success.
+    /// The answer to one message; `None` when the message was stored and its publisher wants no ack.
     fn answer(&mut self, queued: QueuedOutcome) -> Option<Answer> {
-        let Owed { correlation_id, ack_policy: policy, arrived_at } = self.owed.try_remove(queued.ticket)?;
+        let PendingReply { correlation_id, ack_policy: policy, arrived_at } = self.pending.try_remove(queued.ticket)?;
         let took = self.outcomes_at.saturating_duration_since(arrived_at);
         match queued.outcome {
             Ok(acked) => {
@@ -177,8 +181,9 @@ impl Answers {
         }
     }
 
-    /// Whether to let other tasks go first, once, after having been woken. Messages and answers come in bursts, and the
-    /// first of a burst does the waking: one moment later there are many to take in and to send at once.
+    /// Whether to let other tasks run first. This happens once after each wake-up. Messages and answers come in
+    /// bursts, and the first one of a burst wakes the task. A moment later there are many that can be handled
+    /// together.
     fn stands_back(&mut self, context: &Context<'_>) -> bool {
         if self.has_stood_back {
             return false;
@@ -188,12 +193,12 @@ impl Answers {
         true
     }
 
-    /// Moves on from one phase to the next; `Ready` when there is something new to look at.
+    /// Advances the current phase. Returns `Ready` when there is something new to check.
     fn poll_phase(&mut self, context: &mut Context<'_>) -> Poll<()> {
         match &mut self.phase {
             Phase::TakingIn(intake) => {
-                let Poll::Ready(end) = intake.poll(context, &mut self.owed, &mut self.refused) else {
-                    // Refusals are answers that are ready.
+                let Poll::Ready(end) = intake.poll(context, &mut self.pending, &mut self.refused) else {
+                    // Refusals are answers that can leave now.
                     return if self.refused.is_empty() { Poll::Pending } else { Poll::Ready(()) };
                 };
                 let (time, end) = match end {
@@ -205,7 +210,7 @@ impl Answers {
                 self.phase = Phase::Draining { until: Box::pin(tokio::time::sleep(time)), end };
                 Poll::Ready(())
             }
-            Phase::Draining { .. } if self.owed.is_empty() => Poll::Ready(()),
+            Phase::Draining { .. } if self.pending.is_empty() => Poll::Ready(()),
             Phase::Draining { until, .. } => until.as_mut().poll(context),
             Phase::Ended => Poll::Pending,
         }
@@ -220,7 +225,8 @@ impl Answers {
     }
 }
 
-/// The end of a call that was served until the server stopped. Its client knows from it what to send again elsewhere.
+/// The status of a call that ends because the server stops. It tells the client how many messages were accepted, so
+/// that the client can send the others to another server.
 fn stopping(taken: u64) -> Status {
     let mut status = Status::unavailable("server is shutting down");
     status.metadata_mut().insert(MESSAGES_TAKEN, taken.into());
@@ -256,7 +262,7 @@ impl Stream for Answers {
 
 impl fmt::Debug for Answers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Answers").field("owed", &self.owed.len()).finish_non_exhaustive()
+        f.debug_struct("Answers").field("pending", &self.pending.len()).finish_non_exhaustive()
     }
 }
 

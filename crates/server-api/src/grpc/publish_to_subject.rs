@@ -1,19 +1,21 @@
-//! One message for every partition on a subject, one answer.
+//! The call `PublishToSubject`: one message for all partitions on a subject, and one answer.
 
 use std::time::Duration;
 
 use liftbridge_broker::{PublishError, SubjectOutcome, SubjectRefusal, SubjectReply};
 use liftbridge_proto::api;
+use liftbridge_types::AckPolicy;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
 use super::deadline::deadline;
-use super::publish::{ack_inbox, waits};
+use super::publish::{ack_inbox, in_time};
 use super::{ApiService, convert, status};
 use crate::gate::identity_of;
 
-/// How much longer than the caller the answer is kept open, so that nobody on the subject ends in the caller's deadline.
+/// The broker waits this much longer for an outcome than the caller does. So if no stream is on the subject, the call
+/// ends at the caller's deadline and not with an error of the broker.
 const PATIENCE_SLACK: Duration = Duration::from_secs(1);
 
 impl ApiService {
@@ -26,18 +28,21 @@ impl ApiService {
         let (publish, reply_to) =
             convert::publish_to_subject(request.into_inner()).map_err(|error| status::invalid(&error))?;
         let (policy, subject) = (publish.ack_policy, publish.subject.clone());
-        let waits = waits(policy, deadline.is_some());
+        let waits = policy != AckPolicy::None;
         let patience = deadline.filter(|_| waits).map(|deadline| deadline - Instant::now() + PATIENCE_SLACK);
         let publish = self.gate.admit(&identity, publish).map_err(|denied| status::denied(&denied))?;
         let (reply, outcome) = SubjectReply::one();
         let acks = ack_inbox(&reply_to, Some(subject.clone()), policy).and_then(|inbox| self.broker.acks_to(inbox));
-        self.broker.publish_to_subject(publish, reply.with_acks(acks), patience).await;
-        let outcome = match waits {
-            true => match self.lifetime.giving_up.run_until_cancelled(outcome).await {
-                Some(outcome) => outcome.ok(),
-                None => Some(Err(SubjectRefusal { route: None, error: PublishError::Stopped })),
-            },
-            false => known_refusal(outcome),
+        let handing_over = self.broker.publish_to_subject(publish, reply.with_acks(acks), patience);
+        let outcome = if waits {
+            let heard = async {
+                handing_over.await;
+                self.heard_of_subject(outcome).await
+            };
+            in_time(deadline.is_some(), heard).await?.filter(|outcome| deadline.is_some() || !reached_nothing(outcome))
+        } else {
+            handing_over.await;
+            known_refusal(outcome)
         };
         let ack = match outcome {
             None => None,
@@ -49,11 +54,25 @@ impl ApiService {
         };
         Ok(api::PublishToSubjectResponse { ack })
     }
+
+    /// Waits for the outcome of the message, for as long as the server runs.
+    async fn heard_of_subject(&self, outcome: oneshot::Receiver<SubjectOutcome>) -> Option<SubjectOutcome> {
+        match self.lifetime.giving_up.run_until_cancelled(outcome).await {
+            Some(outcome) => outcome.ok(),
+            None => Some(Err(SubjectRefusal { route: None, error: PublishError::Stopped })),
+        }
+    }
 }
 
-/// What a publisher that does not wait is told: a refusal that is known already. A subject without streams is no error to it.
+/// The answer for a publisher with the ack policy `NONE`: a refusal that is already known.
 fn known_refusal(mut outcome: oneshot::Receiver<SubjectOutcome>) -> Option<SubjectOutcome> {
     let is_told =
         |outcome: &SubjectOutcome| outcome.as_ref().is_err_and(|refusal| refusal.error != PublishError::Closed);
     outcome.try_recv().ok().filter(is_told)
+}
+
+/// Whether no stream accepts messages on the subject. For a publisher without a deadline this is not an error.
+fn reached_nothing(outcome: &SubjectOutcome) -> bool {
+    let refusal = outcome.as_ref().err();
+    refusal.is_some_and(|refusal| refusal.route.is_none() && refusal.error == PublishError::Closed)
 }

@@ -1,5 +1,5 @@
-//! A call's body on its way to the decoder of messages, counted while a message in it is not complete. Owns the framing of
-//! messages as far as counting takes; never what is in them.
+//! Counts the bytes of a request body against a memory budget while a message in it is incomplete. It reads only the
+//! length of each message.
 
 use std::task::{Context, Poll};
 
@@ -8,20 +8,20 @@ use tonic::Status;
 use super::request_budget::RequestShare;
 use super::watched_body::{Polled, Watch, WatchedBody};
 
-/// A flag and a length stand before each message.
+/// Each message starts with a flag and its length.
 const PREFIX_BYTES: usize = 5;
 
-/// A body that stays within a budget: one that does not ends with an error.
+/// A body that must stay within a memory budget. It ends with an error when it exceeds the budget.
 pub(super) type CountedBody<B> = WatchedBody<B, Count>;
 
 impl<B> CountedBody<B> {
-    /// A body whose bytes are `share`'s.
+    /// A body whose bytes count against `share`.
     pub(super) fn counted(share: RequestShare, body: B) -> Self {
         Self::new(body, Count { share, unfinished: Unfinished::default() })
     }
 }
 
-/// What is held of a message that is not complete.
+/// The count of the bytes of an incomplete message.
 pub(super) struct Count {
     share: RequestShare,
     unfinished: Unfinished,
@@ -29,7 +29,7 @@ pub(super) struct Count {
 
 impl Watch for Count {
     fn on_polled(&mut self, polled: Polled, _: &mut Context<'_>) -> Polled {
-        // The decoder asks for more only when no whole message is left with it. Holding less is always possible.
+        // The decoder asks for more only when it has no complete message left. Reducing the share always succeeds.
         let _ = self.share.resize(self.unfinished.bytes());
         if let Poll::Ready(Some(Ok(frame))) = &polled
             && let Some(data) = frame.data_ref()
@@ -45,21 +45,21 @@ impl Watch for Count {
     }
 }
 
-/// The message of which some bytes have come and others have not.
+/// A message that has arrived only in part.
 #[derive(Debug, Default)]
 struct Unfinished {
     prefix: [u8; PREFIX_BYTES],
-    /// How much of it, prefix included, has come.
+    /// How many bytes have arrived, prefix included.
     bytes: usize,
 }
 
 impl Unfinished {
-    /// How much of it has come; 0 between two messages.
+    /// How many bytes have arrived; 0 between two messages.
     fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// More has come: the rest of this message, others, the beginning of another.
+    /// Counts new data. It can be the rest of this message, further messages, or the start of another one.
     fn advance(&mut self, mut data: &[u8]) {
         while !data.is_empty() {
             let of_prefix = data.len().min(PREFIX_BYTES.saturating_sub(self.bytes));
@@ -80,7 +80,7 @@ impl Unfinished {
         }
     }
 
-    /// How long the message is with its prefix, which has come.
+    /// The length of the message with its prefix. Valid once the prefix has arrived.
     fn whole_bytes(&self) -> usize {
         let [_flag, length @ ..] = self.prefix;
         usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX).saturating_add(PREFIX_BYTES)
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_unfinished_does_not_depend_on_where_frames_are_cut() {
+    fn the_bytes_of_an_unfinished_message_do_not_depend_on_where_frames_are_cut() {
         let whole = [message(0), message(3), message(300), message(0), message(7)].concat();
         let ends = [5, 13, 318, 323, 335];
         for size in 1..whole.len() {
@@ -122,7 +122,7 @@ mod tests {
         }
     }
 
-    /// A body of these frames.
+    /// A body with these frames.
     struct Frames(VecDeque<Bytes>);
 
     impl Body for Frames {
@@ -159,6 +159,6 @@ mod tests {
         let Poll::Ready(Some(Err(refused))) = poll(&mut one_more) else { panic!("it is let in") };
         assert_eq!(refused.code(), tonic::Code::Unavailable);
         begun.pop();
-        assert!(matches!(poll(&mut begin()), Poll::Ready(Some(Ok(_)))), "what has ended holds nothing");
+        assert!(matches!(poll(&mut begin()), Poll::Ready(Some(Ok(_)))), "a body that has ended holds nothing");
     }
 }

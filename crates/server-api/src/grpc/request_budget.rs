@@ -1,21 +1,20 @@
-//! The memory that requests on their way in may take: over the server, and over one connection. Owns the counts; never
-//! what is received.
+//! Limits the memory for requests that have not arrived completely, for the whole server and for each connection.
 //!
-//! What a client has sent of a message and not finished has to be kept, for as long as the client likes. Each connection
-//! may always have a little of that, so that nobody keeps others from sending small messages; beyond it all connections
-//! draw on one budget, and no connection gets all of that.
+//! The server must keep the part of a message that has arrived, for as long as the client takes to send the rest.
+//! Each connection may always use a small amount of memory for this, so no client can keep others from sending small
+//! messages. Above that amount, all connections share one budget, and a single connection gets only a part of it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// What every connection may hold, whatever the others do: one frame of the size that clients send by default.
+/// What each connection may always use: one frame of the size that clients send by default.
 const CONNECTION_FREE_BYTES: usize = 16 * 1024;
-/// What one connection may hold. One message of the largest size fits whatever the configuration says.
+/// What one connection may use at most. The limit is raised if the largest configured message needs more.
 const CONNECTION_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// How many times as much all connections together may hold, besides what is free.
+/// How many times the limit of one connection all connections together may use, in addition to their free amounts.
 const SERVER_CONNECTIONS: usize = 4;
 
-/// What all connections draw on.
+/// The budget that all connections share.
 #[derive(Debug)]
 pub(crate) struct RequestBudget {
     held_bytes: AtomicUsize,
@@ -23,14 +22,14 @@ pub(crate) struct RequestBudget {
     connection_bytes_max: usize,
 }
 
-/// What one connection holds.
+/// The memory that one connection uses.
 #[derive(Debug)]
 pub(crate) struct ConnectionBudget {
     server: Arc<RequestBudget>,
     held_bytes: AtomicUsize,
 }
 
-/// What one call holds; given back when dropped.
+/// The memory that one call uses. Dropping this releases it.
 #[derive(Debug)]
 pub(crate) struct RequestShare {
     connection: Arc<ConnectionBudget>,
@@ -38,31 +37,31 @@ pub(crate) struct RequestShare {
 }
 
 impl RequestBudget {
-    /// Nothing held yet, of a server whose requests have at most `request_bytes_max`.
+    /// An unused budget for a server whose requests have at most `request_bytes_max` bytes.
     pub(crate) fn new(request_bytes_max: usize) -> Arc<Self> {
         let connection_bytes_max = CONNECTION_BYTES_MAX.max(request_bytes_max.saturating_add(CONNECTION_FREE_BYTES));
         let bytes_max = connection_bytes_max.saturating_mul(SERVER_CONNECTIONS);
         Arc::new(Self { held_bytes: AtomicUsize::new(0), bytes_max, connection_bytes_max })
     }
 
-    /// What another connection holds: nothing so far.
+    /// The budget of a new connection.
     pub(crate) fn connection(self: &Arc<Self>) -> Arc<ConnectionBudget> {
         Arc::new(ConnectionBudget { server: Arc::clone(self), held_bytes: AtomicUsize::new(0) })
     }
 }
 
 impl ConnectionBudget {
-    /// What another call holds: nothing so far.
+    /// The share of a new call.
     pub(crate) fn share(self: &Arc<Self>) -> RequestShare {
         RequestShare { connection: Arc::clone(self), held_bytes: 0 }
     }
 
-    /// Takes `bytes` more, if they are within both bounds.
+    /// Takes `bytes` more, if both limits allow it.
     fn take(&self, bytes: usize) -> bool {
         let before = self.held_bytes.fetch_add(bytes, Ordering::Relaxed);
         let after = before + bytes;
         let drawn = beyond_free(after) - beyond_free(before);
-        // Most messages are small: then no connection touches what all of them share.
+        // Most messages are small. Then no connection touches the counter that all of them share.
         let server_has_room =
             drawn == 0 || self.server.held_bytes.fetch_add(drawn, Ordering::Relaxed) + drawn <= self.server.bytes_max;
         let within = server_has_room && after <= self.server.connection_bytes_max;
@@ -82,8 +81,7 @@ impl ConnectionBudget {
 }
 
 impl RequestShare {
-    /// Holds `bytes` from now on. When they are more than before and more than there is room for, nothing changes and the
-    /// answer is `false`.
+    /// Changes the share to `bytes`. If there is no room for a larger share, changes nothing and returns `false`.
     #[must_use = "without room nothing was taken"]
     pub(crate) fn resize(&mut self, bytes: usize) -> bool {
         if bytes <= self.held_bytes {
@@ -95,7 +93,7 @@ impl RequestShare {
         true
     }
 
-    /// What it holds.
+    /// The size of the share.
     pub(crate) fn held_bytes(&self) -> usize {
         self.held_bytes
     }
@@ -107,7 +105,7 @@ impl Drop for RequestShare {
     }
 }
 
-/// What of a connection's bytes is drawn from the server's budget.
+/// The part of a connection's bytes that counts against the server's budget.
 fn beyond_free(bytes: usize) -> usize {
     bytes.saturating_sub(CONNECTION_FREE_BYTES)
 }
@@ -131,7 +129,7 @@ mod tests {
         assert!(one.resize(MOST - 10));
         assert!(two.resize(10));
         assert!(!two.resize(11));
-        assert_eq!((two.held_bytes(), held(&budget)), (10, MOST - FREE), "what was refused is not held");
+        assert_eq!((two.held_bytes(), held(&budget)), (10, MOST - FREE), "refused bytes are not held");
         assert!(one.resize(0));
         assert!(two.resize(MOST));
         drop((one, two));
@@ -145,7 +143,7 @@ mod tests {
         assert!(greedy.iter_mut().all(|share| share.resize(MOST)));
         let rest = budget.connection();
         let mut share = rest.share();
-        assert!(share.resize(SERVER_CONNECTIONS * FREE + FREE), "what is free is not drawn");
+        assert!(share.resize(SERVER_CONNECTIONS * FREE + FREE), "free bytes are not drawn");
         assert!(!share.resize(SERVER_CONNECTIONS * FREE + FREE + 1));
         let mut modest = budget.connection().share();
         assert!(modest.resize(FREE));

@@ -1,4 +1,4 @@
-//! HTTP/2 connections that carry the API. Owns their bounds and the routing to services; never what a call does.
+//! HTTP/2 connections that carry the API: their limits, and the routing to the services.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,9 +9,10 @@ use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use liftbridge_broker::CameOn;
+use liftbridge_broker::ConnectionId;
 use liftbridge_proto::api::api_server::ApiServer;
 use liftbridge_proto::v1::admin_server::AdminServer;
+use liftbridge_proto::v1::batches_server::BatchesServer;
 use tokio_util::task::TaskTracker;
 use tonic::Code;
 use tonic::body::Body;
@@ -25,18 +26,21 @@ use tracing::debug;
 use super::ApiService;
 use super::arriving_body::ArrivingBody;
 use super::publish_async::PublishAsyncRoute;
+use super::refuse::refuse;
 use super::request_body::CountedBody;
 use super::request_budget::RequestBudget;
+use super::subscribe::SubscribeRoute;
 use crate::connection::Connection;
 use crate::http2::Http2Bounds;
 use crate::lifetime::Lifetime;
 use crate::listener::Serve;
 
-/// Most calls of one connection. Go clients have one connection to a server, and silently wait with a call beyond this limit. So all
-/// subscriptions that a server allows by default fit, with as many other calls as there is room for: one subscription too many gets an answer.
+/// How many calls one connection may have at the same time. A Go client has one connection to a server, and calls
+/// above this limit silently wait. So the limit allows all subscriptions that a server accepts by default, and other
+/// calls besides. Then a client with one subscription too many gets an error.
 const CALLS_MAX: u32 = 65_536 + 8192;
-/// What calls hold is bounded by the windows before it is read, and by the [`RequestBudget`] from then on.
-const BOUNDS: Http2Bounds = Http2Bounds {
+/// The windows limit what a call holds before the server reads it. After that, the [`RequestBudget`] does.
+pub(super) const BOUNDS: Http2Bounds = Http2Bounds {
     streams_max: CALLS_MAX,
     stream_window_bytes: 1024 * 1024,
     connection_window_bytes: 4 * 1024 * 1024,
@@ -44,13 +48,9 @@ const BOUNDS: Http2Bounds = Http2Bounds {
     keepalive_interval: Duration::from_secs(20),
     keepalive_timeout: Duration::from_secs(20),
 };
-/// What a request may have around its message: a stream's name, headers' lengths, an id. A message that is over its own
-/// limit by less than this gets the broker's answer; a larger one is not even read.
+/// How many bytes a request may have in addition to its message: the stream's name, the lengths of headers, an id. If
+/// a message exceeds its own limit by less than this, the broker refuses it. A larger message is not even read.
 const MESSAGE_SLACK_BYTES: usize = 4 * 1024 * 1024;
-
-/// What a client that is one too many is told: nothing. HTTP/2 settings have to come first, and by them gRPC clients know that they are
-/// let in: they would forget how long they have waited and connect again at once.
-pub(crate) const REFUSAL: &[u8] = b"";
 
 /// Serves the API and its health service.
 #[derive(Clone)]
@@ -58,36 +58,41 @@ pub(crate) struct GrpcServer {
     routes: Routes,
     health: Health,
     budget: Arc<RequestBudget>,
-    /// The path of the call whose messages come for as long as its client likes.
+    /// The path of `PublishAsync`. The messages of this call arrive for as long as its client wants.
     publish_async: Arc<str>,
-    /// How many connections there have been.
+    /// How many connections there have been so far.
     connections: Arc<AtomicU64>,
 }
 
 impl GrpcServer {
-    /// Services that answer for the API, with the largest message it stores. Health says that it takes no requests yet.
+    /// The services of the API. `message_bytes_max` is the largest message that it stores. The health service reports
+    /// that the server is not ready yet.
     pub(crate) async fn new(service: ApiService, message_bytes_max: usize) -> Self {
         let request_bytes_max = message_bytes_max.saturating_add(MESSAGE_SLACK_BYTES);
         let publish_async = PublishAsyncRoute::new(service.clone(), request_bytes_max);
+        let subscribe = SubscribeRoute::new(service.clone());
         let admin = AdminServer::new(service.clone());
+        let batches = BatchesServer::new(service.clone()).max_decoding_message_size(request_bytes_max);
         let api = ApiServer::new(service).max_decoding_message_size(request_bytes_max);
         let (health, health_service) = tonic_health::server::health_reporter();
         let health = Health(health);
         health.set(ServingStatus::NotServing).await;
-        let router = Routes::new(api).add_service(admin).add_service(health_service).into_axum_router();
+        let router =
+            Routes::new(api).add_service(admin).add_service(batches).add_service(health_service).into_axum_router();
         let path = PublishAsyncRoute::path();
-        let routes = Routes::from(router.route_service(&path, publish_async)).prepare();
+        let router = router.route_service(&path, publish_async).route_service(&SubscribeRoute::path(), subscribe);
+        let routes = Routes::from(router).prepare();
         let budget = RequestBudget::new(request_bytes_max);
         Self { routes, health, budget, publish_async: path.into(), connections: Arc::default() }
     }
 
-    /// Tells whoever asks for the server's health whether it takes requests.
+    /// Sets whether the health service reports the server as ready.
     pub(crate) async fn set_serving(&self, is_serving: bool) {
         self.health.set(if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing }).await;
     }
 }
 
-/// What is said to those who ask for the server's health.
+/// The status that the health service reports.
 #[derive(Clone)]
 struct Health(HealthReporter);
 
@@ -104,14 +109,15 @@ impl Serve for GrpcServer {
         let identity = connection.identity();
         let budget = self.budget.connection();
         let connection_number = self.connections.fetch_add(1, Ordering::Relaxed);
-        // Kept for as long as the connection is.
+        // Dropped when the connection ends.
         let open = Arc::new(());
-        // Of its own, so that calls on different connections do not wait for each other to wait.
+        // Each connection has its own token, so that its calls do not compete with other connections for the token's
+        // lock.
         let stopping = lifetime.stopping.child_token();
         let service = service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(identity.clone());
-            request.extensions_mut().insert(CameOn::new(connection_number, &open));
-            // That call never has arrived, and ends in an orderly way by itself.
+            request.extensions_mut().insert(ConnectionId::new(connection_number, &open));
+            // The messages of `PublishAsync` never arrive completely. That call handles the server's stop itself.
             let arrives = *request.uri().path() != *self.publish_async;
             let request = request.map(|body| match arrives {
                 true => Body::new(CountedBody::counted(budget.share(), ArrivingBody::until(stopping.clone(), body))),
@@ -123,9 +129,13 @@ impl Serve for GrpcServer {
         let calls = TaskTracker::new();
         let served = BOUNDS.server(&lifetime.tasks, &calls).serve_connection(TokioIo::new(connection), service);
         if let Err(error) = lifetime.until_stopped(served, &calls).await {
-            // Clients that break off are everyday life.
+            // Clients disconnect all the time, so this is not worth a warning.
             debug!(%error, %identity, "connection broke");
         }
+    }
+
+    async fn refuse(&self, connection: Connection, lifetime: Lifetime) {
+        refuse(connection, lifetime).await;
     }
 }
 
@@ -135,13 +145,13 @@ impl fmt::Debug for GrpcServer {
     }
 }
 
-/// The connection that a request came on.
-pub(super) fn came_on<T>(request: &tonic::Request<T>) -> Option<CameOn> {
+/// The connection on which a request arrived.
+pub(super) fn connection_id<T>(request: &tonic::Request<T>) -> Option<ConnectionId> {
     request.extensions().get().cloned()
 }
 
-/// The transport calls a message it does not read out of range; to the API it is an invalid argument. Nothing else here
-/// ever answers "out of range".
+/// Changes the status of requests that are too large. The transport refuses them with `OUT_OF_RANGE`, but the API
+/// uses `INVALID_ARGUMENT`. No other answer here uses `OUT_OF_RANGE`.
 fn blame_the_client_for_oversize(mut response: Response<Body>) -> Response<Body> {
     const STATUS: &str = "grpc-status";
     let is_oversize =

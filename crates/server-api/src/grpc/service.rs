@@ -1,46 +1,44 @@
-//! Service `proto.API`: hands each call to the file that knows it. Owns nothing but the list.
+//! Service `proto.API`. Each call is implemented in its own module.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use liftbridge_broker::Broker;
-use liftbridge_proto::STARTS_AT;
 use liftbridge_proto::api;
 use liftbridge_proto::api::api_server::Api;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::subscribe::Messages;
 use crate::gate::Gate;
 use crate::lifetime::Lifetime;
 
-/// The answers of a call that is served elsewhere.
-type Never = futures_util::stream::Pending<Result<api::PublishResponse, Status>>;
+/// The answer type of a call that another service handles.
+type Never<T> = futures_util::stream::Pending<Result<T, Status>>;
 
-/// What the calls work with. Cheap to clone.
+/// The state that all calls use. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct ApiService {
     pub(super) broker: Broker,
     pub(super) gate: Gate,
-    /// For calls that would otherwise never end, and for those that the server's end waits for.
+    /// Ends calls that would otherwise never end, and counts the calls that the server's stop waits for.
     pub(super) lifetime: Lifetime,
-    /// Whether the log says that there are too many streams for existing clients.
+    /// Whether the log already has the warning about too many streams for existing clients.
     pub(super) has_warned_of_size: Arc<AtomicBool>,
 }
 
 impl ApiService {
-    /// The calls of this broker.
+    /// The calls for this broker.
     pub(crate) fn new(broker: Broker, gate: Gate, lifetime: Lifetime) -> Self {
         Self { broker, gate, lifetime, has_warned_of_size: Arc::default() }
     }
 
-    /// The same calls for a caller who listens until `deadline`.
+    /// The same calls for a caller that waits until `deadline`.
     pub(super) fn answering_by(&self, deadline: Option<Instant>) -> Self {
         Self { broker: self.broker.answering_by(deadline), ..self.clone() }
     }
 }
 
-/// Runs `handler` on the request within its deadline, timed under the name of the call.
+/// Runs `handler` on the request within the caller's deadline, and records its duration under the name of the call.
 macro_rules! unary {
     ($self:ident.$handler:ident($request:ident) as $rpc:literal) => {{
         let deadline = $crate::grpc::deadline(&$request)?;
@@ -53,8 +51,8 @@ pub(super) use unary;
 
 #[tonic::async_trait]
 impl Api for ApiService {
-    type SubscribeStream = Messages;
-    type PublishAsyncStream = Never;
+    type SubscribeStream = Never<api::Message>;
+    type PublishAsyncStream = Never<api::PublishResponse>;
 
     async fn create_stream(
         &self,
@@ -84,13 +82,9 @@ impl Api for ApiService {
         unary!(self.on_set_stream_readonly(request) as "SetStreamReadonly")
     }
 
-    async fn subscribe(&self, request: Request<api::SubscribeRequest>) -> Result<Response<Messages>, Status> {
-        // Only the beginning is bound to the caller's deadline; the client ends what follows.
-        let mut subscribed = unary!(self.on_subscribe(request) as "Subscribe")?;
-        if let Some(offset) = subscribed.get_ref().moved_to() {
-            subscribed.metadata_mut().insert(STARTS_AT, offset.get().into());
-        }
-        Ok(subscribed)
+    /// Never called: [`SubscribeRoute`](super::subscribe::SubscribeRoute) handles these requests.
+    async fn subscribe(&self, _: Request<api::SubscribeRequest>) -> Result<Response<Self::SubscribeStream>, Status> {
+        Err(Status::internal("Subscribe was not routed to where it is served"))
     }
 
     async fn fetch_metadata(
@@ -111,8 +105,11 @@ impl Api for ApiService {
         unary!(self.on_publish(request) as "Publish")
     }
 
-    /// Never called: [`PublishAsyncRoute`](super::publish_async::PublishAsyncRoute) stands in front of it.
-    async fn publish_async(&self, _: Request<Streaming<api::PublishRequest>>) -> Result<Response<Never>, Status> {
+    /// Never called: [`PublishAsyncRoute`](super::publish_async::PublishAsyncRoute) handles these requests.
+    async fn publish_async(
+        &self,
+        _: Request<Streaming<api::PublishRequest>>,
+    ) -> Result<Response<Self::PublishAsyncStream>, Status> {
         Err(Status::internal("PublishAsync was not routed to where it is served"))
     }
 

@@ -1,8 +1,8 @@
-//! Every reason to say no, as the status code and text that clients of the API know.
+//! The status code and text of every error, as clients of the API expect them.
 //!
-//! Owns the mapping, one exhaustive match per error so that a new variant cannot be forgotten. It never decides
-//! whether to say no.
+//! Each error type has one exhaustive match, so the compiler finds a new variant that is missing here.
 
+mod append;
 mod groups;
 
 use liftbridge_auth::Denied;
@@ -18,14 +18,15 @@ use tonic::{Code, Status};
 
 use super::convert::InvalidRequest;
 
+pub(crate) use append::{append, not_stored_yet, refused_for_good};
 pub(crate) use groups::{cursor, fetch_assignments, join_group, leave_group, report_coordinator};
 
-/// The status of a request the access policy forbids.
+/// The status of a request that the access policy forbids.
 pub(crate) fn denied(error: &Denied) -> Status {
     Status::permission_denied(error.to_string())
 }
 
-/// The status of a request that means nothing.
+/// The status of an invalid request.
 pub(crate) fn invalid(error: &InvalidRequest) -> Status {
     Status::invalid_argument(error.to_string())
 }
@@ -48,7 +49,7 @@ pub(crate) fn create_stream(error: &CreateStreamError) -> Status {
 
 /// The status of a stream that was not deleted.
 pub(crate) fn delete_stream(error: &ChangeStreamError) -> Status {
-    // Every partition is always meant here, and the API's text for a stream that is not there is the other one.
+    // A delete always concerns all partitions. For a missing stream, clients expect the text of `StreamNotFound`.
     match error {
         ChangeStreamError::NotFoundForAll => change_stream("", &ChangeStreamError::StreamNotFound),
         error => change_stream("Failed to delete stream", error),
@@ -82,8 +83,8 @@ fn change_stream(operation: &str, error: &ChangeStreamError) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// Clients wait and try again on exactly the code and text of a missing leader, so it gets no prefix, and what there is to say besides
-/// goes beside it.
+/// The status when the cluster could not commit a metadata change. Clients wait and retry only if they get exactly
+/// the code and text of a missing leader. So that status has no prefix, and its details are in a separate header.
 fn metadata(operation: &str, reason: &MetadataUnavailable) -> Status {
     match reason {
         MetadataUnavailable::NoLeader { why } => {
@@ -114,16 +115,19 @@ pub(crate) fn publish(error: &PublishError) -> Status {
         }
         PublishError::Resume(reason) => return metadata("Failed to resume stream", reason),
         PublishError::IncorrectOffset { .. } => Code::Unknown,
-        PublishError::DiskFull | PublishError::FilesExhausted | PublishError::Overloaded { .. } => {
-            Code::ResourceExhausted
-        }
-        // Clients publish again by themselves after this code.
-        PublishError::Offline { .. } | PublishError::TooFewInSync { .. } | PublishError::ShuttingDown => {
-            Code::Unavailable
-        }
-        // The message may have been stored. No client publishes again by itself after this code, and all know it as that of an ack
-        // which did not come.
+        // The message was not stored. Clients publish again on their own after this code. After `RESOURCE_EXHAUSTED`
+        // some would take the message for too large, and leave it out.
+        PublishError::DiskFull
+        | PublishError::FilesExhausted
+        | PublishError::Overloaded { .. }
+        | PublishError::Offline { .. }
+        | PublishError::TooFewInSync { .. }
+        | PublishError::AfterRefused
+        | PublishError::ShuttingDown => Code::Unavailable,
+        // The message may have been stored. No client publishes again on its own after this code, and all clients
+        // treat it as a missing ack.
         PublishError::LeadershipMoved
+        | PublishError::LeaderLost
         | PublishError::Closed
         | PublishError::WentOffline { .. }
         | PublishError::Stopped
@@ -132,12 +136,12 @@ pub(crate) fn publish(error: &PublishError) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// What a pipelining publisher is told of a message that was not stored.
+/// The error for a message of `PublishAsync` that was not stored.
 pub(crate) fn publish_async(error: &PublishError) -> PublishAsyncError {
     use publish_async_error::Code;
     let code = match error {
         PublishError::NoStream => {
-            // To this call a missing name is the name of a stream that does not exist.
+            // For this call, an empty name is the name of a stream that does not exist.
             return publish_async(&PublishError::StreamNotFound { stream: String::new() });
         }
         PublishError::StreamNotFound { .. } | PublishError::PartitionNotFound { .. } => Code::NotFound,
@@ -155,8 +159,10 @@ pub(crate) fn publish_async(error: &PublishError) -> PublishAsyncError {
         | PublishError::TooFewInSync { .. }
         | PublishError::Overloaded { .. }
         | PublishError::NotLeader
+        | PublishError::AfterRefused
         | PublishError::NoMajority(_)
         | PublishError::LeadershipMoved
+        | PublishError::LeaderLost
         | PublishError::Closed
         | PublishError::WentOffline { .. }
         | PublishError::Stopped
@@ -166,12 +172,12 @@ pub(crate) fn publish_async(error: &PublishError) -> PublishAsyncError {
     async_error(code, error)
 }
 
-/// What a pipelining publisher is told of a message that means nothing.
+/// The error for an invalid message of `PublishAsync`.
 pub(crate) fn invalid_async(error: &InvalidRequest) -> PublishAsyncError {
     async_error(publish_async_error::Code::BadRequest, error)
 }
 
-/// What a pipelining publisher is told of a message the access policy forbids.
+/// The error for a message of `PublishAsync` that the access policy forbids.
 pub(crate) fn denied_async(error: &Denied) -> PublishAsyncError {
     async_error(publish_async_error::Code::PermissionDenied, error)
 }
@@ -180,7 +186,7 @@ fn async_error(code: publish_async_error::Code, error: &impl ToString) -> Publis
     PublishAsyncError { code: code.into(), message: error.to_string() }
 }
 
-/// The acknowledgement that carries this refusal, for the calls that answer with one; `None` = only a status says it.
+/// The error code in the ack, for calls that report this refusal with an ack. `None` = only a status reports it.
 pub(crate) fn nack(error: &PublishError) -> Option<ack::Error> {
     error.in_ack().map(|refusal| match refusal {
         AckRefusal::IncorrectOffset => ack::Error::IncorrectOffset,
@@ -188,7 +194,7 @@ pub(crate) fn nack(error: &PublishError) -> Option<ack::Error> {
     })
 }
 
-/// The status of a subscription that was not begun.
+/// The status of a subscription that did not start.
 pub(crate) fn subscribe(error: &SubscribeError) -> Status {
     let code = match error {
         SubscribeError::NotFound => Code::NotFound,
@@ -206,7 +212,7 @@ pub(crate) fn subscribe(error: &SubscribeError) -> Status {
         | SubscribeError::BeforeBeginning
         | SubscribeError::NoTimes
         | SubscribeError::Reader { .. } => Code::Internal,
-        // To the Go client this code means that every message was read, and so it must mean nothing else here.
+        // The Go client takes this code to mean that it has read every message. So no other error here may use it.
         SubscribeError::Empty => Code::ResourceExhausted,
         SubscribeError::StopBeforeStart { .. }
         | SubscribeError::StopAfterStart { .. }
@@ -229,7 +235,7 @@ pub(crate) fn subscribe(error: &SubscribeError) -> Status {
     status
 }
 
-/// The status a running subscription ends with.
+/// The status with which a running subscription ends.
 pub(crate) fn subscription_end(end: &SubscriptionEnd) -> Status {
     let code = match end {
         SubscriptionEnd::StopReached | SubscriptionEnd::ReadonlyEnd => Code::ResourceExhausted,
@@ -238,9 +244,10 @@ pub(crate) fn subscription_end(end: &SubscriptionEnd) -> Status {
         SubscriptionEnd::DataLoss { .. } => Code::DataLoss,
         SubscriptionEnd::Storage { .. } => Code::Internal,
         SubscriptionEnd::Superseded => Code::Ok,
-        // The only end that the Go client does not hand to its user as an error. What to read it hears from its coordinator.
+        // This is the only status that the Go client does not report to its user as an error. The client learns from
+        // its coordinator what to read.
         SubscriptionEnd::NotAssigned => Code::Cancelled,
-        // Clients go to the new leader by themselves, and on from where they are.
+        // Clients continue at the new leader on their own.
         SubscriptionEnd::LeadershipMoved | SubscriptionEnd::PausedItself | SubscriptionEnd::ShuttingDown => {
             Code::Unavailable
         }
@@ -280,7 +287,7 @@ pub(crate) fn explain_partition(error: &ExplainError) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// The status of a partition whose beginning was not removed.
+/// The status of a partition whose oldest messages were not removed.
 pub(crate) fn trim_partition(error: &TrimError) -> Status {
     let code = match error {
         TrimError::Reserved | TrimError::NotCommitted { .. } => Code::InvalidArgument,
@@ -293,7 +300,7 @@ pub(crate) fn trim_partition(error: &TrimError) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// The status of a replica that is not preferred.
+/// The status of a server that was not made the preferred leader.
 pub(crate) fn prefer_leader(error: &PreferLeaderError) -> Status {
     let code = match error {
         PreferLeaderError::NotFound => Code::NotFound,
@@ -303,7 +310,7 @@ pub(crate) fn prefer_leader(error: &PreferLeaderError) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// The status of partitions that stay where they are.
+/// The status of replicas that were not moved.
 pub(crate) fn move_replicas(error: &MoveReplicasError) -> Status {
     let code = match error {
         MoveReplicasError::NotFound | MoveReplicasError::NoStream { .. } | MoveReplicasError::NoServer { .. } => {
@@ -316,14 +323,14 @@ pub(crate) fn move_replicas(error: &MoveReplicasError) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// The status of a partition that nobody was elected to lead.
+/// The status of a partition that got no new leader.
 pub(crate) fn elect_leader(error: &ElectLeaderError) -> Status {
     let code = match error {
         ElectLeaderError::NotFound => Code::NotFound,
         ElectLeaderError::HasLeader
         | ElectLeaderError::NoReplica { .. }
         | ElectLeaderError::NotHeardOf { .. }
-        | ElectLeaderError::NobodyHeardOf { .. } => Code::FailedPrecondition,
+        | ElectLeaderError::NoLiveReplica { .. } => Code::FailedPrecondition,
         ElectLeaderError::Metadata(reason) => return metadata("Failed to elect a leader", reason),
     };
     Status::new(code, error.to_string())

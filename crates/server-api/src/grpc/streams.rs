@@ -1,4 +1,4 @@
-//! Creating, deleting, pausing and write-protecting streams.
+//! The calls that create, delete and pause streams, and make them read-only.
 
 use liftbridge_broker::{DeleteStream, PauseStream, SetStreamReadonly};
 use liftbridge_proto::api;

@@ -1,21 +1,40 @@
-//! Reading a partition: the checks before, then records as fast as the client takes them.
+//! The call `Subscribe`: the checks, and then the records as fast as the client reads them. Messages are written by
+//! hand, see [`message`].
+
+mod codec;
+mod message;
+mod route;
 
 use std::fmt;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use futures_util::Stream;
 use liftbridge_broker::{Delivery, Record, Subscription, SubscriptionEnd};
-use liftbridge_proto::api;
+use liftbridge_proto::{STARTS_AT, api};
 use liftbridge_types::Offset;
 use tokio_util::sync::ReusableBoxFuture;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Request, Response, Status};
 
+use super::service::unary;
 use super::{ApiService, convert, status};
 use crate::gate::identity_of;
+use message::{Delivered, Envelope};
+pub(super) use route::SubscribeRoute;
 
 impl ApiService {
-    pub(super) async fn on_subscribe(&self, request: Request<api::SubscribeRequest>) -> Result<Messages, Status> {
+    /// Begins a subscription. The caller's deadline applies only to that. After it the client decides when the
+    /// subscription ends.
+    async fn begin_subscription(&self, request: Request<api::SubscribeRequest>) -> Result<Response<Messages>, Status> {
+        let mut subscribed = unary!(self.on_subscribe(request) as "Subscribe")?;
+        if let Some(offset) = subscribed.get_ref().moved_to {
+            subscribed.metadata_mut().insert(STARTS_AT, offset.get().into());
+        }
+        Ok(subscribed)
+    }
+
+    async fn on_subscribe(&self, request: Request<api::SubscribeRequest>) -> Result<Messages, Status> {
         let identity = identity_of(&request);
         let subscribe = convert::subscribe(request.into_inner()).map_err(|error| status::invalid(&error))?;
         let subscribe = self.gate.admit(&identity, subscribe).map_err(|denied| status::denied(&denied))?;
@@ -26,14 +45,15 @@ impl ApiService {
 
 type Pulled = (Subscription, Result<Delivery, SubscriptionEnd>);
 
-/// The messages of one subscription: first an empty one, by which clients know that they are subscribed.
+/// The messages of one subscription. The first one is empty and tells the client that the subscription has started.
 ///
-/// Invariants: at most one delivery is held, and the next is asked for only when the client has taken all of it.
-/// Dropping the stream drops the subscription.
+/// Invariant: this holds at most one delivery, and requests the next one only when the client has read all of it.
+/// Dropping the stream ends the subscription.
 pub(crate) struct Messages {
     is_greeted: bool,
+    /// Where the messages start, if that differs from the requested start.
     moved_to: Option<Offset>,
-    envelope: convert::Envelope,
+    envelope: Arc<Envelope>,
     delivered: std::vec::IntoIter<Record>,
     /// `None` once the subscription has ended.
     next: Option<ReusableBoxFuture<'static, Pulled>>,
@@ -44,15 +64,10 @@ impl Messages {
         Self {
             is_greeted: false,
             moved_to: subscription.moved_to(),
-            envelope: convert::Envelope::new(subscription.route().clone()),
+            envelope: Arc::new(Envelope::new(subscription.route())),
             delivered: Vec::new().into_iter(),
             next: Some(ReusableBoxFuture::new(pull(subscription))),
         }
-    }
-
-    /// Where they begin, if that is not where it was asked for.
-    pub(super) fn moved_to(&self) -> Option<Offset> {
-        self.moved_to
     }
 }
 
@@ -62,17 +77,17 @@ async fn pull(mut subscription: Subscription) -> Pulled {
 }
 
 impl Stream for Messages {
-    type Item = Result<api::Message, Status>;
+    type Item = Result<Delivered, Status>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
         if !this.is_greeted {
             this.is_greeted = true;
-            return Poll::Ready(Some(Ok(api::Message::default())));
+            return Poll::Ready(Some(Ok(Delivered::Greeting)));
         }
         loop {
             if let Some(record) = this.delivered.next() {
-                return Poll::Ready(Some(Ok(this.envelope.message(record))));
+                return Poll::Ready(Some(Ok(Delivered::Record(record, Arc::clone(&this.envelope)))));
             }
             let Some(next) = &mut this.next else { return Poll::Ready(None) };
             let (subscription, pulled) = ready!(next.poll(context));

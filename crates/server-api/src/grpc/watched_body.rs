@@ -1,4 +1,4 @@
-//! A call's body that is looked at while it comes. Owns how frames pass; never what is looked for.
+//! A request body that is inspected while it arrives.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -7,24 +7,24 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use tonic::Status;
 
-/// What a body says when it is asked for its next frame.
+/// What a body returns when its reader asks for the next frame.
 pub(super) type Polled = Poll<Option<Result<Frame<Bytes>, Status>>>;
 
-/// What is made of what a body says.
+/// Inspects the frames of a body.
 pub(super) trait Watch {
-    /// The body was asked for its next frame; what its reader is told. Whoever makes the reader wait where the body did not has
-    /// it woken.
+    /// Called with what the body returned for the next frame. Returns what the reader gets. If this returns `Pending`
+    /// although the body did not, it must make sure that the reader is woken.
     fn on_polled(&mut self, polled: Polled, context: &mut Context<'_>) -> Polled;
 }
 
-/// A body that says what its watch makes of it.
+/// A body with a [`Watch`] that inspects it.
 pub(super) struct WatchedBody<B, W> {
     body: B,
     watch: W,
 }
 
 impl<B, W> WatchedBody<B, W> {
-    /// A body with this watch.
+    /// A body with this [`Watch`].
     pub(super) fn new(body: B, watch: W) -> Self {
         Self { body, watch }
     }

@@ -1,4 +1,4 @@
-//! Whether the process lives and whether it takes requests.
+//! The routes for health and readiness.
 
 use std::time::Duration;
 
@@ -6,20 +6,20 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::timeout;
 
 use super::HttpState;
 
-/// How long a probe is kept waiting while the broker starts, which usually takes milliseconds. Kubernetes gives up after a second.
+/// How long a readiness probe waits while the broker starts, which usually takes milliseconds. Kubernetes gives up
+/// after a second.
 const STARTING_PATIENCE: Duration = Duration::from_millis(700);
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The process answers, so it lives.
+/// Answers that the process is alive.
 pub(super) async fn health() -> Response {
     answer(StatusCode::OK, &json!({ "status": "alive", "version": env!("CARGO_PKG_VERSION") }))
 }
 
-/// Whether requests are taken, and what is waited for if not.
+/// Answers whether the server accepts requests. If not, the answer says what it waits for.
 pub(super) async fn ready(State(state): State<HttpState>) -> Response {
     match readiness(&state).await {
         Ok(()) => answer(StatusCode::OK, &json!({ "ready": true })),
@@ -27,12 +27,14 @@ pub(super) async fn ready(State(state): State<HttpState>) -> Response {
     }
 }
 
-/// What a client without a certificate learns where others need one: not the version, by which known faults are found.
+/// The same for clients without a certificate, if other clients need one. It leaves out the version, because an
+/// attacker could look up the known faults of that version.
 pub(super) async fn health_without_certificate() -> Response {
     answer(StatusCode::OK, &json!({ "status": "alive" }))
 }
 
-/// The same for [`ready`]: the reason may name other servers and files.
+/// Like [`ready`], for clients without a certificate. It leaves out the reason, which may name other servers and
+/// files.
 pub(super) async fn ready_without_certificate(State(state): State<HttpState>) -> Response {
     match readiness(&state).await {
         Ok(()) => answer(StatusCode::OK, &json!({ "ready": true })),
@@ -41,11 +43,10 @@ pub(super) async fn ready_without_certificate(State(state): State<HttpState>) ->
 }
 
 async fn readiness(state: &HttpState) -> Result<(), String> {
-    let end = Instant::now() + STARTING_PATIENCE;
-    while state.broker.get().is_none() && !state.lifetime.leaving.is_cancelled() && Instant::now() < end {
-        sleep(LOOK_INTERVAL).await;
-    }
-    if state.lifetime.leaving.is_cancelled() {
+    let leaving = &state.lifetime.leaving;
+    // Ignore a timeout here: the code below checks whether the broker has started.
+    let _ = timeout(STARTING_PATIENCE, leaving.run_until_cancelled(state.broker.wait())).await;
+    if leaving.is_cancelled() {
         return Err("the server is stopping".to_owned());
     }
     let broker = state.broker.get().ok_or("the broker is starting")?;

@@ -1,4 +1,4 @@
-//! The page Prometheus reads.
+//! The metrics page for Prometheus.
 
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -8,17 +8,16 @@ use super::HttpState;
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Everything that is counted, with what is read instead of counted brought up to date first.
+/// All metrics, and the values that the broker reads for this page.
 pub(super) async fn metrics(State(state): State<HttpState>) -> Response {
     let Ok(permit) = state.rendering.clone().acquire_owned().await else {
         return StatusCode::SERVICE_UNAVAILABLE.into_response();
     };
-    // A page over many thousand partitions takes long enough to be in the way of requests.
+    // Rendering thousands of partitions takes long enough to delay other requests, so it runs in its own thread.
     let rendered = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         let Some(broker) = state.broker.get() else { return state.page.render() };
-        broker.refresh_metrics();
-        state.page.render_with(|| broker.show_streams())
+        state.page.render_with(|| broker.show_metrics())
     });
     match rendered.await {
         Ok(page) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], page).into_response(),

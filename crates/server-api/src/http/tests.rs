@@ -8,14 +8,14 @@ use crate::server::testing::{bind_with, get};
 use crate::testing::{Authority, Certified};
 use crate::tls::Tls;
 
-/// A server whose clients need a certificate, with what certifies both.
+/// A server that requires certificates from its clients. The authority has signed both.
 async fn server(authority: &Authority) -> (Server, TempDir) {
     let directory = tempfile::tempdir().unwrap();
     let files = authority.write(directory.path(), &authority.certify("server"), Some(authority));
     (bind_with(Some(Arc::new(Tls::load(files).unwrap()))).await, directory)
 }
 
-/// The whole answer.
+/// The whole answer to a request.
 async fn ask(server: &Server, authority: &Authority, identity: Option<&Certified>, path: &str) -> String {
     let stream = TcpStream::connect(server.http_address().unwrap()).await.unwrap();
     let mut stream = authority.connect(stream, identity, b"http/1.1").await.unwrap();

@@ -1,4 +1,4 @@
-//! An answer whose request counts as under way until all of it was taken. Owns the count; never what is answered.
+//! The body of an answer. Its request counts as running until the client has received all of the answer.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-/// The body of such an answer.
+/// The body of an answer whose request is still counted.
 #[derive(Debug)]
 pub(super) struct UnderWay {
     body: Body,
@@ -16,7 +16,7 @@ pub(super) struct UnderWay {
 }
 
 impl UnderWay {
-    /// The answer to `request`.
+    /// The body of the answer to `request`.
     pub(super) fn new(body: Body, request: TaskTrackerToken) -> Self {
         Self { body, _request: request }
     }

@@ -10,7 +10,7 @@ use crate::tls::TlsFiles;
 
 const REFUSAL: &[u8] = b"full";
 
-/// Tells each client who it is, once it has said something, and hangs up when it does.
+/// Sends each client its identity after the client has sent something, and then closes the connection.
 #[derive(Clone)]
 struct Greeter;
 
@@ -36,7 +36,14 @@ struct Fixture {
 
 impl Fixture {
     async fn start(connections_max: usize, tls: Option<Arc<Tls>>) -> Self {
-        let config = ListenerConfig { name: "test", protocol: Protocol::Http2, connections_max, refusal: REFUSAL, tls };
+        let config = ListenerConfig {
+            name: "test",
+            protocol: Protocol::Http2,
+            connections_max,
+            refused_max: 0,
+            refusal: REFUSAL,
+            tls,
+        };
         let listener = Listener::bind("127.0.0.1:0", config).await.unwrap();
         let fixture = Self { address: listener.address(), lifetime: Lifetime::default() };
         fixture.lifetime.tasks.spawn(listener.run(fixture.lifetime.clone(), Greeter));
@@ -48,7 +55,7 @@ impl Fixture {
     }
 }
 
-/// What the server calls the client at the other end; `None` when it hangs up.
+/// The identity that the server sends to the client; `None` when it closes the connection.
 async fn greeting(mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin) -> Option<String> {
     let mut heard = [0; 64];
     stream.write_all(b"hello").await.ok()?;
@@ -68,7 +75,8 @@ async fn a_client_too_many_is_told_and_a_place_that_is_given_up_is_free() {
     assert_eq!(told, REFUSAL);
 
     drop(first);
-    // The place is free once the server has noticed, so the client knocks until it is let in.
+    // The place is free once the server has noticed that the client is gone. So try until the server accepts the
+    // client.
     loop {
         if greeting(fixture.connect().await).await == Some(Identity::Anonymous.to_string()) {
             break;
@@ -92,11 +100,11 @@ async fn ending_waits_for_clients_only_so_long() {
 async fn a_client_that_says_nothing_is_hung_up_on() {
     let fixture = Fixture::start(1, None).await;
     let mut silent = fixture.connect().await;
-    // Time stands still until everybody waits; then it is the deadline.
+    // Time stands still until all tasks wait. Then it jumps to the deadline.
     assert_eq!(silent.read(&mut [0; 1]).await.unwrap(), 0);
 }
 
-/// A listener with a certificate of `server` that wants its clients certified by `clients`.
+/// A listener with a certificate from `server`. Its clients need certificates from `clients`, if given.
 async fn encrypted(server: &Authority, clients: Option<&Authority>) -> (Fixture, Arc<Tls>, TlsFiles, TempDir) {
     let directory = tempfile::tempdir().unwrap();
     let files = server.write(directory.path(), &server.certify("server"), clients);
@@ -123,20 +131,20 @@ async fn clients_without_a_certificate_of_the_right_authority_are_refused() {
     let (fixture, ..) = encrypted(&authority, Some(&authority)).await;
     assert_eq!(greeting_of(&fixture, &authority, None).await, None);
     assert_eq!(greeting_of(&fixture, &authority, Some(&stranger.certify("client1"))).await, None);
-    // Not even TLS.
+    // The client does not even use TLS.
     let answered = greeting(fixture.connect().await).await;
     assert!(answered.is_none_or(|text| !text.contains("anonymous")));
 }
 
 #[tokio::test]
-async fn without_client_authorities_anybody_with_tls_is_let_in() {
+async fn without_client_authorities_every_client_with_tls_is_let_in() {
     let authority = Authority::new();
     let (fixture, ..) = encrypted(&authority, None).await;
     assert_eq!(greeting_of(&fixture, &authority, None).await.as_deref(), Some("anonymous"));
 }
 
 #[tokio::test]
-async fn a_client_that_does_not_finish_its_handshake_keeps_nobody_waiting() {
+async fn a_client_that_does_not_finish_its_handshake_keeps_no_other_client_waiting() {
     let authority = Authority::new();
     let (fixture, ..) = encrypted(&authority, None).await;
     let _stuck = fixture.connect().await;

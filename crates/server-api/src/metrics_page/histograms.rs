@@ -1,7 +1,7 @@
-//! Histograms: how often what was measured lay below which bounds.
+//! Histograms: how many measured values are below each bound.
 //!
-//! Owns the counts, a few numbers for each histogram however much is measured, and what they look like on the page. It never
-//! knows what is measured: the unit that ends a name says which bounds there are.
+//! A histogram takes the same small amount of memory, however many values it has. The end of a metric's name is its
+//! unit, which selects the bounds.
 
 use std::collections::HashMap;
 use std::fmt::{self, Write};
@@ -12,13 +12,14 @@ use metrics::{HistogramFn, Key, SharedString};
 use metrics_exporter_prometheus::formatting::{sanitize_label_value, write_help_line, write_type_line};
 use parking_lot::RwLock;
 
-/// Bounds of durations, in seconds: from a cached answer to a client's usual patience.
+/// The bounds of durations in seconds, from a cached answer to the usual timeout of a client.
 const SECONDS: &[f64] =
     &[0.0001, 0.000_25, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 10.0, 30.0];
 /// The same in milliseconds.
 const MILLISECONDS: &[f64] =
     &[0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1000.0, 5000.0, 10_000.0, 30_000.0];
-/// Bounds of everything else, which is counts: from one to the largest batch by default, and some more.
+/// The bounds of all other metrics, which are counts. They go from one to the largest default batch, and a little
+/// above that.
 const COUNTS: &[f64] = &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0, 4096.0, 16384.0];
 
 fn bounds_of(name: &str) -> &'static [f64] {
@@ -31,7 +32,7 @@ fn bounds_of(name: &str) -> &'static [f64] {
     }
 }
 
-/// Every histogram there is.
+/// All histograms.
 #[derive(Debug, Default)]
 pub(super) struct Histograms {
     by_key: RwLock<HashMap<Key, Arc<Buckets>>>,
@@ -39,12 +40,12 @@ pub(super) struct Histograms {
 }
 
 impl Histograms {
-    /// Says what those of a name mean.
+    /// Sets the description of the histograms with this name.
     pub(super) fn describe(&self, name: &str, description: SharedString) {
         self.descriptions.write().insert(name.to_owned(), description);
     }
 
-    /// The one of this name and these labels.
+    /// The histogram with this name and these labels.
     pub(super) fn of(&self, key: &Key) -> Arc<Buckets> {
         if let Some(buckets) = self.by_key.read().get(key) {
             return Arc::clone(buckets);
@@ -53,8 +54,8 @@ impl Histograms {
         Arc::clone(by_key.entry(key.clone()).or_insert_with(|| Arc::new(Buckets::new(bounds_of(key.name())))))
     }
 
-    /// Writes all of them to the end of `page`, those of one name together. Those of a stream that is gone are forgotten: its
-    /// partitions held them.
+    /// Appends all histograms to `page`, sorted by name. Removes the histograms of deleted streams, which are those
+    /// that no partition holds any more.
     pub(super) fn render(&self, page: &mut String) {
         let is_of_stream = |key: &Key| key.labels().any(|label| label.key() == "stream");
         self.by_key.write().retain(|key, buckets| Arc::strong_count(buckets) > 1 || !is_of_stream(key));
@@ -78,11 +79,11 @@ impl Histograms {
 /// One histogram.
 #[derive(Debug)]
 pub(super) struct Buckets {
-    /// The upper end of each bucket, ascending; the last bucket has none.
+    /// The upper bound of each bucket, ascending. The last bucket has none.
     bounds: &'static [f64],
-    /// How many values lay in each bucket, one more than there are bounds.
+    /// How many values are in each bucket. There is one bucket more than there are bounds.
     counts: Box<[AtomicU64]>,
-    /// The bits of the sum of all values.
+    /// The sum of all values, as the bits of an `f64`.
     sum: AtomicU64,
 }
 
@@ -121,7 +122,7 @@ impl HistogramFn for Buckets {
         self.record_many(value, 1);
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "nobody measures as much as 2^53 at once")]
+    #[expect(clippy::cast_precision_loss, reason = "no single value reaches 2^53")]
     fn record_many(&self, value: f64, count: usize) {
         let bucket = self.bounds.partition_point(|end| *end < value);
         if let Some(within) = self.counts.get(bucket) {
@@ -129,7 +130,7 @@ impl HistogramFn for Buckets {
         }
         let more = value * count as f64;
         let add = |sum: u64| Some((f64::from_bits(sum) + more).to_bits());
-        // It never fails, because `add` never declines.
+        // This never fails, because `add` always returns a value.
         let _ = self.sum.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
     }
 }
@@ -189,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn those_of_one_name_stand_together_and_are_counted_apart() {
+    fn histograms_of_one_name_stand_together_and_are_counted_apart() {
         let histograms = Histograms::default();
         let of = |value: &'static str| {
             histograms.of(&Key::from_parts("a_seconds", vec![Label::new("rpc", value), Label::new("code", "ok")]))

@@ -1,14 +1,15 @@
-//! How long to wait before trying to connect again. Owns the rule; never the clock or the dice.
+//! How long to wait before the next attempt to connect to a peer.
 
 use std::time::Duration;
 
-/// After the first failure.
+/// The delay after the first failure.
 const DELAY_MIN: Duration = Duration::from_millis(50);
-/// However many there were. A peer that comes back is found within this, or at once when it calls.
+/// The longest delay. A peer that returns is found within this time, or at once when it connects to this server.
 const DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// The wait after this many failures in a row: twice as long for each, spread by `dice` (0 to 1) over its upper half so that
-/// servers that lost the same peer do not come back to it together.
+/// The delay after this many failures in a row. It doubles with each failure, up to [`DELAY_MAX`]. `dice` (0 to 1)
+/// selects a value in the upper half of the delay, so that servers that lost the same peer do not return to it all at
+/// once.
 pub(crate) fn delay(failures: u32, dice: f64) -> Duration {
     let doubled = 2_u32.saturating_pow(failures.saturating_sub(1));
     let longest = DELAY_MIN.saturating_mul(doubled).min(DELAY_MAX);

@@ -1,6 +1,7 @@
-//! Between what servers say to each other and the domain. Nothing else knows both.
+//! Converts between the messages of servers and domain types.
 
 mod calls;
+mod cursors;
 mod publish;
 mod replication;
 
@@ -11,13 +12,17 @@ pub(crate) use calls::{
     unread, wire_extent, wire_heartbeat, wire_heartbeat_answer, wire_join, wire_join_answer, wire_position_correction,
     wire_propose_answer, wire_stored_position, wire_unread,
 };
+pub(crate) use cursors::{
+    fetch_cursor, fetch_cursor_answer, set_cursor, set_cursor_answer, wire_fetch_cursor, wire_fetch_cursor_answer,
+    wire_set_cursor, wire_set_cursor_answer,
+};
 pub(crate) use publish::{Routes, forwarded, outcome, publish};
 pub(crate) use replication::{partition_message, wire_partition_message};
 
-/// Something another server said that makes no sense to this one.
+/// Another server sent an invalid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("`{field}` is missing or makes no sense")]
 pub(crate) struct Malformed {
-    /// The first part that does not.
+    /// The first invalid field.
     pub(crate) field: &'static str,
 }

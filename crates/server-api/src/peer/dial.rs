@@ -1,7 +1,7 @@
-//! Making a connection to another server: TCP, TLS, HTTP/2, and the calling end of a greeting.
+//! Makes a connection to another server: TCP, TLS, HTTP/2, and the caller's side of the greeting.
 //!
-//! Owns the checks that the called server is the one that was meant and belongs to the cluster. It never tries twice; that
-//! is a link's part.
+//! This module checks that the called server is the expected one and belongs to the cluster. It tries only once; the
+//! link retries.
 
 use std::error::Error as _;
 use std::fmt;
@@ -28,6 +28,7 @@ use rustls::pki_types::ServerName;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::body::Body;
 use tonic::{Code, Status};
@@ -43,12 +44,14 @@ use crate::peer::session::names;
 use crate::peer::strangers::Strangers;
 use crate::peer::tls::{PeerTls, is_disbelief};
 
-/// How long making a connection may take, greeting included. A server that is there answers in a fraction of it.
+/// How long it may take to connect, the greeting included. A live server answers in a fraction of this time.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
-/// The call a link is, at [`origin`].
+/// How many calls on behalf of clients may run at the same time: a quarter of what a connection allows.
+const CLIENTS_CALLS_MAX: usize = BOUNDS.streams_max as usize / 4;
+/// The path of the link's call, at [`origin`].
 const LINK_URI: &str = "http://peer/liftbridge.v1.Peer/Link";
 
-/// No connection could be made.
+/// The connection failed.
 #[derive(Debug, Error)]
 pub(crate) enum DialError {
     #[error("cannot connect: {0}")]
@@ -59,17 +62,17 @@ pub(crate) enum DialError {
     Tls(io::Error),
     #[error("HTTP/2 failed: {0}")]
     Http(#[from] hyper::Error),
-    /// There was no answer to the greeting. A server that wants TLS hangs up like this.
+    /// The greeting got no answer. A server that requires TLS closes the connection like this.
     #[error("the connection broke at once: {0}; where one server has `clustering.tls`, all need it")]
     Broken(String),
     #[error("there was no answer within {DIAL_TIME_MAX:?}")]
     Timeout,
-    /// The other server's own words.
+    /// The text from the other server.
     #[error("refused: {0}")]
     Refused(String),
-    #[error("servers are not spoken to there: name the port of its `clustering.listen`, not the clients'")]
+    #[error("that port does not serve the peer protocol: name the port of its `clustering.listen`, not the clients'")]
     NotForServers,
-    #[error("this server does not know yet who it is")]
+    #[error("this server does not know its identity yet")]
     NotReady,
     #[error("the answer makes no sense")]
     Malformed,
@@ -77,7 +80,7 @@ pub(crate) enum DialError {
     OtherServer { expected: BrokerId, found: BrokerId },
     #[error("the server there calls itself `{id}`, as this one does")]
     Itself { id: BrokerId },
-    #[error("the certificate is `{certificate}`'s and does not speak for `{claimed}`")]
+    #[error("the certificate was issued to `{certificate}`, not to `{claimed}`")]
     WrongCertificate { certificate: Identity, claimed: BrokerId },
     #[error("that server is of another cluster")]
     OtherCluster,
@@ -88,7 +91,7 @@ pub(crate) enum DialError {
 }
 
 impl DialError {
-    /// Whether a server was there and could not show that it is one of the cluster's.
+    /// Whether the other server failed to prove that it belongs to the cluster.
     fn is_disbelief(&self) -> bool {
         match self {
             Self::Tls(error) => is_disbelief(error),
@@ -110,31 +113,34 @@ impl DialError {
     }
 }
 
-/// What it takes to make connections. Cheap to clone.
+/// The parts that are needed to make connections. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialer {
     pub(crate) local: Arc<LocalPeer>,
     pub(crate) secret: Option<ClusterSecret>,
     pub(crate) tls: Option<Arc<PeerTls>>,
     pub(crate) lifetime: Lifetime,
-    /// Tells of servers that were not believed.
+    /// Reports servers that failed to authenticate.
     pub(crate) strangers: Arc<Strangers>,
 }
 
-/// A connection whose greeting is done. It ends with its last clone and the last call on it.
+/// A connection after its greeting. It ends when its last clone and the last call on it are gone.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerConnection {
-    /// Who is at the other end.
+    /// The id of the other server.
     pub(crate) id: BrokerId,
-    /// What can be called there.
+    /// The client for calls to it.
     pub(crate) client: PeerClient<Requests>,
     requests: Requests,
     /// Cancelled when the connection has ended.
     pub(crate) ended: CancellationToken,
+    /// Limits the calls on behalf of clients. The rest of the connection's calls is reserved for the cluster itself,
+    /// for example for heartbeats.
+    pub(crate) clients_calls: Arc<Semaphore>,
 }
 
 impl PeerConnection {
-    /// Begins to send messages. What is answered is only the end.
+    /// Starts to send messages. The other server answers only at the end.
     pub(crate) async fn open_link(&self, messages: Outgoing<v1::LinkMessage>) -> Result<LinkAnswers, Status> {
         let request = Request::post(LINK_URI)
             .header(CONTENT_TYPE, "application/grpc")
@@ -150,22 +156,22 @@ impl PeerConnection {
     }
 }
 
-/// What comes back on a link.
+/// The answer to a link's call.
 #[derive(Debug)]
 pub(crate) struct LinkAnswers(Incoming);
 
 impl LinkAnswers {
-    /// Returns when something comes back: the other server reads no more, or the connection broke.
+    /// Returns when the other server stops reading or the connection breaks.
     pub(crate) async fn end(&mut self) {
-        // Which of the two it was is told by nothing that follows from it.
+        // Both cases have the same consequence, so the result does not matter.
         let _ = poll_fn(|context| Pin::new(&mut self.0).poll_frame(context)).await;
     }
 }
 
 impl Dialer {
-    /// Connects to the server at `address`; `expected` is who must be there.
+    /// Connects to the server at `address`. `expected` is the id that it must have.
     pub(crate) async fn dial(&self, address: &str, expected: Option<&BrokerId>) -> Result<PeerConnection, DialError> {
-        // Dropped at the deadline, a half-made connection closes.
+        // At the deadline the future is dropped, which closes a connection that is not complete.
         let dialed = tokio::time::timeout(DIAL_TIME_MAX, self.connect(address, expected)).await;
         let connected = dialed.unwrap_or(Err(DialError::Timeout));
         if let Err(error) = &connected
@@ -197,7 +203,8 @@ impl Dialer {
         };
         let id = self.greet(&requests, &shown, expected).await?;
         let client = PeerClient::with_origin(requests.clone(), origin());
-        Ok(PeerConnection { id, client, requests, ended })
+        let clients_calls = Arc::new(Semaphore::new(CLIENTS_CALLS_MAX));
+        Ok(PeerConnection { id, client, requests, ended, clients_calls })
     }
 
     async fn speak_http2<S>(&self, stream: S) -> Result<(Requests, CancellationToken), DialError>
@@ -211,7 +218,7 @@ impl Dialer {
         self.lifetime.tasks.spawn(async move {
             let _guard = guard;
             tokio::select! {
-                // What broke it is told to every call on it.
+                // The calls on this connection report the error.
                 _ = connection => {}
                 () = cut.cancelled() => {}
             }
@@ -246,7 +253,8 @@ impl Dialer {
             caller_nonce: &nonce,
             called_nonce: &Nonce::from_wire(&answer.nonce).ok_or(DialError::NotProven)?,
         };
-        // Whoever calls proves itself first: it has chosen the address, while anybody can call.
+        // The caller sends its proof first. It has chosen the address that it calls, but any program can connect to a
+        // listening server.
         let proof = secret.prove(Side::Caller, &greeting).into();
         let proven = client.prove(v1::PeerProof { proof }).await.map_err(refused)?.into_inner();
         match secret.verifies(Side::Called, &greeting, &proven.proof) {
@@ -281,19 +289,20 @@ impl Dialer {
 fn refused(status: Status) -> DialError {
     match status.code() {
         Code::Unimplemented => DialError::NotForServers,
-        // No server sends this code: it stands for a call that got no answer.
+        // No server sends this code. It stands for a call without an answer.
         Code::Unknown => DialError::Broken(status.message().to_owned()),
         _ if status.source().is_some() => DialError::Broken(status.message().to_owned()),
         _ => DialError::Refused(status.message().to_owned()),
     }
 }
 
-/// Calls name a host because HTTP wants one; connections are made before that and the name leads nowhere.
+/// HTTP requires a host in each request. The connection exists already, so this name is never resolved.
 fn origin() -> Uri {
     Uri::from_static("http://peer")
 }
 
-/// Calls on one connection. Unlike a channel it never makes another one by itself, to which no greeting would belong.
+/// Sends calls on one connection. Unlike a tonic channel it never reconnects on its own, because a new connection
+/// would need a new greeting.
 #[derive(Clone)]
 pub(crate) struct Requests(SendRequest<Body>);
 

@@ -1,5 +1,4 @@
-//! Messages that other servers forward here. Owns that no more are taken in than have been answered, but for a window;
-//! never what becomes of one.
+//! Accepts messages that other servers forward. At most [`WINDOW_MESSAGES`] of them may be without an answer.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -20,25 +19,26 @@ use crate::peer::inbox::Inbox;
 use crate::peer::lines::Lines;
 use crate::peer::service::stopped;
 
-/// Most messages of one call that were taken in and whose outcomes have not left. No more are read while it is reached.
+/// How many messages of one call may be accepted without their outcomes having left. At this limit the server reads
+/// no more messages.
 const WINDOW_MESSAGES: usize = 16_384;
 
-/// The outcomes of one call, as they become known.
+/// The outcomes of one call's messages, in the order in which they become known.
 ///
-/// Invariant: the places of the window that are not free are the messages that were taken in and whose outcomes have not
-/// left, and one more while the intake waits for a message.
+/// Invariant: each accepted message whose outcome has not left takes one place in the window. One more place is taken
+/// while the intake waits for a message.
 pub(crate) struct Outcomes {
     replies: ReplyQueue,
-    /// Outcomes that have not left.
+    /// Outcomes that have not left yet.
     known: VecDeque<QueuedOutcome>,
     window: Arc<Semaphore>,
-    /// Taking in; `None` when no more comes in.
+    /// The task that accepts messages; `None` when no more messages come.
     intake: Option<BoxFuture<'static, Result<(), Status>>>,
-    /// Why nothing came in any more, to be told after the last outcome.
+    /// Why no more messages came. The caller gets this after the last outcome.
     end: Result<(), Status>,
 }
 
-/// Takes messages in until the caller sends no more or the server stops.
+/// Accepts messages until the caller sends no more or the server stops.
 pub(crate) fn take_in(
     inbox: Inbox,
     mut messages: Streaming<v1::ForwardedPublish>,
@@ -50,12 +50,12 @@ pub(crate) fn take_in(
     let intake = async move {
         let mut lines = Lines::new(inbox);
         let taking = async {
-            // Dropped amid its waiting, it has taken nothing.
+            // If this is dropped while it waits, it has accepted nothing.
             let mut next = async || {
                 let Ok(place) = places.acquire().await else { return Ok(None) };
                 let message = messages.message().await?;
                 if message.is_some() {
-                    // The place comes back when the outcome leaves.
+                    // The place is returned when the outcome leaves.
                     place.forget();
                 }
                 Ok::<_, Status>(message)

@@ -1,4 +1,5 @@
-//! Service `liftbridge.v1.PeerGreeting`: hands greetings to the connection's session. Owns their status codes.
+//! Service `liftbridge.v1.PeerGreeting`: passes greetings to the session of their connection, and sets the status
+//! codes of refusals.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -9,8 +10,8 @@ use tonic::{Request, Response, Status};
 use tracing::warn;
 
 use crate::peer::local::LocalPeer;
+use crate::peer::log_throttle::LogThrottle;
 use crate::peer::secret::Nonce;
-use crate::peer::seldom::Seldom;
 use crate::peer::session::{GreetingError, Session, Trust};
 use crate::peer::strangers::Strangers;
 
@@ -19,9 +20,9 @@ use crate::peer::strangers::Strangers;
 pub(crate) struct GreetingService {
     pub(crate) local: Arc<LocalPeer>,
     pub(crate) trust: Arc<Trust>,
-    /// Greetings of servers that are none of this cluster's.
-    pub(crate) misled: Arc<Seldom>,
-    /// Tells of those that were not believed.
+    /// Limits the warnings about servers that do not belong to this cluster.
+    pub(crate) misled: Arc<LogThrottle>,
+    /// Reports servers that failed to authenticate.
     pub(crate) strangers: Arc<Strangers>,
 }
 
@@ -48,15 +49,15 @@ impl PeerGreeting for GreetingService {
 }
 
 impl GreetingService {
-    /// Servers that are configured to be where they do not belong try for ever, and nobody might look at their logs. What they
-    /// say of themselves is proven by nothing, so it is quoted.
+    /// Warns about servers that are configured for another cluster. They retry forever, and their own logs may go
+    /// unread. The names that they send are not authenticated, so the warning quotes them.
     fn maybe_warn(&self, error: &GreetingError, caller: &str) {
         let is_misled = matches!(
             error,
             GreetingError::SameId { .. } | GreetingError::OtherNamespace { .. } | GreetingError::OtherCluster { .. }
         );
         if is_misled && self.misled.is_due(Instant::now()) {
-            warn!(?caller, reason = ?error.to_string(), "a server that is none of this cluster's was refused");
+            warn!(?caller, reason = ?error.to_string(), "refused a server that does not belong to this cluster");
         }
     }
 
@@ -78,7 +79,7 @@ impl GreetingService {
     }
 }
 
-/// The session of the connection a call came by.
+/// The session of the connection on which a call arrived.
 pub(crate) fn session<T>(request: &Request<T>) -> Result<Arc<Session>, Status> {
     let session = request.extensions().get::<Arc<Session>>().cloned();
     session.ok_or_else(|| Status::internal("the call came by no connection"))

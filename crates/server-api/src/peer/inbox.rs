@@ -1,5 +1,5 @@
-//! Where what other servers say goes, once there is a broker to take it. Owns what they are told before; never what the
-//! broker does.
+//! Passes the messages and calls of other servers to the broker, once there is one. Before that, this module answers
+//! them.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -20,10 +20,11 @@ use crate::metrics::PEER_MESSAGES_MALFORMED;
 use crate::peer::convert::{self, Malformed};
 use crate::peer::pairs::LinkEvent;
 
-/// The most servers that are remembered for having asked to be let in: more than any cluster has founders.
+/// How many servers that asked to join are remembered. This is more than any cluster has founders.
 const NEWCOMERS_MAX: usize = 1000;
 
-/// The inboxes of the broker and of what runs beside it, as far as they are open. Cheap to clone; every clone is the same.
+/// The inboxes of the broker and of the NATS endpoint beside it, as far as they are open. Cheap to clone; all clones
+/// share them.
 #[derive(Clone, Default)]
 pub(crate) struct Inbox {
     broker: Arc<OnceLock<Arc<dyn PeerInbox>>>,
@@ -32,17 +33,18 @@ pub(crate) struct Inbox {
 }
 
 impl Inbox {
-    /// From now on what comes in goes there. What was opened first stays open.
+    /// Passes everything to this inbox from now on. Has no effect if an inbox is open already.
     pub(crate) fn open(&self, inbox: Arc<dyn PeerInbox>) {
         self.broker.get_or_init(|| inbox);
     }
 
-    /// From now on frames go there. What was opened first stays open.
+    /// Passes frames to this inbox from now on. Has no effect if an inbox is open already.
     pub(crate) fn open_frames(&self, inbox: Arc<dyn FrameInbox>) {
         self.frames.get_or_init(|| inbox);
     }
 
-    /// Who has asked to be let into a cluster before there was a broker, and belongs to none.
+    /// The servers that have asked to join a cluster while this server had no broker yet, and that belong to no
+    /// cluster.
     pub(crate) fn newcomers(&self) -> BTreeSet<BrokerId> {
         self.newcomers.lock().clone()
     }
@@ -54,7 +56,8 @@ impl Inbox {
         }
     }
 
-    /// A message on a link. One that nobody takes, or that makes no sense, is lost like any that the network loses.
+    /// Handles a message from a link. If the message is invalid or there is no inbox for it, it is lost, like a
+    /// message that the network loses.
     pub(crate) fn on_message(&self, from: &BrokerId, message: v1::LinkMessage) {
         use v1::link_message::Message;
         let malformed = match (message.message, self.broker.get()) {
@@ -73,7 +76,7 @@ impl Inbox {
         debug!(%from, %malformed, "a message of another server makes no sense");
     }
 
-    /// Whether messages get through.
+    /// Reports whether messages get through to a peer and back.
     pub(crate) fn on_link(&self, peer: &BrokerId, event: LinkEvent) {
         if let Some(inbox) = self.broker.get() {
             inbox.on_link(peer, event == LinkEvent::Up);
@@ -83,7 +86,7 @@ impl Inbox {
         }
     }
 
-    /// A server asks to be let in.
+    /// Handles a server's request to join the cluster.
     pub(crate) async fn join(&self, from: &BrokerId, request: v1::JoinRequest) -> v1::JoinAnswer {
         let answer = match (self.broker.get(), convert::join(from, request)) {
             (None, Ok(join)) => {
@@ -97,7 +100,7 @@ impl Inbox {
         convert::wire_join_answer(answer)
     }
 
-    /// A broker gives a sign of life.
+    /// Handles the heartbeat of a broker.
     pub(crate) async fn heartbeat(&self, from: &BrokerId, request: &v1::HeartbeatRequest) -> v1::HeartbeatAnswer {
         let answer = match (self.broker.get(), convert::heartbeat(from, request)) {
             (Some(inbox), Ok(heartbeat)) => inbox.heartbeat(heartbeat).await,
@@ -106,7 +109,7 @@ impl Inbox {
         convert::wire_heartbeat_answer(answer)
     }
 
-    /// Another server asks how far a partition goes.
+    /// Tells another server the extent of a partition.
     pub(crate) fn log_end(&self, request: &v1::LogEndRequest) -> v1::LogEndAnswer {
         let (stream, group) = (StreamId::new(request.stream_id), GroupId::new(&request.group).ok());
         let led = self.broker.get().zip(PartitionId::new(request.partition));
@@ -114,7 +117,7 @@ impl Inbox {
         convert::wire_extent(extent.as_ref())
     }
 
-    /// Another server has a consumer group's position corrected.
+    /// Corrects the position of a consumer group for another server.
     pub(crate) async fn correct_position(&self, request: v1::CorrectPositionRequest) -> v1::CorrectPositionAnswer {
         let answer = match (self.broker.get(), convert::position_correction(&request)) {
             (Some(inbox), Ok(correction)) => inbox.correct_position(correction).await,
@@ -123,15 +126,34 @@ impl Inbox {
         convert::wire_stored_position(answer)
     }
 
-    /// Another server leads partitions that are not read for a group which is coordinated here.
+    /// Sets a cursor for a client of another server. An empty answer means that nothing was done.
+    pub(crate) async fn set_cursor(&self, request: v1::ForwardedSetCursor) -> v1::SetCursorAnswer {
+        match (self.broker.get(), convert::set_cursor(request)) {
+            (Some(inbox), Ok((set, known))) => convert::wire_set_cursor_answer(inbox.set_cursor(set, known).await),
+            (None, _) | (_, Err(_)) => v1::SetCursorAnswer::default(),
+        }
+    }
+
+    /// Fetches a cursor for a client of another server.
+    pub(crate) async fn fetch_cursor(&self, request: v1::ForwardedFetchCursor) -> v1::FetchCursorAnswer {
+        match (self.broker.get(), convert::fetch_cursor(request)) {
+            (Some(inbox), Ok((fetch, known))) => {
+                convert::wire_fetch_cursor_answer(inbox.fetch_cursor(fetch, known).await)
+            }
+            (None, _) | (_, Err(_)) => v1::FetchCursorAnswer::default(),
+        }
+    }
+
+    /// Receives a report about partitions that no member of a group reads. The other server leads these partitions,
+    /// and this server coordinates the group.
     pub(crate) fn on_unread(&self, request: &v1::UnreadPartitions) {
-        // What makes no sense is nobody's group.
+        // Ignore an invalid report.
         if let (Some(inbox), Ok(unread)) = (self.broker.get(), convert::unread(request)) {
             inbox.on_unread(unread);
         }
     }
 
-    /// Another server has something proposed.
+    /// Proposes a metadata change for another server.
     pub(crate) async fn propose(&self, request: v1::ProposeRequest) -> v1::ProposeAnswer {
         let answer = match (self.broker.get(), liftbridge_broker::Command::decode(&request.command)) {
             (None, _) => ProposeAnswer::NotController,
@@ -141,7 +163,7 @@ impl Inbox {
         convert::wire_propose_answer(answer)
     }
 
-    /// Another server hands a message over, which came `at`.
+    /// Accepts a message that another server forwards. `at` is when it arrived.
     pub(crate) async fn publish(&self, request: Publish, reply: PublishReply, at: Instant) {
         match self.broker.get() {
             Some(inbox) => inbox.publish(request, reply, at).await,

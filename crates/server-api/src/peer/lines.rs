@@ -1,5 +1,5 @@
-//! Messages that another server forwarded, one line for each partition. Owns that none overtakes another one of its partition, and
-//! that a partition which is not ready for them keeps no other's messages waiting; never how many there are.
+//! Keeps forwarded messages in order, with one line for each partition. A partition that is not ready delays only its
+//! own messages.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -12,22 +12,22 @@ use tokio::time::Instant;
 
 use crate::peer::inbox::Inbox;
 
-/// A partition, as messages name it.
+/// The stream and the number of a partition, as in the messages.
 type Name = (Arc<str>, i32);
 
-/// A message, and when it came.
+/// A message and the time of its arrival.
 struct Arrived {
     request: Publish,
     reply: PublishReply,
     at: Instant,
 }
 
-/// The lines. Only partitions that are not ready have one.
+/// The lines of all partitions that are not ready. Other partitions have no line.
 pub(super) struct Lines {
     inbox: Inbox,
-    /// Who waits behind the message that is being taken in.
+    /// The messages behind the first one of each line.
     waiting: HashMap<Name, VecDeque<Arrived>>,
-    /// The first of each line, on its way in.
+    /// The first message of each line, while the broker accepts it.
     first: FuturesUnordered<BoxFuture<'static, Name>>,
 }
 
@@ -36,7 +36,7 @@ impl Lines {
         Self { inbox, waiting: HashMap::new(), first: FuturesUnordered::new() }
     }
 
-    /// Takes a message in, or puts it behind those of its partition.
+    /// Passes a message to the broker, or puts it at the end of its partition's line.
     pub(super) fn push(&mut self, request: Publish, reply: PublishReply) {
         let name = (Arc::clone(&request.stream), request.partition);
         let arrived = Arrived { request, reply, at: Instant::now() };
@@ -51,14 +51,15 @@ impl Lines {
         }
     }
 
-    /// Waits until a line moves on; `false` at once when there is none.
+    /// Waits until a line moves on. Returns `false` at once if there is no line.
     pub(super) async fn move_on(&mut self) -> bool {
         let Some(name) = self.first.next().await else { return false };
         self.take_next(name);
         true
     }
 
-    /// The first of a line is in: those behind it follow, until one has to wait again.
+    /// Called when the broker has accepted the first message of a line. Passes on the messages behind it, until one
+    /// of them has to wait.
     fn take_next(&mut self, name: Name) {
         while let Some(arrived) = self.waiting.get_mut(&name).and_then(VecDeque::pop_front) {
             if let Some(taking) = self.take(&name, arrived) {
@@ -68,7 +69,7 @@ impl Lines {
         self.waiting.remove(&name);
     }
 
-    /// Takes a message in; what is left to be done if that has to wait.
+    /// Passes a message to the broker. If the broker cannot accept it at once, returns the future that does the rest.
     fn take(&self, name: &Name, arrived: Arrived) -> Option<BoxFuture<'static, Name>> {
         let (inbox, name) = (self.inbox.clone(), name.clone());
         let Arrived { request, reply, at } = arrived;

@@ -1,6 +1,7 @@
-//! The link to one peer: kept up as long as the peer is one, over as many connections as it takes.
+//! The link to one peer. It lasts for as long as the peer belongs to the cluster, and uses one connection after the
+//! other.
 //!
-//! Owns when a connection is tried again. It never knows what is sent on it.
+//! This module decides when to connect again.
 
 use std::sync::Arc;
 
@@ -19,10 +20,11 @@ use crate::peer::forward::Forwarder;
 use crate::peer::outbox::{Outbox, OutboxBounds};
 use crate::peer::pairs::Pairs;
 
-/// Failures in a row after which one is worth a line that everybody sees: a peer that restarts fails a few.
+/// After this many failures in a row the log gets a warning. A peer that restarts causes a few failures.
 const FAILURES_TO_WARN: u32 = 4;
 
-/// What may wait on one link. What a follower may hold unconfirmed is bounded for each partition; these bound a link's total.
+/// How much may wait on one link. Each partition has its own limit for what a follower has not confirmed; these
+/// limits apply to the whole link.
 const OUTBOX_BOUNDS: OutboxBounds = OutboxBounds {
     raft_bytes_max: 64 * 1024 * 1024,
     answers_bytes_max: 16 * 1024 * 1024,
@@ -34,14 +36,14 @@ const OUTBOX_BOUNDS: OutboxBounds = OutboxBounds {
 #[derive(Debug)]
 pub(crate) struct Link {
     peer: BrokerId,
-    /// Where the peer is.
+    /// The address of the peer.
     address: watch::Sender<String>,
-    /// What is to be sent.
+    /// The messages to send.
     pub(crate) outbox: Arc<Outbox<v1::LinkMessage>>,
-    /// What this server's clients publish there.
+    /// The messages of this server's clients for partitions that the peer leads.
     pub(crate) forwarder: Forwarder,
     current: ArcSwapOption<PeerConnection>,
-    /// Told when the peer was heard of: it is there again.
+    /// Notified when the peer is up again, because something was heard from it.
     heard: Notify,
     ended: CancellationToken,
 }
@@ -54,18 +56,18 @@ enum LinkError {
     Refused(Box<Status>),
 }
 
-/// What became of a link that had a connection.
+/// Why a link lost its connection.
 enum LinkEnd {
-    /// The connection broke or the peer ended it.
+    /// The connection broke, or the peer closed it.
     Broken,
-    /// The peer is elsewhere now.
+    /// The peer has a new address.
     Moved,
-    /// The link is no more.
+    /// The link was ended.
     Ended,
 }
 
 impl Link {
-    /// A link to the peer at this address, until `ended`; it has no connection until it runs.
+    /// A link to the peer at this address. It lasts until `ended`, and connects only when it runs.
     pub(crate) fn new(peer: BrokerId, address: String, ended: CancellationToken) -> Self {
         Self {
             peer,
@@ -78,7 +80,7 @@ impl Link {
         }
     }
 
-    /// The peer is there now.
+    /// Sets a new address for the peer.
     pub(crate) fn move_to(&self, address: &str) {
         self.address.send_if_modified(|current| {
             let moves = current != address;
@@ -89,7 +91,7 @@ impl Link {
         });
     }
 
-    /// Something was heard of the peer, so it is worth a try now.
+    /// Connects again without further delay, because something was heard from the peer.
     pub(crate) fn heard(&self) {
         self.heard.notify_one();
     }
@@ -99,12 +101,12 @@ impl Link {
         self.ended.cancel();
     }
 
-    /// The connection to make calls on; `None` while there is none.
+    /// The connection for calls to the peer; `None` while there is none.
     pub(crate) fn connection(&self) -> Option<Arc<PeerConnection>> {
         self.current.load_full()
     }
 
-    /// Keeps the link up until it is ended.
+    /// Keeps the peer connected until the link is ended.
     pub(crate) async fn run(self: Arc<Self>, dialer: Dialer, pairs: Arc<Pairs>) {
         let mut failures = 0;
         let mut addresses = self.address.subscribe();
@@ -131,7 +133,7 @@ impl Link {
                 () = self.ended.cancelled() => return,
                 () = tokio::time::sleep(delay(failures, rand::random())) => {}
                 () = self.heard.notified() => {}
-                // The sender lives as long as the link.
+                // The sender exists for as long as the link.
                 _ = addresses.changed() => {}
             }
         }
@@ -144,7 +146,7 @@ impl Link {
         Ok((connection, link))
     }
 
-    /// Until one of the things happens that end a connection. What waits to be sent is forgotten then.
+    /// Serves the link until its connection ends. Messages that still wait to be sent are then dropped.
     async fn serve(
         &self,
         addresses: &mut watch::Receiver<String>,

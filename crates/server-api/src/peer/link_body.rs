@@ -1,5 +1,4 @@
-//! The messages of a link as the bytes of its call. Owns that large batches leave as they stand, without being copied on
-//! their way to the socket; never which message goes first.
+//! Writes the messages of a link as the body of its call. Large batches go to the socket without a copy.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -17,32 +16,32 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, k
 
 use crate::peer::outbox::Outgoing;
 
-/// How much is gathered of messages that are at hand, before it is sent.
+/// How many bytes of waiting messages are gathered before they are sent.
 const GATHERED_BYTES_MAX: usize = 32 * 1024;
-/// Batches up to this are cheaper to copy than to send by themselves.
+/// Batches up to this size are copied, because that is cheaper than sending them separately.
 const COPIED_BYTES_MAX: usize = 4 * 1024;
-/// Whether a message is compressed; its length comes after it.
+/// The flag before each message that says whether it is compressed. The length of the message follows.
 const NOT_COMPRESSED: u8 = 0;
 
-// Numbers of fields in `peer.proto`.
+// Field numbers in `peer.proto`.
 const LINK_REPLICATION: u32 = 2;
 const REPLICATION_REPAIR: u32 = 14;
 const REPLICATION_APPEND: u32 = 15;
 const BATCHES: u32 = 15;
 
-/// What a link's call sends.
+/// The body of a link's call.
 pub(crate) struct LinkBody {
     messages: Outgoing<v1::LinkMessage>,
     ready: VecDeque<Bytes>,
 }
 
 impl LinkBody {
-    /// A body that is these messages.
+    /// A body with these messages.
     pub(crate) fn new(messages: Outgoing<v1::LinkMessage>) -> Self {
         Self { messages, ready: VecDeque::new() }
     }
 
-    /// Gathers messages that are at hand; `None` when there will be no more.
+    /// Gathers the messages that are waiting; `None` when no more will come.
     fn gather(&mut self, context: &mut Context<'_>) -> Poll<Option<()>> {
         let mut chunks = Chunks::default();
         while chunks.bytes < GATHERED_BYTES_MAX {
@@ -50,7 +49,7 @@ impl LinkBody {
                 Poll::Ready(Some(message)) => encode(message, &mut chunks),
                 Poll::Ready(None) if chunks.bytes == 0 => return Poll::Ready(None),
                 Poll::Pending if chunks.bytes == 0 => return Poll::Pending,
-                // Both are said again to whoever asks next.
+                // Stop here. The next poll returns the same again.
                 Poll::Ready(None) | Poll::Pending => break,
             }
         }
@@ -78,7 +77,7 @@ impl Body for LinkBody {
     }
 }
 
-/// Bytes on their way out, in pieces.
+/// Outgoing bytes in chunks.
 #[derive(Default)]
 struct Chunks {
     whole: VecDeque<Bytes>,
@@ -87,14 +86,14 @@ struct Chunks {
 }
 
 impl Chunks {
-    /// Adds bytes that `write` writes.
+    /// Adds the bytes that `write` writes.
     fn write(&mut self, write: impl FnOnce(&mut BytesMut)) {
         let before = self.begun.len();
         write(&mut self.begun);
         self.bytes += self.begun.len() - before;
     }
 
-    /// Adds bytes as they are.
+    /// Adds bytes without a copy, unless they are few.
     fn share(&mut self, bytes: Bytes) {
         if bytes.len() <= COPIED_BYTES_MAX {
             return self.write(|begun| begun.put_slice(&bytes));
@@ -116,7 +115,7 @@ impl Chunks {
     }
 }
 
-/// Adds a message, with the length that stands before each in a call.
+/// Adds a message, with its flag and length before it.
 fn encode(message: v1::LinkMessage, into: &mut Chunks) {
     match message.message {
         Some(Wire::Replication(mut replication)) => match replication.body.take() {
@@ -144,7 +143,7 @@ fn encode_whole(message: &v1::LinkMessage, into: &mut Chunks) {
     });
 }
 
-/// Adds a message whose body, in field `body`, is `fields` and then these batches.
+/// Adds a message whose body is in the field `body`. The body consists of `fields` and these batches.
 fn encode_batches(envelope: &v1::ReplicationMessage, body: u32, fields: &[u8], batches: Vec<Bytes>, into: &mut Chunks) {
     let delimited_len = |field, len: usize| key_len(field) + encoded_len_varint(len as u64) + len;
     let body_len = fields.len() + batches.iter().map(|batch| delimited_len(BATCHES, batch.len())).sum::<usize>();
@@ -162,7 +161,8 @@ fn encode_batches(envelope: &v1::ReplicationMessage, body: u32, fields: &[u8], b
     }
 }
 
-/// What stands before a message in a call. One that is too long to be told is longer than any is read.
+/// Writes the flag and the length that come before each message. If a message is too long for the length field, it is
+/// also longer than what any server reads.
 fn put_length(bytes: usize, into: &mut BytesMut) {
     into.put_u8(NOT_COMPRESSED);
     into.put_u32(u32::try_from(bytes).unwrap_or(u32::MAX));
@@ -181,7 +181,7 @@ mod tests {
     use crate::peer::outbox::{Lane, Outbox, OutboxBounds};
     use crate::peer::testing::{append, raft};
 
-    /// The pieces in which these messages leave.
+    /// The chunks in which these messages are sent.
     fn sent(messages: &[v1::LinkMessage]) -> Vec<Bytes> {
         let most = usize::MAX;
         let bounds = OutboxBounds {
@@ -203,7 +203,7 @@ mod tests {
         chunks
     }
 
-    /// What the generated code reads from them.
+    /// The messages that the generated code reads from the chunks.
     fn read(chunks: &[Bytes]) -> Vec<v1::LinkMessage> {
         let whole = chunks.concat();
         let mut rest = &whole[..];

@@ -1,4 +1,4 @@
-//! The links to every peer. Owns which there are, and that each is one; never what goes over them.
+//! The links to all peers, one for each.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::peer::link::Link;
 use crate::peer::outbox::{Lane, NotTaken};
 use crate::peer::pairs::Pairs;
 
-/// What a message takes beside its payload, about.
+/// The approximate size of a message without its payload.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
 
 /// The links to every peer.
@@ -27,12 +27,12 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// No links yet; `pairs` gets to know of those to come.
+    /// Starts without links. `pairs` is told about the connections of later links.
     pub(crate) fn new(dialer: Dialer, pairs: Arc<Pairs>) -> Self {
         Self { dialer, pairs, links: RwLock::default() }
     }
 
-    /// From now on these are the peers, each at its address: links are begun, moved and ended as it takes.
+    /// Sets the peers and their addresses. Starts, moves and ends links as needed.
     pub(crate) fn set_peers(&self, peers: &BTreeMap<BrokerId, String>) {
         let stopping = &self.dialer.lifetime.stopping;
         let mut links = self.links.write();
@@ -56,7 +56,7 @@ impl Links {
         }
     }
 
-    /// Sends a message, or drops it when it cannot be sent now; whether it was taken. Never waits.
+    /// Sends a message, or drops it if it cannot be sent now. Returns whether it was accepted. Never waits.
     pub(crate) fn send(&self, to: &BrokerId, lane: Lane, message: v1::LinkMessage) -> bool {
         let bytes = payload_bytes(&message) + MESSAGE_OVERHEAD_BYTES;
         let taken = match self.links.read().get(to) {
@@ -78,12 +78,12 @@ impl Links {
         self.links.read().get(to).cloned()
     }
 
-    /// The connection to make calls to this peer on; `None` while there is none.
+    /// The connection for calls to this peer; `None` while there is none.
     pub(crate) fn connection(&self, to: &BrokerId) -> Option<Arc<PeerConnection>> {
         self.links.read().get(to)?.connection()
     }
 
-    /// This peer was heard of.
+    /// Called when something was heard from this peer.
     pub(crate) fn heard(&self, peer: &BrokerId) {
         if let Some(link) = self.links.read().get(peer) {
             link.heard();

@@ -1,4 +1,4 @@
-//! This server's place among the servers of its cluster: bind, serve, stop. Owns the order of these; never what is said.
+//! The network between this server and the others of its cluster: bind, serve, stop.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use liftbridge_broker::{PeerFrames, Peers};
 
-use crate::grpc;
 use crate::lifetime::Lifetime;
 use crate::listener::{BindError, Listener, ListenerConfig};
 use crate::peer::dial::Dialer;
@@ -24,18 +23,18 @@ use crate::peer::strangers::Strangers;
 use crate::peer::tls::PeerTls;
 use crate::tls::Protocol;
 
-/// Where other servers find this one, and how they are told from strangers.
+/// The listener for other servers, and how they authenticate.
 #[derive(Clone, Debug)]
 pub struct PeerConfig {
-    /// Where other servers are listened for, `host:port`; port 0 lets the system choose.
+    /// The address to listen on, `host:port`. With port 0 the system chooses one.
     pub address: String,
-    /// Most connections that other servers, or who claims to be one, have to this one at once.
+    /// How many connections there may be at the same time. Clients that only claim to be a server count, too.
     pub connections_max: usize,
-    /// The name of the cluster people chose.
+    /// The name that the administrators gave the cluster.
     pub namespace: String,
-    /// What every server of the cluster knows.
+    /// The secret that all servers of the cluster share.
     pub secret: Option<ClusterSecret>,
-    /// The certificates servers show each other.
+    /// The certificates that servers show each other.
     pub tls: Option<Arc<PeerTls>>,
 }
 
@@ -48,17 +47,18 @@ pub struct PeerNetwork {
 }
 
 impl PeerNetwork {
-    /// Binds the listener and lets other servers in. They are told to ask again until the broker has introduced itself and
-    /// opened its inbox.
+    /// Binds the listener and accepts other servers. Until the broker has set its id and opened its inbox, they are
+    /// told to ask again.
     ///
     /// # Errors
-    /// When the address cannot be listened on.
+    /// When the server cannot listen on the address.
     pub async fn bind(config: PeerConfig) -> Result<Self, BindError> {
         let listener_config = ListenerConfig {
             name: "peer",
             protocol: Protocol::Http2,
             connections_max: config.connections_max,
-            refusal: grpc::REFUSAL,
+            refused_max: 0,
+            refusal: b"",
             tls: config.tls.as_ref().map(|tls| tls.listening()),
         };
         let listener = Listener::bind(&config.address, listener_config).await?;
@@ -86,22 +86,22 @@ impl PeerNetwork {
         Ok(Self { address, peers, lifetime })
     }
 
-    /// Where other servers are listened for.
+    /// The address of the listener.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The broker's way to the other servers.
+    /// The broker's interface to the other servers.
     pub fn peers(&self) -> Arc<dyn Peers> {
         Arc::new(self.peers.clone())
     }
 
-    /// The way to the other servers for whoever runs beside the broker.
+    /// The interface to the other servers for the NATS endpoint beside the broker.
     pub fn frames(&self) -> Arc<dyn PeerFrames> {
         Arc::new(self.peers.clone())
     }
 
-    /// Lets nobody in any more and ends what is open; what is not over after `grace` is cut off.
+    /// Accepts no more connections and ends the open ones. Cuts what has not ended after `grace`.
     pub async fn stop(&self, grace: Duration) {
         self.lifetime.end(grace).await;
     }

@@ -1,4 +1,4 @@
-//! What waits to be sent on one link. Owns the order in which it leaves and how much of it may wait; never what is in it.
+//! The messages that wait to be sent on one link: their order and their limits.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -8,31 +8,32 @@ use std::task::{Context, Poll, Waker};
 use futures_util::Stream;
 use parking_lot::Mutex;
 
-/// Which of the messages of a link go first: all of a lane leave before any of the next. Within one they keep their order.
+/// The priority of a message. All messages of a lane are sent before any message of the next lane. Messages of one
+/// lane keep their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
-    /// Of the metadata's raft group: small, and a late one costs an election.
+    /// Messages of the metadata's raft group. They are small, and a late one can cause an election.
     Raft,
-    /// A follower's words to its leader: small, and publishers wait for them.
+    /// Messages from a follower to its leader. They are small, and publishers wait for them.
     Answers,
-    /// A leader's to its followers: as large as what is published.
+    /// Messages from a leader to its followers. They are as large as the published data.
     Batches,
-    /// Of the NATS endpoint beside the broker, which promises nothing about them.
+    /// Messages of the NATS endpoint beside the broker. The endpoint does not promise to deliver them.
     Frames,
 }
 
 const LANES: usize = 4;
 
-/// A message that was not taken.
+/// Why a message was not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NotTaken {
     /// There is no connection to send it on.
     Down,
-    /// As much waits as may.
+    /// Too much is waiting already.
     Full,
 }
 
-/// What may wait, in bytes for each lane. One message is taken whatever its size when nothing waits in its lane.
+/// How many bytes may wait in each lane. An empty lane accepts one message of any size.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OutboxBounds {
     pub(crate) raft_bytes_max: usize,
@@ -65,25 +66,26 @@ impl<T> Default for Queue<T> {
 }
 
 #[derive(Debug)]
-struct Waiting<T> {
-    /// Which connection it is sent on; `None` while there is none.
+struct PeerQueue<T> {
+    /// The number of the connection that gets the messages; `None` while there is none.
     connection: Option<u64>,
     connections: u64,
     lanes: [Queue<T>; LANES],
     waker: Option<Waker>,
 }
 
-/// What waits to be sent on one link. Nothing waits while there is no connection: what was said before it would be old news.
+/// The messages that wait to be sent on one link. Without a connection it accepts none, because they would be out of
+/// date later.
 #[derive(Debug)]
 pub(crate) struct Outbox<T> {
     bounds: OutboxBounds,
-    waiting: Mutex<Waiting<T>>,
+    waiting: Mutex<PeerQueue<T>>,
 }
 
 impl<T> Outbox<T> {
-    /// An empty outbox of a link without a connection.
+    /// An empty outbox without a connection.
     pub(crate) fn new(bounds: OutboxBounds) -> Self {
-        let waiting = Waiting { connection: None, connections: 0, lanes: Default::default(), waker: None };
+        let waiting = PeerQueue { connection: None, connections: 0, lanes: Default::default(), waker: None };
         Self { bounds, waiting: Mutex::new(waiting) }
     }
 
@@ -113,19 +115,20 @@ impl<T> Outbox<T> {
         Ok(())
     }
 
-    /// Takes no more messages until there is another connection, and forgets those that wait.
-    pub(crate) fn disconnect(&self) {
+    /// Accepts no more messages until the next connection. Returns the messages that were not sent.
+    pub(crate) fn disconnect(&self) -> Vec<T> {
         let mut waiting = self.waiting.lock();
         waiting.connection = None;
-        waiting.lanes = Default::default();
+        let lanes: [Queue<T>; LANES] = std::mem::take(&mut waiting.lanes);
         let former = waiting.waker.take();
         drop(waiting);
         if let Some(former) = former {
             former.wake();
         }
+        lanes.into_iter().flat_map(|queue| queue.messages).map(|(message, _)| message).collect()
     }
 
-    /// Begins to take messages, for a new connection. The one before gets no more of them.
+    /// Starts to accept messages for a new connection. The connection before gets no more of them.
     pub(crate) fn connect(self: &Arc<Self>) -> Outgoing<T> {
         self.disconnect();
         let mut waiting = self.waiting.lock();
@@ -137,7 +140,7 @@ impl<T> Outbox<T> {
     }
 }
 
-/// The messages of an outbox as they leave on one connection. Without it the link is down.
+/// The messages of an outbox for one connection. Dropping this means that the link is down.
 #[derive(Debug)]
 pub(crate) struct Outgoing<T> {
     outbox: Arc<Outbox<T>>,
@@ -169,8 +172,8 @@ impl<T> Drop for Outgoing<T> {
     fn drop(&mut self) {
         let mut waiting = self.outbox.waiting.lock();
         if waiting.connection == Some(self.connection) {
+            // Keep the waiting messages: `disconnect` returns them to its caller.
             waiting.connection = None;
-            waiting.lanes = Default::default();
             waiting.waker = None;
         }
     }
@@ -229,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_larger_than_its_lane_is_taken_when_nothing_waits() {
+    fn a_message_larger_than_its_lane_is_taken_when_nothing_waits() {
         let outbox = outbox(10);
         let mut outgoing = outbox.connect();
         outbox.push(Lane::Batches, "11", 11).unwrap();
@@ -238,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_taken_and_nothing_kept_without_a_connection() {
+    fn no_message_is_taken_or_kept_without_a_connection() {
         let outbox = outbox(10);
         assert_eq!(outbox.push(Lane::Raft, "early", 1), Err(NotTaken::Down));
         let first = outbox.connect();

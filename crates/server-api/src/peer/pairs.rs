@@ -1,4 +1,4 @@
-//! Whether messages get through between this server and each of its peers. Owns what counts as a break; never a connection.
+//! Whether messages get through between this server and each of its peers.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -6,20 +6,20 @@ use std::fmt;
 use liftbridge_types::BrokerId;
 use parking_lot::Mutex;
 
-/// What happened between this server and a peer.
+/// A change of the connection between this server and a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkEvent {
-    /// Messages get through in both directions. Whatever was said before may be lost.
+    /// Messages get through in both directions. Earlier messages may be lost.
     Up,
-    /// They do not, in one direction at least.
+    /// Messages do not get through in at least one direction.
     Down,
 }
 
-/// The links between this server and one peer, one for each direction.
+/// The connections between this server and one peer, in both directions.
 #[derive(Clone, Copy, Debug, Default)]
 struct Pair {
     outgoing: bool,
-    /// More than one while a broken one has not been noticed.
+    /// There can be more than one while a broken connection has not been noticed yet.
     incoming_count: usize,
 }
 
@@ -31,33 +31,33 @@ impl Pair {
 
 type Tell = dyn Fn(&BrokerId, LinkEvent) + Send + Sync;
 
-/// Every pair.
+/// The connections to all peers.
 ///
-/// Invariant: a peer's events alternate, beginning with [`LinkEvent::Up`]; and between any two messages of which the second
-/// was sent on another connection than the first, in either direction, there is an [`LinkEvent::Up`].
+/// Invariant: the events of a peer alternate, starting with [`LinkEvent::Up`]. If two messages in the same direction
+/// use different connections, there is a [`LinkEvent::Up`] between them.
 pub(crate) struct Pairs {
     pairs: Mutex<HashMap<BrokerId, Pair>>,
     tell: Box<Tell>,
 }
 
 impl Pairs {
-    /// No pair yet; `tell` is told what happens, one event at a time. It must not wait for anything.
+    /// Starts without peers. `tell` gets one event at a time and must not block.
     pub(crate) fn new(tell: impl Fn(&BrokerId, LinkEvent) + Send + Sync + 'static) -> Self {
         Self { pairs: Mutex::default(), tell: Box::new(tell) }
     }
 
-    /// This server can send to the peer.
+    /// This server can now send to the peer.
     pub(crate) fn outgoing_begins(&self, peer: &BrokerId) {
         self.change(peer, |pair| pair.outgoing = true);
     }
 
-    /// It cannot any more.
+    /// This server cannot send to the peer any more.
     pub(crate) fn outgoing_ends(&self, peer: &BrokerId) {
         self.change(peer, |pair| pair.outgoing = false);
     }
 
-    /// The peer can send to this server, on a new connection. A former one that nobody has noticed to be broken has taken
-    /// messages with it.
+    /// The peer can now send to this server, on a new connection. If an earlier connection is broken and this was not
+    /// noticed yet, messages on it may be lost.
     pub(crate) fn incoming_begins(&self, peer: &BrokerId) {
         let mut pairs = self.pairs.lock();
         let pair = pairs.entry(peer.clone()).or_default();
@@ -70,13 +70,13 @@ impl Pairs {
         }
     }
 
-    /// One of the peer's connections has ended.
+    /// One of the connections from the peer has ended.
     pub(crate) fn incoming_ends(&self, peer: &BrokerId) {
         self.change(peer, |pair| pair.incoming_count = pair.incoming_count.saturating_sub(1));
     }
 
     fn change(&self, peer: &BrokerId, change: impl FnOnce(&mut Pair)) {
-        // Told under the lock, so that events come in the order of what they tell of.
+        // Call `tell` under the lock, so that events come in the right order.
         let mut pairs = self.pairs.lock();
         let pair = pairs.entry(peer.clone()).or_default();
         let was_up = pair.is_up();

@@ -1,4 +1,4 @@
-//! The broker's way to the other servers. Owns what each question of the broker is on the wire; never what is asked.
+//! The broker's interface to the other servers: sends its messages and calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_broker::{
-    Command, FrameInbox, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, PartitionExtent, PartitionMessage, PeerCall,
-    PeerError, PeerFrames, PeerInbox, Peers, PositionCorrection, ProposeAnswer, Publish, PublishError, PublishReply,
-    ReplicaMessageBody as Body, StoredPosition, UnreadPartitions,
+    Command, CursorError, FetchCursor, FoundCursor, FrameInbox, Heartbeat, HeartbeatAnswer, Join, JoinAnswer,
+    PartitionExtent, PartitionLinks, PartitionMessage, PeerCall, PeerError, PeerFrames, PeerInbox, Peers,
+    PositionCorrection, ProposeAnswer, Publish, PublishError, PublishReply, ReplicaMessageBody as Body, SetCursor,
+    StoredPosition, UnreadPartitions,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::link_message::Message;
 use liftbridge_types::{BrokerId, GroupId, PartitionId, StreamId};
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 
 use crate::peer::convert::{self, Malformed};
 use crate::peer::dial::{DialError, PeerConnection};
@@ -22,17 +23,18 @@ use crate::peer::links::Links;
 use crate::peer::local::LocalPeer;
 use crate::peer::outbox::Lane;
 
-/// How long an answer is waited for where the broker does not say: joining takes an agreement, a sign of life does not.
+/// How long to wait for an answer if the broker does not say. Joining needs a commit in the metadata log, a heartbeat
+/// does not.
 const JOIN_PATIENCE: Duration = Duration::from_secs(10);
 const HEARTBEAT_PATIENCE: Duration = Duration::from_secs(1);
-/// The same for where a log ends, which whoever is asked has in memory.
+/// The same for the end of a log, which the other server has in memory.
 const LOG_END_PATIENCE: Duration = Duration::from_millis(500);
-/// The same for who is told which partitions are not read.
+/// The same for a report about partitions that no member of a group reads.
 const UNREAD_PATIENCE: Duration = Duration::from_millis(500);
-/// The same for a position that has to be stored.
+/// The same for a correction of a position, which has to be stored.
 const CORRECTION_PATIENCE: Duration = Duration::from_secs(5);
 
-/// The other servers, over links. Cheap to clone; every clone is the same.
+/// The other servers and the links to them. Cheap to clone; all clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct LinkedPeers {
     pub(crate) local: Arc<LocalPeer>,
@@ -45,6 +47,18 @@ impl LinkedPeers {
         let not_sent =
             || PeerError::NotSent { peer: to.as_str().to_owned(), reason: "there is no connection".to_owned() };
         self.links.connection(to).ok_or_else(not_sent)
+    }
+}
+
+impl PartitionLinks for LinkedPeers {
+    fn send(&self, to: &BrokerId, message: PartitionMessage) {
+        let lane = lane(&message.message.body);
+        let wire = convert::wire_partition_message(message);
+        self.links.send(to, lane, v1::LinkMessage { message: Some(Message::Replication(wire)) });
+    }
+
+    fn is_linked(&self, to: &BrokerId) -> bool {
+        self.links.connection(to).is_some()
     }
 }
 
@@ -70,16 +84,6 @@ impl Peers for LinkedPeers {
 
     fn send_metadata(&self, to: &BrokerId, message: Bytes) {
         self.links.send(to, Lane::Raft, v1::LinkMessage { message: Some(Message::Raft(message)) });
-    }
-
-    fn send(&self, to: &BrokerId, message: PartitionMessage) {
-        let lane = lane(&message.message.body);
-        let wire = convert::wire_partition_message(message);
-        self.links.send(to, lane, v1::LinkMessage { message: Some(Message::Replication(wire)) });
-    }
-
-    fn is_linked(&self, to: &BrokerId) -> bool {
-        self.links.connection(to).is_some()
     }
 
     fn propose(&self, to: &BrokerId, command: Command, patience: Duration) -> PeerCall<'_, ProposeAnswer> {
@@ -148,6 +152,47 @@ impl Peers for LinkedPeers {
         })
     }
 
+    fn set_cursor(
+        &self,
+        to: &BrokerId,
+        set: SetCursor,
+        known: Option<StreamId>,
+        patience: Duration,
+    ) -> PeerCall<'_, Result<(), CursorError>> {
+        let connection = self.connection(to);
+        Box::pin(async move {
+            let connection = connection?;
+            let request = patient(convert::wire_set_cursor(set, known), patience);
+            let answered = async {
+                let _room = connection.clients_calls.acquire().await;
+                connection.client.clone().set_cursor(request).await
+            };
+            let answer = within(patience, connection.id.as_str(), answered).await?;
+            convert::set_cursor_answer(answer.into_inner()).map_err(|malformed| odd(connection.id.as_str(), malformed))
+        })
+    }
+
+    fn fetch_cursor(
+        &self,
+        to: &BrokerId,
+        fetch: FetchCursor,
+        known: Option<StreamId>,
+        patience: Duration,
+    ) -> PeerCall<'_, Result<FoundCursor, CursorError>> {
+        let connection = self.connection(to);
+        Box::pin(async move {
+            let connection = connection?;
+            let request = patient(convert::wire_fetch_cursor(fetch, known), patience);
+            let answered = async {
+                let _room = connection.clients_calls.acquire().await;
+                connection.client.clone().fetch_cursor(request).await
+            };
+            let answer = within(patience, connection.id.as_str(), answered).await?;
+            convert::fetch_cursor_answer(answer.into_inner())
+                .map_err(|malformed| odd(connection.id.as_str(), malformed))
+        })
+    }
+
     fn tell_unread(&self, to: &BrokerId, unread: UnreadPartitions) -> PeerCall<'_, ()> {
         let connection = self.connection(to);
         Box::pin(async move {
@@ -177,7 +222,8 @@ impl PeerFrames for LinkedPeers {
     }
 }
 
-/// A follower's words go before a leader's batches; what either says keeps its order, because it is one of the two.
+/// The lane of a replication message. Messages of a follower go before the batches of a leader. Each server is one of
+/// the two in a partition, so its messages keep their order.
 fn lane(body: &Body) -> Lane {
     match body {
         Body::Position { .. } | Body::Progress { .. } | Body::Fenced | Body::Damaged { .. } => Lane::Answers,
@@ -190,26 +236,48 @@ fn lane(body: &Body) -> Lane {
     }
 }
 
-/// A request that tells how long its answer is waited for.
+/// A request that tells the other server how long this one waits for the answer.
 fn patient<T>(message: T, patience: Duration) -> Request<T> {
     let mut request = Request::new(message);
     request.set_timeout(patience);
     request
 }
 
-/// The answer to a call that was sent, or at least handed to a connection: without one nobody can say what became of it.
+/// Waits for the answer to a call that was sent or handed to a connection. Without an answer the outcome is unknown,
+/// unless the peer does not know the call.
 async fn within<T>(
     patience: Duration,
     peer: &str,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, PeerError> {
     let unknown = |reason: String| PeerError::Unknown { peer: peer.to_owned(), reason };
+    let unanswered = |status: Status| match status.code() {
+        Code::Unimplemented => {
+            let reason = "it is of an earlier version and does not know this call".to_owned();
+            PeerError::NotSent { peer: peer.to_owned(), reason }
+        }
+        _ => unknown(status.message().to_owned()),
+    };
     match tokio::time::timeout(patience, call).await {
-        Ok(answered) => answered.map_err(|status| unknown(status.message().to_owned())),
+        Ok(answered) => answered.map_err(unanswered),
         Err(_) => Err(unknown(format!("there was none within {patience:?}"))),
     }
 }
 
 fn odd(peer: &str, malformed: Malformed) -> PeerError {
     PeerError::Unknown { peer: peer.to_owned(), reason: malformed.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_call_that_a_peer_does_not_know_has_done_nothing() {
+        let call = async |status: Status| within(Duration::from_secs(1), "b", async { Err::<(), _>(status) }).await;
+        let earlier = call(Status::unimplemented("")).await;
+        assert!(matches!(earlier, Err(PeerError::NotSent { .. })), "{earlier:?}");
+        let broken = call(Status::unavailable("")).await;
+        assert!(matches!(broken, Err(PeerError::Unknown { .. })), "{broken:?}");
+    }
 }

@@ -1,6 +1,6 @@
-//! The secret that the servers of a cluster share, and proofs that somebody knows it.
+//! The secret that the servers of a cluster share, and the proofs that a server knows it.
 //!
-//! Owns what a proof says. The secret itself never leaves this file: not to the wire, not to a log line, not to an error.
+//! The secret never leaves this module: it is not sent, logged or part of an error.
 
 use std::fmt;
 
@@ -9,14 +9,15 @@ use ring::hmac;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use thiserror::Error;
 
-/// The shortest secret: whoever has overheard a proof can try secrets at leisure.
+/// The minimum length of a secret. An attacker that has recorded a proof can try any number of secrets offline.
 pub const SECRET_BYTES_MIN: usize = 16;
-/// Bytes of a nonce, too many to meet the same twice.
+/// The length of a nonce in bytes. It is long enough that no nonce ever repeats.
 const NONCE_BYTES: usize = 32;
-/// What every proof begins with, so that it proves nothing anywhere else. Grows when its content changes.
+/// The start of every proof, so that a proof is valid for no other purpose. Its number grows when the content of
+/// proofs changes.
 const PURPOSE: &[u8] = b"liftbridge peer 1";
 
-/// A secret too short to be one.
+/// The secret is too short.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("it is {bytes} bytes long, it must be at least {SECRET_BYTES_MIN}")]
 pub struct ShortSecret {
@@ -24,12 +25,12 @@ pub struct ShortSecret {
     pub bytes: usize,
 }
 
-/// What every server of the cluster knows and nobody else.
+/// The secret that only the servers of the cluster know.
 #[derive(Clone)]
 pub struct ClusterSecret(hmac::Key);
 
 impl ClusterSecret {
-    /// The secret with this text; blanks around it do not count, so that it may be a line of a file.
+    /// Creates a secret from a text. Ignores blanks at both ends, so the text may be a line of a file.
     ///
     /// # Errors
     /// When it is shorter than [`SECRET_BYTES_MIN`].
@@ -41,12 +42,12 @@ impl ClusterSecret {
         }
     }
 
-    /// The proof that one end of this greeting knows the secret.
+    /// The proof that one side of this greeting knows the secret.
     pub(crate) fn prove(&self, prover: Side, greeting: &Greeting<'_>) -> Vec<u8> {
         hmac::sign(&self.0, &greeting.to_bytes(prover)).as_ref().to_vec()
     }
 
-    /// Whether `proof` is that proof. Takes the same time whatever is wrong with it.
+    /// Whether `proof` is the proof of that side. Takes the same time for every wrong proof.
     pub(crate) fn verifies(&self, prover: Side, greeting: &Greeting<'_>, proof: &[u8]) -> bool {
         hmac::verify(&self.0, &greeting.to_bytes(prover), proof).is_ok()
     }
@@ -58,7 +59,7 @@ impl fmt::Debug for ClusterSecret {
     }
 }
 
-/// Two secrets are the same when they prove the same.
+/// Two secrets are equal when they create the same proofs.
 impl PartialEq for ClusterSecret {
     fn eq(&self, other: &Self) -> bool {
         hmac::verify(&other.0, PURPOSE, hmac::sign(&self.0, PURPOSE).as_ref()).is_ok()
@@ -67,27 +68,27 @@ impl PartialEq for ClusterSecret {
 
 impl Eq for ClusterSecret {}
 
-/// Which end of a greeting.
+/// One side of a greeting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
-    /// The one that made the connection.
+    /// The server that made the connection.
     Caller,
-    /// The one that took it.
+    /// The server that accepted it.
     Called,
 }
 
-/// A number used once.
+/// A random number that is used only once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Nonce([u8; NONCE_BYTES]);
 
 impl Nonce {
-    /// A fresh one; `None` when the system has no randomness.
+    /// Creates a nonce; `None` when the system has no randomness.
     pub(crate) fn fresh() -> Option<Self> {
         let mut bytes = [0; NONCE_BYTES];
         SystemRandom::new().fill(&mut bytes).ok().map(|()| Self(bytes))
     }
 
-    /// The one the other end sent; `None` when it is none.
+    /// Reads the nonce of the other side; `None` when it is invalid.
     pub(crate) fn from_wire(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
     }
@@ -98,8 +99,8 @@ impl Nonce {
     }
 }
 
-/// One greeting, as both ends see it. A proof is about all of it, so that none can be carried to another connection, server
-/// or cluster, nor back to where it came from.
+/// One greeting, as both sides know it. A proof covers all of it. So an attacker cannot use a proof on another
+/// connection, for another server or cluster, or send it back to its author.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Greeting<'a> {
     pub(crate) namespace: &'a str,
@@ -110,7 +111,7 @@ pub(crate) struct Greeting<'a> {
 }
 
 impl Greeting<'_> {
-    /// What is signed: each part after its length, so that no two greetings read the same.
+    /// The bytes to sign. Each part comes after its length, so that no two greetings have the same bytes.
     fn to_bytes(self, prover: Side) -> Vec<u8> {
         let side: &[u8] = match prover {
             Side::Caller => b"caller",

@@ -1,5 +1,4 @@
-//! Connections that other servers make to this one. Owns that nothing but a greeting is answered before its end; never what
-//! a call does.
+//! Serves the connections from other servers. Until the greeting is complete, only greetings are answered.
 
 use std::fmt;
 use std::io;
@@ -31,9 +30,9 @@ use crate::peer::strangers::Strangers;
 use crate::peer::tls::is_disbelief;
 use crate::peer::{BOUNDS, MESSAGE_BYTES_MAX};
 
-/// The largest part of a greeting: names and nonces.
+/// The largest message of a greeting. It has names and nonces.
 const GREETING_BYTES_MAX: usize = 4096;
-/// How long a connection may stay without a greeting that was believed.
+/// How long a connection may stay open without a successful greeting.
 const GREETING_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Serves other servers.
@@ -44,7 +43,7 @@ pub(crate) struct PeerListenerServer {
 }
 
 impl PeerListenerServer {
-    /// A server of these greetings and calls.
+    /// A server with these greetings and calls.
     pub(crate) fn new(greeting: GreetingService, service: PeerService) -> Self {
         let strangers = Arc::clone(&greeting.strangers);
         let greeting = PeerGreetingServer::new(greeting).max_decoding_message_size(GREETING_BYTES_MAX);
@@ -94,7 +93,7 @@ impl fmt::Debug for PeerListenerServer {
     }
 }
 
-/// Returns when a caller has had its time and is not known.
+/// Returns when the caller has run out of time without a successful greeting.
 async fn stays_a_stranger(session: &Session) {
     tokio::time::sleep(GREETING_TIME_MAX).await;
     if session.caller().is_some() {
@@ -107,7 +106,7 @@ fn is_greeting(path: &str) -> bool {
     path.strip_prefix('/').and_then(|path| path.strip_prefix(name)).is_some_and(|rest| rest.starts_with('/'))
 }
 
-/// The answer to a call of somebody unknown. Its message is not read.
+/// The answer to a call before the greeting. The call's message is not read.
 fn stranger() -> Response<Body> {
     Status::unauthenticated("a greeting comes first").into_http()
 }

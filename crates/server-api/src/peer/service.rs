@@ -1,5 +1,5 @@
-//! Service `liftbridge.v1.Peer`: what other servers say, handed on. Owns how long a call of theirs lasts; never what is
-//! done about it.
+//! Service `liftbridge.v1.Peer`: passes the messages and calls of other servers to the [`Inbox`], within their
+//! deadlines.
 
 use std::fmt;
 use std::pin::Pin;
@@ -25,11 +25,11 @@ pub(crate) struct PeerService {
     pub(crate) inbox: Inbox,
     pub(crate) pairs: Arc<Pairs>,
     pub(crate) links: Arc<Links>,
-    /// Cancelled when the server begins to stop, for calls that would otherwise never end.
+    /// Cancelled when the server starts to stop. Ends calls that would otherwise never end.
     pub(crate) stopping: CancellationToken,
 }
 
-/// The answers of a link: only its end.
+/// The answer to a link's call. It has only the end.
 type LinkEnds = Pin<Box<dyn Stream<Item = Result<v1::LinkEnd, Status>> + Send>>;
 
 #[tonic::async_trait]
@@ -40,7 +40,7 @@ impl Peer for PeerService {
     async fn link(&self, request: Request<Streaming<v1::LinkMessage>>) -> Result<Response<LinkEnds>, Status> {
         let from = caller(&request)?;
         let incoming = Incoming::begin(&self.pairs, from);
-        // It is there again, so it can be called too.
+        // The peer is up again, so this server can connect to it, too.
         self.links.heard(&incoming.from);
         let inbox = self.inbox.clone();
         let mut messages = request.into_inner();
@@ -85,6 +85,22 @@ impl Peer for PeerService {
         within_deadline(request, |request| async move { self.inbox.correct_position(request).await }).await
     }
 
+    async fn set_cursor(
+        &self,
+        request: Request<v1::ForwardedSetCursor>,
+    ) -> Result<Response<v1::SetCursorAnswer>, Status> {
+        caller(&request)?;
+        within_deadline(request, |request| async move { self.inbox.set_cursor(request).await }).await
+    }
+
+    async fn fetch_cursor(
+        &self,
+        request: Request<v1::ForwardedFetchCursor>,
+    ) -> Result<Response<v1::FetchCursorAnswer>, Status> {
+        caller(&request)?;
+        within_deadline(request, |request| async move { self.inbox.fetch_cursor(request).await }).await
+    }
+
     async fn tell_unread(&self, request: Request<v1::UnreadPartitions>) -> Result<Response<v1::UnreadAnswer>, Status> {
         caller(&request)?;
         self.inbox.on_unread(&request.into_inner());
@@ -104,7 +120,7 @@ impl fmt::Debug for PeerService {
     }
 }
 
-/// A peer's link for as long as it is read.
+/// The connection from a peer, while this server reads from it.
 struct Incoming {
     pairs: Arc<Pairs>,
     from: BrokerId,
@@ -123,13 +139,13 @@ impl Drop for Incoming {
     }
 }
 
-/// Who calls. The connection lets nobody else in; a call that came another way is nobody's.
+/// The id of the server that sent a call. The connection only accepts calls from known servers.
 fn caller<T>(request: &Request<T>) -> Result<BrokerId, Status> {
     let caller = session(request)?.caller().cloned();
     caller.ok_or_else(|| Status::unauthenticated("a greeting comes first"))
 }
 
-/// Answers within the caller's deadline; at it, the call is dropped where it waits.
+/// Answers within the caller's deadline. At the deadline the call's future is dropped.
 async fn within_deadline<T, A, F>(request: Request<T>, answer: impl FnOnce(T) -> F) -> Result<Response<A>, Status>
 where
     F: Future<Output = A>,
@@ -143,7 +159,7 @@ where
     answered.map(Response::new).ok_or_else(|| Status::deadline_exceeded("the caller's time is over"))
 }
 
-/// What a call is told that the server does not finish.
+/// The status of a call that the server does not finish because it stops.
 pub(crate) fn stopped() -> Status {
     Status::unavailable("server is shutting down")
 }

@@ -1,7 +1,7 @@
-//! The called end of a greeting: who the caller of one connection is, and whether that is believed.
+//! The called server's side of a greeting: it establishes and verifies the identity of the caller.
 //!
-//! Owns the steps of a greeting and every reason to refuse one. It never reads from the network and has no randomness of its
-//! own.
+//! This module has the steps of a greeting and all reasons to refuse one. It does not use the network, and gets its
+//! random numbers from the caller.
 
 use liftbridge_auth::Identity;
 use liftbridge_proto::v1;
@@ -13,19 +13,19 @@ use thiserror::Error;
 use crate::peer::local::LocalPeer;
 use crate::peer::secret::{ClusterSecret, Greeting, Nonce, Side};
 
-/// How callers are told from strangers.
+/// How other servers have to authenticate.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trust {
-    /// The secret callers have to prove, if there is one.
+    /// The secret that callers have to prove, if there is one.
     pub(crate) secret: Option<ClusterSecret>,
-    /// Whether callers show certificates, which then name them.
+    /// Whether callers show certificates, which then must have their id.
     pub(crate) certificates: bool,
 }
 
 /// A greeting was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum GreetingError {
-    #[error("this server does not know yet who it is, ask again")]
+    #[error("this server does not know its identity yet, ask again")]
     NotReady,
     #[error("there was a greeting on this connection already")]
     OutOfOrder,
@@ -42,7 +42,7 @@ pub(crate) enum GreetingError {
          and any other should not have this one's address, see `clustering.join` and `clustering.advertise` there"
     )]
     OtherCluster { own: String, other: String },
-    #[error("the certificate is `{certificate}`'s and does not speak for `{claimed}`")]
+    #[error("the certificate was issued to `{certificate}`, not to `{claimed}`")]
     WrongCertificate { certificate: Identity, claimed: BrokerId },
     #[error("`{claimed}` does not know this server's secret: `clustering.secret` must be the same on every server")]
     WrongProof { claimed: BrokerId },
@@ -55,13 +55,14 @@ enum State {
         caller_nonce: Nonce,
         called_nonce: Nonce,
     },
-    /// Whatever came of it, this connection has no further try.
+    /// The greeting was accepted or refused. There is no second attempt on this connection.
     Decided,
 }
 
-/// The caller of one connection.
+/// The identity of the caller on one connection.
 ///
-/// Invariant: [`Session::caller`] is known only after everything [`Trust`] asks for was shown on this very connection.
+/// Invariant: [`Session::caller`] is set only after the caller has met all requirements of [`Trust`] on this
+/// connection.
 pub(crate) struct Session {
     shown: Identity,
     state: Mutex<State>,
@@ -69,17 +70,18 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// A connection on whose handshake `shown` was established, if anything.
+    /// The session of a new connection. `shown` is the identity that the TLS handshake has established, if any.
     pub(crate) fn new(shown: Identity) -> Self {
         Self { shown, state: Mutex::new(State::Silent), caller: OnceLock::new() }
     }
 
-    /// Who the caller is; `None` while nobody in particular.
+    /// The id of the caller; `None` before a successful greeting.
     pub(crate) fn caller(&self) -> Option<&BrokerId> {
         self.caller.get()
     }
 
-    /// The caller says who it is. `fresh` challenges it, where it has to prove that it knows the secret.
+    /// Handles the first message, with the id of the caller. If the caller has to prove that it knows the secret,
+    /// `fresh` is the nonce of the challenge.
     pub(crate) fn on_hello(
         &self,
         local: &LocalPeer,
@@ -111,7 +113,7 @@ impl Session {
         Ok(answer)
     }
 
-    /// The caller proves that it knows the secret. Returns the proof that this server does.
+    /// Handles the caller's proof that it knows the secret. Returns the proof of this server.
     pub(crate) fn on_proof(&self, local: &LocalPeer, trust: &Trust, proof: &[u8]) -> Result<Vec<u8>, GreetingError> {
         let state = std::mem::replace(&mut *self.state.lock(), State::Decided);
         let State::Challenged { caller, caller_nonce, called_nonce } = state else {
@@ -159,7 +161,7 @@ impl Session {
     }
 }
 
-/// Whether what was shown in the handshake is this server's certificate.
+/// Whether the identity from the handshake is a certificate of the server `id`.
 pub(crate) fn names(shown: &Identity, id: &BrokerId) -> bool {
     matches!(shown, Identity::Certificate(name) if **name == *id.as_str())
 }
@@ -206,7 +208,7 @@ mod tests {
         GreetingError::WrongProof { claimed: id("a") }
     }
 
-    /// What comes of one greeting without a secret.
+    /// Checks the result of one greeting without a secret.
     #[track_caller]
     fn check_hello(hello: &v1::PeerHello, trust: &Trust, shown: Identity, expected: Option<GreetingError>) {
         let session = Session::new(shown);
@@ -262,7 +264,7 @@ mod tests {
         assert_eq!(session.caller(), Some(&id("a")));
         assert_eq!(session.on_proof(&local, &trust, &proof), Err(GreetingError::OutOfOrder));
 
-        // Whoever overheard all of it plays it again on another connection.
+        // An attacker has recorded the greeting and repeats it on another connection.
         let replayed = Session::new(Identity::Anonymous);
         assert_eq!(replayed.on_proof(&local, &trust, &proof), Err(GreetingError::OutOfOrder));
         let replayed = Session::new(Identity::Anonymous);
@@ -284,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_called_server_proves_is_no_proof_of_the_caller() {
+    fn the_proof_of_the_called_server_is_no_proof_of_the_caller() {
         let (nonce, trust, local) = (Nonce::fresh().unwrap(), with_secret(TEXT), local());
         let session = Session::new(Identity::Anonymous);
         let answer = session.on_hello(&local, &trust, &hello(&nonce), Nonce::fresh().unwrap()).unwrap();
@@ -293,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_proven_nothing_learns_nothing_that_depends_on_the_secret() {
+    fn a_peer_that_has_proven_nothing_learns_nothing_that_depends_on_the_secret() {
         let (nonce, fresh) = (Nonce::fresh().unwrap(), Nonce::fresh().unwrap());
         let [one, other] = [TEXT, "another horse battery staple"].map(|text| {
             let session = Session::new(Identity::Anonymous);
@@ -303,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_greeted_before_the_server_knows_who_it_is() {
+    fn no_peer_is_greeted_before_the_server_knows_its_own_id() {
         let session = Session::new(Identity::Anonymous);
         let local = LocalPeer::new("n".to_owned());
         let answer =

@@ -1,4 +1,4 @@
-//! Telling of servers that were not believed. Owns how often; never who is believed.
+//! Reports servers that failed to authenticate.
 
 use std::fmt::Display;
 use std::time::Instant;
@@ -7,14 +7,16 @@ use metrics::counter;
 use tracing::warn;
 
 use crate::metrics::PEER_GREETINGS_REFUSED;
-use crate::peer::seldom::Seldom;
+use crate::peer::log_throttle::LogThrottle;
 
-/// Counts all of them and warns of one a minute: they try for ever, and anybody may.
+/// Counts all failures and logs at most one warning a minute. Such servers retry forever, and any client can cause
+/// failures.
 #[derive(Debug, Default)]
-pub(crate) struct Strangers(Seldom);
+pub(crate) struct Strangers(LogThrottle);
 
 impl Strangers {
-    /// The server at the other end was not believed. What it says of itself is proven by nothing, so the reason is quoted.
+    /// Reports a server that failed to authenticate. The names that it sent are not verified, so the warning quotes
+    /// the reason.
     pub(crate) fn note(&self, reason: &dyn Display) {
         counter!(PEER_GREETINGS_REFUSED).increment(1);
         if self.0.is_due(Instant::now()) {

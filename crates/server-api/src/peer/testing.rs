@@ -1,4 +1,4 @@
-//! Servers of a cluster in this process, on real sockets, whose handlers only note down what they get.
+//! Servers of a cluster in one process, with real sockets. Their handlers only record what they receive.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_broker::{
-    Command, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, PartitionExtent, PartitionMessage, PeerAnswer, PeerInbox,
-    Peers, PositionCorrection, ProposeAnswer, Publish, PublishError, PublishReply, Rejection, StoredPosition,
-    UnreadPartitions,
+    Command, CursorError, FetchCursor, FoundCursor, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, PartitionExtent,
+    PartitionMessage, PeerAnswer, PeerInbox, Peers, PositionCorrection, ProposeAnswer, Publish, PublishError,
+    PublishReply, Rejection, SetCursor, StoredPosition, UnreadPartitions,
 };
 use liftbridge_proto::v1;
 use liftbridge_types::{BrokerId, GroupId, Offset, PartitionId, StreamId};
@@ -22,10 +22,10 @@ use crate::peer::pairs::LinkEvent;
 use crate::peer::peers::LinkedPeers;
 use crate::peer::{ClusterSecret, PeerConfig, PeerNetwork, PeerTls};
 
-/// Longer than anything in a test takes, shorter than a test's author waits.
+/// Longer than any step of a test takes, and short enough to wait for.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Awaits what must happen.
+/// Waits for something that must happen.
 pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     match tokio::time::timeout(PATIENCE, future).await {
         Ok(value) => value,
@@ -37,12 +37,12 @@ pub(crate) fn id(text: &str) -> BrokerId {
     BrokerId::new(text).unwrap()
 }
 
-/// A message of raft.
+/// A raft message.
 pub(crate) fn raft(bytes: impl Into<Bytes>) -> v1::LinkMessage {
     v1::LinkMessage { message: Some(v1::link_message::Message::Raft(bytes.into())) }
 }
 
-/// Batches of a leader.
+/// A message with batches from a leader.
 pub(crate) fn append(batches: Vec<Bytes>) -> v1::LinkMessage {
     let body = v1::replication_message::Body::Append(v1::ReplicationAppend {
         previous: Some(v1::LogTail::default()),
@@ -56,7 +56,7 @@ fn replication(message: v1::ReplicationMessage) -> v1::LinkMessage {
     v1::LinkMessage { message: Some(v1::link_message::Message::Replication(message)) }
 }
 
-/// What a server got.
+/// What a server received.
 #[derive(Debug)]
 pub(crate) enum Got {
     Message(BrokerId, v1::LinkMessage),
@@ -92,20 +92,35 @@ impl PeerInbox for Notebook {
         Box::pin(std::future::ready(HeartbeatAnswer::Alive))
     }
 
-    /// Leads the partitions of streams with an odd id, which end there. Any group was given the first message.
+    /// This server leads the partitions of streams with an odd id. Their log ends at that number. Any group was given
+    /// the first message.
     fn extent(&self, (stream, _): (StreamId, PartitionId), group: Option<&GroupId>) -> Option<PartitionExtent> {
         let log_end = Some(Offset::new(stream.get())).filter(|end| end.get() % 2 == 1)?;
         Some(PartitionExtent { log_end, given: group.map(|_| Offset::ZERO..Offset::new(1)) })
     }
 
-    /// Believes whoever asks.
+    /// Accepts every correction.
     fn correct_position(&self, correction: PositionCorrection) -> PeerAnswer<'_, StoredPosition> {
         Box::pin(std::future::ready(StoredPosition::Next(correction.goes_on_at)))
     }
 
+    /// Keeps no cursors.
+    fn set_cursor(&self, _: SetCursor, _: Option<StreamId>) -> PeerAnswer<'_, Result<(), CursorError>> {
+        Box::pin(std::future::ready(Err(CursorError::NoStream)))
+    }
+
+    /// Every cursor is at the number of its partition, in the known stream.
+    fn fetch_cursor(
+        &self,
+        fetch: FetchCursor,
+        stream: Option<StreamId>,
+    ) -> PeerAnswer<'_, Result<FoundCursor, CursorError>> {
+        Box::pin(std::future::ready(Ok(FoundCursor { position: fetch.name.partition.into(), stream })))
+    }
+
     fn on_unread(&self, _: UnreadPartitions) {}
 
-    /// Never answers about feature levels, and at once about all else.
+    /// Never answers proposals about feature levels, and answers all others at once.
     fn propose(&self, command: Command) -> PeerAnswer<'_, ProposeAnswer> {
         match command {
             Command::SetFeatureLevel(_) => Box::pin(std::future::pending()),
@@ -113,7 +128,8 @@ impl PeerInbox for Notebook {
         }
     }
 
-    /// Refuses with the message's own words, but for those without any, which it never answers. Those for partition 1 wait.
+    /// Refuses a message with the message's own text. Never answers messages without a text. Messages for partition 1
+    /// wait.
     fn publish(&self, request: Publish, reply: PublishReply, _at: Instant) -> PeerAnswer<'_, ()> {
         if request.partition == 1 {
             self.unanswered.lock().push(reply);
@@ -127,7 +143,7 @@ impl PeerInbox for Notebook {
     }
 }
 
-/// How servers of a test trust each other.
+/// How the servers of a test authenticate.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Means {
     pub(crate) secret: Option<ClusterSecret>,
@@ -168,7 +184,7 @@ impl Node {
         Self { network, peers, got: Mutex::new(receiver) }
     }
 
-    /// A network whose broker has not said anything yet.
+    /// A network without a broker.
     pub(crate) async fn unready() -> PeerNetwork {
         let (address, namespace) = ("127.0.0.1:0".to_owned(), "namespace".to_owned());
         PeerNetwork::bind(PeerConfig { address, connections_max: 16, namespace, secret: None, tls: None })
@@ -180,7 +196,7 @@ impl Node {
         self.network.address().to_string()
     }
 
-    /// From now on these are its peers.
+    /// Sets the peers of this server.
     pub(crate) fn know(&self, peers: &[(&str, &Node)]) {
         let peers = peers.iter().map(|(name, node)| (id(name), node.address()));
         self.peers.set_peers(&peers.collect::<BTreeMap<_, _>>());
@@ -190,12 +206,12 @@ impl Node {
         self.peers.links.send(&id(to), lane, message);
     }
 
-    /// The next thing it gets.
+    /// The next thing that it receives.
     pub(crate) async fn next(&self) -> Got {
         within("something to get", async { self.got.lock().await.recv().await }).await.unwrap()
     }
 
-    /// The next message it gets.
+    /// The next message that it receives.
     pub(crate) async fn next_message(&self) -> v1::LinkMessage {
         loop {
             if let Got::Message(_, message) = self.next().await {
@@ -204,7 +220,7 @@ impl Node {
         }
     }
 
-    /// Waits until this happens between it and a peer.
+    /// Waits for this event between the server and a peer.
     pub(crate) async fn until(&self, peer: &str, event: LinkEvent) {
         loop {
             if matches!(self.next().await, Got::Link(of, happened) if of == id(peer) && happened == event) {
@@ -213,13 +229,13 @@ impl Node {
         }
     }
 
-    /// Stops at once, as a killed process does to others.
+    /// Stops at once. To other servers this looks like a killed process.
     pub(crate) async fn stop(self) {
         within("the end of a network", self.network.stop(Duration::ZERO)).await;
     }
 }
 
-/// Two servers that know each other, linked.
+/// Two servers that are linked to each other.
 pub(crate) async fn pair(means: Means) -> (Node, Node) {
     let (a, b) = (Node::start("a", means.clone()).await, Node::start("b", means).await);
     a.know(&[("b", &b)]);

@@ -1,5 +1,5 @@
-//! TLS between servers, where both ends show a certificate of the cluster's authority. Owns the caller's end of it; a
-//! listener's end is that of [`Tls`]. It never decides whether a certificate's name is the right one.
+//! TLS between servers. Both ends show a certificate from the cluster's authority. This module has the caller's end;
+//! the listener's end is in [`Tls`]. The greeting compares the names in the certificates.
 
 use std::io;
 use std::path::PathBuf;
@@ -16,10 +16,10 @@ use tokio_rustls::TlsConnector;
 
 use crate::tls::{self, ClientAuthorities, Credentials, Tls, TlsError, TlsFiles};
 
-/// Where the certificates between servers are.
+/// The files with the certificates between servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerTlsFiles {
-    /// This server's certificate chain, PEM. Its subject's common name is the server's id.
+    /// This server's certificate chain, PEM. The common name of its subject is the server's id.
     pub certificate: PathBuf,
     /// Its key, PEM.
     pub key: PathBuf,
@@ -34,7 +34,7 @@ impl From<PeerTlsFiles> for TlsFiles {
     }
 }
 
-/// The certificates in use between servers. Connections that are open keep those they began with.
+/// The certificates in use between servers. Open connections keep the certificates with which they started.
 #[derive(Debug)]
 pub struct PeerTls {
     files: TlsFiles,
@@ -54,10 +54,11 @@ impl PeerTls {
         Ok(Self { listening: Arc::new(Tls::new(files.clone(), &credentials)?), files, calling })
     }
 
-    /// Reads the files again, for connections to come. They are to be those of the server `id`.
+    /// Reads the files again for new connections. The certificate must be for the server `id`.
     ///
     /// # Errors
-    /// As [`PeerTls::load`], and when others would refuse the certificate; what was in use before stays in use.
+    /// As [`PeerTls::load`], and when other servers would refuse the certificate. The certificates in use then stay
+    /// in use.
     pub fn reload(&self, id: &BrokerId) -> Result<(), TlsError> {
         let credentials = Credentials::read(&self.files)?;
         check(&self.files, &credentials, Some(id))?;
@@ -67,26 +68,27 @@ impl PeerTls {
         Ok(())
     }
 
-    /// Whether other servers would believe the certificate, and take it for that of the server `id`, if that is known.
+    /// Checks whether other servers would accept the certificate. If `id` is given, the certificate must be for this
+    /// server.
     ///
     /// # Errors
-    /// When they would not, and why.
+    /// When they would refuse it, with the reason.
     pub fn check(&self, id: Option<&BrokerId>) -> Result<(), TlsError> {
         check(&self.files, &Credentials::read(&self.files)?, id)
     }
 
-    /// What a listener accepts connections with.
+    /// The TLS settings for the listener.
     pub(crate) fn listening(&self) -> Arc<Tls> {
         Arc::clone(&self.listening)
     }
 
-    /// Makes connections with what is in use now.
+    /// A connector that uses the current certificates.
     pub(crate) fn connector(&self) -> TlsConnector {
         TlsConnector::from(self.calling.load_full())
     }
 }
 
-/// Whether a handshake failed because this end did not believe the other one's certificate, or got none.
+/// Whether a handshake failed because this end did not trust the other end's certificate, or got none.
 pub(crate) fn is_disbelief(error: &io::Error) -> bool {
     let reason = error.get_ref().and_then(|reason| reason.downcast_ref::<Error>());
     matches!(reason, Some(Error::InvalidCertificate(_) | Error::NoCertificatesPresented))
@@ -106,8 +108,8 @@ fn check(files: &TlsFiles, credentials: &Credentials, id: Option<&BrokerId>) -> 
     }
 }
 
-/// Whether a server that believes the same authorities would believe this certificate, whoever calls whom. While authorities are replaced
-/// others may believe more than this one.
+/// Checks whether a server with the same authorities would accept this certificate, both from a caller and from a
+/// called server. While the authorities are being replaced, other servers may trust more of them than this one.
 fn check_trust(files: &TlsFiles, credentials: &Credentials) -> Result<(), TlsError> {
     let (Some((own, intermediates)), Some(authorities)) =
         (credentials.pair.chain().split_first(), &credentials.authorities)
@@ -121,7 +123,7 @@ fn check_trust(files: &TlsFiles, credentials: &Credentials) -> Result<(), TlsErr
         Ok(()) => Ok(()),
         Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
             tracing::warn!(certificate = %files.certificate.display(),
-                "the certificate is of no authority that this server believes itself: others may refuse it");
+                "the certificate is not signed by an authority that this server trusts: other servers may refuse it");
             Ok(())
         }
         Err(error) => {
@@ -131,21 +133,21 @@ fn check_trust(files: &TlsFiles, credentials: &Credentials) -> Result<(), TlsErr
     }
 }
 
-/// The calling end of connections.
+/// The TLS settings for connections that this server makes.
 fn calling(credentials: &Credentials) -> Arc<ClientConfig> {
     let mut config = client_config(Arc::new(of_the_cluster(credentials)), Some(credentials.pair.resolver()));
     config.alpn_protocols = vec![b"h2".to_vec()];
     Arc::new(config)
 }
 
-/// Takes certificates that the cluster's authority has signed, whatever the address they are found at: servers are known by
-/// their ids, which the greeting compares with the certificate, and move between addresses.
+/// Accepts certificates from the cluster's authority, whatever the address of their server. Servers are identified by
+/// their ids and can move between addresses. The greeting compares the id with the certificate.
 fn of_the_cluster(credentials: &Credentials) -> ServerVerifier<AnyName> {
     let trusted = credentials.authorities.clone().unwrap_or_else(TrustedCertificates::none);
     ServerVerifier::new(Trust::Fixed(trusted), AnyName)
 }
 
-/// The name of no server in particular.
+/// Any name will do, because the name in a certificate is not checked here.
 fn anywhere() -> ServerName<'static> {
     ServerName::try_from("peer").expect("letters are a legal name")
 }

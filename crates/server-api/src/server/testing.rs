@@ -1,4 +1,4 @@
-//! A server in this process, over a broker in memory, with a client of its API.
+//! A server in the test's process, with a broker in memory and a client of the API.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tonic::{Request, Status, Streaming};
 
 use super::*;
 
-/// Longer than anything in a test takes, shorter than a test's author waits.
+/// Longer than any step of a test takes, and short enough to wait for.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 
@@ -31,7 +31,7 @@ impl Fixture {
         Self::start_with(|_| ()).await
     }
 
-    /// A server whose broker is set up as `change` leaves it.
+    /// Starts a server whose broker has the configuration that `change` makes.
     async fn start_with(change: impl FnOnce(&mut BrokerConfig)) -> Self {
         let mut server = bind().await;
         let volume = Arc::new(MemoryVolume::default());
@@ -47,14 +47,14 @@ impl Fixture {
         Self { server, broker, client, channel }
     }
 
-    /// A server with one stream of one partition, on the subject of its own name.
+    /// A server with one stream. The stream has one partition and the subject of its own name.
     pub(crate) async fn with_stream(name: &str) -> Self {
         let mut fixture = Self::start().await;
         fixture.client.create_stream(stream(name)).await.unwrap();
         fixture
     }
 
-    /// The same, with room for so many bytes of waiting messages.
+    /// The same, with a limit for the bytes of waiting messages.
     pub(crate) async fn with_admission(name: &str, admission_bytes_max: usize) -> Self {
         let mut fixture = Self::start_with(|config| config.admission_bytes_max = admission_bytes_max).await;
         fixture.client.create_stream(stream(name)).await.unwrap();
@@ -65,17 +65,17 @@ impl Fixture {
     pub(crate) async fn publish(&mut self, stream: &str, value: &str) -> Result<i64, Status> {
         let committed = PublishRequest { ack_policy: AckPolicy::All.into(), ..message(stream, value) };
         let response = self.client.publish(patient(committed)).await?.into_inner();
-        Ok(response.ack.expect("who waits is told").offset)
+        Ok(response.ack.expect("a publisher that waits gets an ack").offset)
     }
 
-    /// Subscribes and takes the message by which clients know that they are subscribed.
+    /// Subscribes, and reads the first message, which only confirms the subscription.
     pub(crate) async fn subscribe(&mut self, request: SubscribeRequest) -> Result<Streaming<Message>, Status> {
         let mut messages = self.client.subscribe(request).await?.into_inner();
         assert_eq!(messages.message().await?, Some(Message::default()));
         Ok(messages)
     }
 
-    /// Stops everything gracefully, as the process does.
+    /// Stops everything gracefully, as the real process does.
     pub(crate) async fn stop(self) {
         self.server.begin_stop().await;
         self.broker.shutdown(Shutdown::Graceful(PATIENCE)).await;
@@ -128,7 +128,7 @@ pub(crate) fn patient<T>(message: T) -> Request<T> {
     request
 }
 
-/// The answer to a GET, with its head.
+/// The answer to a GET request, with its head.
 pub(crate) async fn get(address: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");

@@ -11,14 +11,17 @@ use liftbridge_proto::api::{
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::admin_client::AdminClient;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
+
+use crate::grpc::REFUSED_TIME;
 
 use super::testing::{Fixture, MESSAGE_BYTES_MAX, PATIENCE, bind, get, message, patient, stream};
 use super::*;
@@ -40,7 +43,7 @@ fn from_earliest(stream: &str) -> SubscribeRequest {
 }
 
 #[tokio::test]
-async fn what_is_published_is_acked_and_delivered_with_its_subject() {
+async fn a_published_message_is_acked_and_delivered_with_its_subject() {
     let mut fixture = Fixture::with_stream("foo").await;
     let wire = PublishRequest { key: "k".into(), ack_policy: AckPolicy::All.into(), ..message("foo", "one") };
     let response = fixture.client.publish(patient(wire)).await.unwrap().into_inner();
@@ -61,12 +64,32 @@ async fn what_is_published_is_acked_and_delivered_with_its_subject() {
 }
 
 #[tokio::test]
-async fn who_does_not_wait_gets_no_ack_but_hears_of_a_mistake() {
+async fn a_publisher_without_a_deadline_is_told_what_became_of_its_message() {
     let mut fixture = Fixture::with_stream("foo").await;
-    let without_deadline = Request::new(message("foo", "one"));
-    assert_eq!(fixture.client.publish(without_deadline).await.unwrap().into_inner(), PublishResponse::default());
-    let wire = PublishRequest { ack_policy: AckPolicy::None.into(), ..message("foo", "two") };
-    assert_eq!(fixture.client.publish(patient(wire)).await.unwrap().into_inner(), PublishResponse::default());
+    for (offset, ack_policy) in (0..).zip([AckPolicy::Leader, AckPolicy::All]) {
+        let wire = PublishRequest { ack_policy: ack_policy.into(), ..message("foo", "one") };
+        assert_eq!(fixture.client.publish(wire).await.unwrap().into_inner().ack.unwrap().offset, offset);
+    }
+    let large = message("foo", &"x".repeat(MESSAGE_BYTES_MAX + 1));
+    check(fixture.client.publish(large).await, Code::InvalidArgument, "message exceeds max replication size");
+    let subject = |value: String| PublishToSubjectRequest {
+        subject: "foo".to_owned(),
+        value: value.into(),
+        ..PublishToSubjectRequest::default()
+    };
+    let stored = fixture.client.publish_to_subject(subject("one".to_owned())).await.unwrap().into_inner().ack.unwrap();
+    assert_eq!((stored.offset, stored.ack_error()), (2, AckError::Ok));
+    let large = fixture.client.publish_to_subject(subject("x".repeat(MESSAGE_BYTES_MAX + 1))).await.unwrap();
+    assert_eq!(large.into_inner().ack.unwrap().ack_error(), AckError::TooLarge);
+}
+
+#[tokio::test]
+async fn a_publisher_that_wants_no_ack_gets_none_but_hears_of_a_mistake() {
+    let mut fixture = Fixture::with_stream("foo").await;
+    for value in ["one", "two"] {
+        let wire = PublishRequest { ack_policy: AckPolicy::None.into(), ..message("foo", value) };
+        assert_eq!(fixture.client.publish(patient(wire)).await.unwrap().into_inner(), PublishResponse::default());
+    }
     let mut messages = fixture.subscribe(from_earliest("foo")).await.unwrap();
     for value in ["one", "two"] {
         assert_eq!(messages.message().await.unwrap().unwrap().value, value);
@@ -187,7 +210,7 @@ async fn a_pipelining_publisher_gets_one_answer_per_message_with_its_id() {
     let mut fixture = Fixture::with_stream("foo").await;
     let (requests, sent) = mpsc::channel(16);
     let mut answers = fixture.client.publish_async(ReceiverStream::new(sent)).await.unwrap().into_inner();
-    // An idle stream stays open; the first answer comes to the first message, not before.
+    // An idle stream stays open. The first answer comes after the first message.
     for wire in [
         message("foo", "good"),
         PublishRequest { ack_policy: AckPolicy::None.into(), ..message("foo", "silent") },
@@ -255,9 +278,11 @@ async fn a_message_to_a_subject_reaches_the_streams_on_it() {
     let delivered = messages.message().await.unwrap().unwrap();
     assert_eq!((delivered.subject.as_str(), &delivered.headers["subject"][..]), ("foo.bar", &b"foo.bar"[..]));
 
-    let without_deadline = fixture.client.publish_to_subject(publish("nobody")).await.unwrap().into_inner();
+    let asked_at = Instant::now();
+    let without_deadline = fixture.client.publish_to_subject(publish("absent")).await.unwrap().into_inner();
     assert_eq!(without_deadline.ack, None);
-    let mut impatient = Request::new(publish("nobody"));
+    assert!(asked_at.elapsed() < Duration::from_secs(4), "no stream is waited for");
+    let mut impatient = Request::new(publish("absent"));
     impatient.set_timeout(Duration::from_millis(1));
     let status = fixture.client.publish_to_subject(impatient).await.unwrap_err();
     assert!(matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled), "{status}");
@@ -353,7 +378,7 @@ async fn a_client_that_vanishes_leaves_nothing_behind() {
     let tasks = &fixture.server.lifetime.tasks;
     let count_before = tasks.len();
     let address = fixture.server.grpc_address();
-    // A client that lives elsewhere, so that it can end without a word.
+    // A client in its own runtime, so that it can disappear without closing its connection.
     let elsewhere = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let connected = elsewhere.spawn(async move {
         let mut client = ApiClient::connect(format!("http://{address}")).await.unwrap();
@@ -388,16 +413,50 @@ async fn http_says_whether_the_process_lives_and_whether_it_is_ready() {
     fixture.stop().await;
 }
 
-#[tokio::test]
-async fn a_connection_too_many_is_hung_up_on_without_settings() {
-    let fixture = Fixture::start().await;
-    let mut told = Vec::new();
+/// Opens connections until only the place of the fixture's own client is left.
+async fn fill(server: &Server) -> Vec<TcpStream> {
     let mut held = Vec::new();
-    // The fixture's own client has one of the sixteen places.
     for _ in 0..15 {
-        held.push(TcpStream::connect(fixture.server.grpc_address()).await.unwrap());
+        held.push(TcpStream::connect(server.grpc_address()).await.unwrap());
     }
+    held
+}
+
+#[tokio::test]
+async fn a_client_too_many_is_told_so_by_each_call() {
+    let fixture = Fixture::start().await;
+    let _held = fill(&fixture.server).await;
+    let mut client = ApiClient::connect(format!("http://{}", fixture.server.grpc_address())).await.unwrap();
+    let text = "too many connections: close some, or raise `limits.connections` of the server";
+    for _ in 0..3 {
+        check(client.fetch_metadata(FetchMetadataRequest::default()).await, Code::Unavailable, text);
+    }
+    check(client.publish(message("foo", "x")).await, Code::Unavailable, text);
+}
+
+#[tokio::test]
+async fn a_client_too_many_gets_settings_only_if_it_is_kept_for_a_while() {
+    let fixture = Fixture::start().await;
+    let _held = fill(&fixture.server).await;
+    let mut kept = Vec::new();
+    for _ in 0..2 {
+        let mut refused = TcpStream::connect(fixture.server.grpc_address()).await.unwrap();
+        refused.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
+        // The start of the server's settings.
+        refused.read_exact(&mut [0; 9]).await.unwrap();
+        kept.push(refused);
+    }
+    let mut told = Vec::new();
     let mut refused = TcpStream::connect(fixture.server.grpc_address()).await.unwrap();
     refused.read_to_end(&mut told).await.unwrap();
-    assert_eq!(told, b"");
+    assert_eq!(told, b"", "no more clients are told");
+
+    tokio::time::pause();
+    let begun = Instant::now();
+    for mut refused in kept {
+        refused.read_to_end(&mut told).await.unwrap();
+    }
+    let took = begun.elapsed();
+    // The clients were connected for a moment before the measurement.
+    assert!(took > REFUSED_TIME / 2 && took < REFUSED_TIME * 2, "{took:?}");
 }

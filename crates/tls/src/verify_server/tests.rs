@@ -10,7 +10,7 @@ use crate::testing::{Pair, as_version_1, self_signed, self_signed_with, signed_b
 use crate::trust::TrustedCertificates;
 use crate::verify_client::{ClientCertificates, ClientVerifier};
 
-/// Checks a certificate for `localhost` in January 2026; the text of the error says what to do.
+/// Checks a certificate for `localhost` in January 2026. The text of the error says what to do.
 fn verify(trusted: &Pair, shown: &Pair) -> Result<(), String> {
     verify_with(&trusted.der, shown)
 }
@@ -22,7 +22,8 @@ fn verify_with(trusted: &[u8], shown: &Pair) -> Result<(), String> {
     let server = ServerVerifier::new(Trust::Fixed(trusted.clone()), DialedName).check(&shown.der, &[], &dialed, now);
     let client = ClientVerifier::new(trusted, ClientCertificates::Required).unwrap();
     let client = client.verify_client_cert(&shown.der, &[], now);
-    // Servers of a cluster show one certificate at both ends, so what makes it good for one does for the other.
+    // Servers of a cluster show the same certificate at both ends, so a certificate that is valid at one end must
+    // be valid at the other.
     if let Err(error) = &client {
         assert!(server.is_err(), "refused only as a client's: {error}");
     }

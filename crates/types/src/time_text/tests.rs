@@ -31,13 +31,18 @@ fn a_date_may_have_any_zone() {
         "2026-12-24 11:23:00 +0100",
         "2026/12/24 11:23 CET",
         "2026-12-25T00:23:00+14:00",
+        "2026-12-24T11:23:00+01:00[Europe/Berlin]",
+        "2026-12-24T10:23:00Z[UTC]",
+        "20261224T102300Z",
+        "20261224T1123+0100",
+        "20261224T102300.000Z",
     ] {
         check_time(text, NOW);
     }
 }
 
 #[test]
-fn what_date_prints_is_understood() {
+fn the_output_of_the_date_command_is_understood() {
     for text in [
         "Thu Dec 24 10:23:00 UTC 2026",
         "Thu Dec 24 10:23:00 AM UTC 2026",
@@ -51,7 +56,16 @@ fn what_date_prints_is_understood() {
     }
     check_time("Thu Dec 24 10:23:00 PM UTC 2026", NOW.plus(Duration::from_hours(12)));
     check_time("2026-12-24T10+00:00", NOW.minus(Duration::from_mins(23)));
-    check_refused("Thu Dec 24 15:53:00 IST 2026", InvalidTime::ZoneName);
+    // RFC 2822, section 4.3.
+    for (clock, zone) in
+        [("06:23", "EDT"), ("05:23", "EST"), ("05:23", "CDT"), ("04:23", "MDT"), ("03:23", "MST"), ("03:23", "PDT")]
+    {
+        check_time(&format!("Thu Dec 24 {clock}:00 {zone} 2026"), NOW);
+    }
+    for zone in ["IST", "CST", "PST"] {
+        check_refused(&format!("Thu Dec 24 15:53:00 {zone} 2026"), InvalidTime::ZoneName);
+    }
+    check_refused("2026-12-24T10:23:00[Europe/Berlin]", InvalidTime::ZoneName);
     check_refused("Thu Dec 24 13:23:00 AM UTC 2026", InvalidTime::Unreadable);
 }
 
@@ -68,6 +82,7 @@ fn unix_time_is_taken_for_the_unit_that_makes_it_a_near_time() {
     for text in [
         "1798107780",
         "1798107780s",
+        "@1798107780",
         "1798107780.000",
         "1798107780000",
         "1798107780000 ms",
@@ -111,7 +126,7 @@ fn relative_times_need_a_direction() {
 }
 
 #[test]
-fn what_is_no_date_is_refused() {
+fn text_that_is_no_date_is_refused() {
     for text in [
         "",
         "12/24/2026",
@@ -119,7 +134,6 @@ fn what_is_no_date_is_refused() {
         "26-12-24",
         "2026-12",
         "2026-13-01",
-        "2026-02-29",
         "2026-12-24T24:00Z",
         "2026-12-24T10:60Z",
         "2026-12-24T10:23:00+15:00",
@@ -128,6 +142,12 @@ fn what_is_no_date_is_refused() {
         "10:23",
         "2026-12-24T10.5",
     ] {
+        check_refused(text, InvalidTime::Unreadable);
+    }
+    for (text, days) in [("2026-02-30", 28), ("2024-02-30 10:00", 29), ("2026-04-31", 30), ("2026-12-32", 31)] {
+        check_refused(text, InvalidTime::NoSuchDay { days });
+    }
+    for text in ["@", "@now", "20261224T", "20261224T10230Z", "[Europe/Berlin]", "2026-12-24T10:23:00Z[", "]"] {
         check_refused(text, InvalidTime::Unreadable);
     }
     check_refused("yesterday", InvalidTime::Unreadable);
@@ -140,7 +160,7 @@ fn what_is_no_date_is_refused() {
 
 proptest! {
     #[test]
-    fn any_text_is_read_or_refused(text in "[0-9a-zA-Z.,:+/ -]{0,32}") {
+    fn any_text_is_read_or_refused(text in "[0-9a-zA-Z.,:+/@\\[\\] -]{0,32}") {
         let _ = parse(&text, NOW);
     }
 

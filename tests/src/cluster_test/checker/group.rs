@@ -1,4 +1,4 @@
-//! What must be true of a consumer group.
+//! The rules for a consumer group.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,8 @@ use crate::cluster_test::group::GroupWork;
 use crate::cluster_test::ledger::Told;
 
 impl Judgement {
-    /// Every acknowledged message was processed, no position went back, and each partition had one reader at each epoch.
+    /// Checks that every acknowledged message was processed, that no position went back, and that each partition
+    /// had one reader in each epoch.
     pub(in crate::cluster_test) fn weigh_group(&mut self, told: &Told, work: &GroupWork) {
         for (partition, offset) in work.unprocessed(told) {
             self.unprocessed.add(|| format!("offset {offset} of partition {partition}"));
@@ -44,7 +45,8 @@ mod tests {
     use crate::cluster_test::ledger::Acked;
     use crate::cluster_test::message_id::MessageId;
 
-    /// How often each rule was broken by a group that has processed `processed` of one partition's first three messages.
+    /// Checks how often each rule is broken by a group that has processed `processed` of the first three messages
+    /// of one partition.
     #[track_caller]
     fn check(processed: &[u64], positions: &[u64], assigned: &[(u64, &[(&str, &str)])], expected: [u64; 3]) {
         let acked = |offset: u64| {

@@ -1,4 +1,4 @@
-//! Each rule is broken once: a checker that finds nothing proves nothing.
+//! Breaks each rule once. Without this, a checker that finds nothing would prove nothing.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn acked(offset: u64, id: MessageId) -> Acked {
     Acked { id, offset, sent: Duration::ZERO, acked: Duration::ZERO }
 }
 
-/// Two copies, what was acknowledged of them, what a consumer was shown, and the rules that are broken by it.
+/// Checks which rules are broken by two copies, the acks for them, and the messages that a consumer got.
 #[track_caller]
 fn check(copies: [Vec<Record>; 2], acked: &[Acked], seen: &[Record], expected: &[(&str, u64)]) {
     let copies: Vec<Copy> =
@@ -57,7 +57,7 @@ fn a_partition_without_a_copy_has_lost_everything() {
 }
 
 #[test]
-fn an_acked_message_elsewhere_and_one_of_nobody_are_changed() {
+fn an_acked_message_elsewhere_and_one_that_no_publisher_wrote_count_as_changed() {
     let moved = log(&[id(5), id(1)]);
     check([moved.clone(), moved], &[acked(0, id(1))], &[], &[("changed", 2)]);
     let foreign = vec![Record { offset: 0, id: None, digest: 7 }];
@@ -86,7 +86,7 @@ fn acked_messages_of_a_publisher_keep_their_order() {
 }
 
 #[test]
-fn what_a_consumer_was_shown_stays() {
+fn messages_that_a_consumer_missed_or_that_changed_or_vanished_count_as_forgotten() {
     let good = log(&[id(0), id(1)]);
     check([good.clone(), good.clone()], &[], &log(&[id(0), id(2)]), &[("forgotten", 1)]);
     check([good.clone(), good.clone()], &[], &log(&[id(0), id(1), id(2)]), &[("forgotten", 1)]);
@@ -103,7 +103,7 @@ fn check_promised(there: &[u32], broken: u64) {
 }
 
 #[test]
-fn what_was_repeated_until_acked_is_there_and_first_in_order() {
+fn promised_messages_that_are_missing_or_first_stored_out_of_order_are_counted() {
     check_promised(&[0, 1, 2], 0);
     check_promised(&[0, 1, 1, 0, 2, 1], 0);
     check_promised(&[0, 1], 1);
@@ -132,7 +132,7 @@ fn disks_that_are_not_the_same_byte_for_byte_are_unlike() {
 }
 
 #[test]
-fn what_does_not_verify_on_a_disk_is_told() {
+fn each_damaged_copy_on_a_disk_is_counted() {
     let damaged = RawCopy { damaged: vec!["offset 0 does not verify".to_owned()], ..RawCopy::default() };
     let mut judgement = Judgement::default();
     judgement.weigh_raw(0, &[damaged.clone(), damaged]);

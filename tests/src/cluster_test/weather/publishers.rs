@@ -1,5 +1,5 @@
-//! One publisher for each airport, which repeats a reading until it is acknowledged and only then goes on to the next. Owns that
-//! order; when the next leg may begin is told from outside.
+//! One publisher for each airport. It repeats a reading until it is acknowledged, and only then publishes the next.
+//! The caller says when the next leg may begin.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(super) struct Publishers {
     tasks: JoinSet<Result<(), Failure>>,
 }
 
-/// What one publisher needs.
+/// One publisher.
 #[derive(Clone)]
 struct Airport {
     airport: usize,
@@ -37,7 +37,7 @@ struct Airport {
 }
 
 impl Publishers {
-    /// Starts them; nothing is published before the first leg is opened.
+    /// Starts the publishers. They wait until the first leg is opened.
     pub(super) fn start(
         servers: &[SocketAddr],
         stream: &str,
@@ -65,19 +65,19 @@ impl Publishers {
         Self { readings: Arc::clone(readings), legs, open, acked, tasks }
     }
 
-    /// How many readings are acknowledged.
+    /// The number of acknowledged readings.
     pub(super) fn acked(&self) -> watch::Receiver<usize> {
         self.acked.clone()
     }
 
-    /// Lets them publish this leg; how many readings are acknowledged in its middle.
+    /// Lets the publishers begin this leg. Returns how many readings are acknowledged in its middle.
     pub(super) fn open_leg(&self, leg: usize) -> usize {
         self.open.send_replace(leg + 1);
         let airports = (0..self.readings.airports()).map(|airport| self.readings.of_airport(airport));
         airports.map(|count| count * (2 * leg + 1) / (2 * self.legs)).sum()
     }
 
-    /// Waits until everything is acknowledged.
+    /// Waits until all readings are acknowledged.
     pub(super) async fn finish(mut self) -> Result<(), Failure> {
         while let Some(ended) = self.tasks.join_next().await {
             ended.map_err(|error| Failure::new("a publisher", error))??;
@@ -121,7 +121,7 @@ impl Airport {
     }
 }
 
-/// That nothing goes on, and what publishers heard instead.
+/// The failure that readings were not acknowledged in time, with the answers that publishers got instead.
 pub(super) fn stall(ledger: &Ledger, patience: Duration) -> Failure {
     Failure(format!("readings were not acknowledged within {patience:?}: {:?}", ledger.told().failed))
 }

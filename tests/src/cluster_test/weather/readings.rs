@@ -1,4 +1,4 @@
-//! Readings as messages. Owns how a reading becomes one and how one is known again; sends nothing.
+//! Turns weather readings into messages, and finds the reading of a message.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use liftbridge_client::{AckPolicy, Outgoing, partition_of_key};
 use crate::api::wire;
 use crate::cluster_test::message_id::MessageId;
 
-/// The header that says which of an airport's readings a message is: some are the same as others, but for the hour.
+/// The header with the number of the reading among those of its airport. Some readings differ only in the hour.
 const NUMBER: &str = "number";
-/// The number of the first airport's publisher, above those of all other publishers.
+/// The number of the first airport's publisher. It is higher than the numbers of all other publishers.
 const FIRST_PUBLISHER: u16 = 400;
 
-/// The readings of some airports, each airport's in the order they were made in.
+/// The readings of some airports. Those of one airport are in the order in which they were made.
 #[derive(Debug)]
 pub(super) struct Readings {
     by_airport: Vec<(String, Vec<String>)>,
@@ -20,7 +20,7 @@ pub(super) struct Readings {
 }
 
 impl Readings {
-    /// These, for a stream of so many partitions.
+    /// Readings for a stream with this many partitions.
     pub(super) fn new(by_airport: BTreeMap<String, Vec<String>>, partitions: usize) -> Self {
         let mut promised = vec![Vec::new(); partitions];
         let readings = Self { by_airport: by_airport.into_iter().collect(), promised: promised.clone() };
@@ -31,47 +31,47 @@ impl Readings {
         Self { promised, ..readings }
     }
 
-    /// How many there are.
+    /// The number of readings.
     pub(super) fn count(&self) -> usize {
         self.by_airport.iter().map(|(_, readings)| readings.len()).sum()
     }
 
-    /// How many airports there are.
+    /// The number of airports.
     pub(super) fn airports(&self) -> usize {
         self.by_airport.len()
     }
 
-    /// How many readings an airport has.
+    /// The number of readings of an airport.
     pub(super) fn of_airport(&self, airport: usize) -> usize {
         self.by_airport[airport].1.len()
     }
 
-    /// The partition an airport's readings go to.
+    /// The partition for an airport's readings.
     pub(super) fn partition(&self, airport: usize) -> usize {
         let partitions = u32::try_from(self.promised.len()).expect("there are few partitions");
         let partition = partition_of_key(self.by_airport[airport].0.as_bytes(), partitions);
         usize::try_from(partition.get()).expect("partition numbers are small")
     }
 
-    /// Whose readings each partition gets, and how many.
+    /// The publishers of each partition, with the number of their readings.
     pub(super) fn promised(&self) -> &[Vec<(u16, u32)>] {
         &self.promised
     }
 
-    /// A reading as it is published.
+    /// The message for a reading.
     pub(super) fn message(&self, airport: usize, number: usize) -> Outgoing {
         let (name, readings) = &self.by_airport[airport];
         let message = Outgoing::new(readings[number].clone()).key(name.clone()).by_key();
         message.header(NUMBER, number.to_string()).ack(AckPolicy::All).at_least_once()
     }
 
-    /// The name of a reading in what is told of a run.
+    /// The id of a reading in the reports of a run.
     pub(super) fn id(airport: usize, number: usize) -> MessageId {
         let sequence = u32::try_from(number).expect("an airport has few readings");
         MessageId { publisher: publisher(airport), sequence, attempt: 0 }
     }
 
-    /// Which reading a message is; `None` when it is not one, or not as it was published.
+    /// The reading of a message; `None` if the message is not exactly as a publisher sent it.
     pub(super) fn identify(&self, message: &wire::Message) -> Option<MessageId> {
         let airport = self.by_airport.iter().position(|(name, _)| name.as_bytes() == message.key)?;
         let number: usize = std::str::from_utf8(message.headers.get(NUMBER)?).ok()?.parse().ok()?;
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reading_is_known_again_by_its_bytes_and_a_changed_one_is_nobodys() {
+    fn a_reading_is_known_again_by_its_bytes_and_a_changed_one_is_not() {
         let lines = ["EWR,1", "EWR,1"].map(str::to_owned).to_vec();
         let readings = Readings::new(BTreeMap::from([("EWR".to_owned(), lines)]), 1);
         let headers = [(NUMBER.to_owned(), "1".into())].into();

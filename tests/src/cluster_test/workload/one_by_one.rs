@@ -1,5 +1,5 @@
-//! A publisher of one partition that waits for each ack and repeats what was not acknowledged. What it hears is how long a
-//! partition is out.
+//! A publisher of one partition that waits for each ack, and repeats messages that were not acknowledged. Its acks
+//! show how long a partition is unavailable.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use liftbridge_client::PartitionId;
 use super::{Load, RETRY_EVERY, every, reason};
 use crate::cluster_test::message_id::MessageId;
 
-/// Time from one message to the next, and so how exactly an outage is measured.
+/// The time from one message to the next. An outage is measured with this precision.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Publishes to one partition until the load is over.

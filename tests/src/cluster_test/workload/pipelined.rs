@@ -1,4 +1,4 @@
-//! A publisher that has many messages on their way to all partitions, by key, and repeats none.
+//! A publisher that sends messages to all partitions, by key, without waiting for the acks. It repeats none.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use super::{Load, every, reason};
 use crate::cluster_test::message_id::MessageId;
 use crate::dice::Dice;
 
-/// Time from one burst to the next.
+/// The time from one burst to the next.
 const PAUSE: Duration = Duration::from_millis(50);
-/// The most messages of a burst.
+/// The most messages in a burst.
 const BURST_MAX: u64 = 10;
-/// How much may wait for acks.
+/// How many messages may wait for their acks.
 const WINDOW: ProducerWindow = ProducerWindow { messages: 256, bytes: 1 << 20 };
 
-/// Publishes bursts until the load is over, and ends when everything is answered.
+/// Publishes bursts until the load is over, and ends when all messages are answered.
 pub(super) async fn run(load: Load, publisher: u16) {
     let Some(client) = load.client(publisher).await else { return };
     let producer = client.producer_with(WINDOW);

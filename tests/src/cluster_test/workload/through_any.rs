@@ -1,4 +1,5 @@
-//! A publisher that knows nothing of leaders: it asks one server after the other by single calls, which they pass on.
+//! A publisher that does not know the leaders. It calls one server after the other, and the servers forward its
+//! messages.
 
 use std::time::Duration;
 
@@ -10,10 +11,11 @@ use crate::api::{Client, OCC_ANY, wire};
 use crate::cluster_test::message_id::MessageId;
 use crate::cluster_test::view::client;
 
-/// Time from one message to the next.
+/// The time from one message to the next.
 const PAUSE: Duration = Duration::from_millis(25);
 
-/// Publishes through all servers in turn until the load is over, repeating what was not acknowledged through the next.
+/// Publishes through all servers in turn until the load is over. A message that was not acknowledged is repeated
+/// through the next server.
 pub(super) async fn run(load: Load, publisher: u16) {
     let mut clients: Vec<Client> = load.servers.iter().map(|address| client(*address)).collect();
     let (mut pause, mut trying) = (every(PAUSE), every(RETRY_EVERY));
@@ -39,7 +41,7 @@ pub(super) async fn run(load: Load, publisher: u16) {
     }
 }
 
-/// Publishes one message; its offset.
+/// Publishes one message, and returns its offset.
 async fn publish(client: &mut Client, stream: &str, partition: u32, id: MessageId) -> Result<u64, Status> {
     let mut request = Request::new(wire::PublishRequest {
         key: id.key().into(),

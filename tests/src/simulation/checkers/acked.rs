@@ -1,4 +1,4 @@
-//! Rule: what was acknowledged under `ALL` is never lost, never changed, never elsewhere.
+//! Rule: a message that was acknowledged under `ALL` is never lost, never changed, and never at another offset.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use liftbridge_types::{AckPolicy, Offset};
 use super::Verdict;
 use crate::simulation::model::Model;
 
-/// Everything acknowledged under `ALL` so far, as far as that is a promise.
+/// All messages that were acknowledged under `ALL` and must not be lost.
 #[derive(Debug, Default)]
 pub(in crate::simulation) struct AckedMessages {
     values: BTreeMap<Offset, Vec<u8>>,
 }
 
 impl AckedMessages {
-    /// Takes note of an acknowledgement, which may promise only what is durable.
+    /// Notes an acknowledgement. Under `ALL`, the message must be durable.
     pub(in crate::simulation) fn on_ack(
         &mut self,
         policy: AckPolicy,
@@ -36,7 +36,7 @@ impl AckedMessages {
         }
     }
 
-    /// Compares with what the log holds; called whenever that changed otherwise than by appending.
+    /// Compares with the log's contents. Call it after every change but an append.
     pub(in crate::simulation) fn check(&self, model: &Model) -> Verdict {
         for (offset, value) in self.values.range(model.start..) {
             match model.get(*offset).or_else(|| model.replaced(*offset)) {
@@ -50,12 +50,12 @@ impl AckedMessages {
         Ok(())
     }
 
-    /// A crash under a policy that promises nothing for it: whatever was acknowledged may be gone.
+    /// Forgets all messages: the machine has crashed, and the sync policy promises nothing for that.
     pub(in crate::simulation) fn forget(&mut self) {
         self.values.clear();
     }
 
-    /// How many there were.
+    /// The number of messages.
     pub(in crate::simulation) fn len(&self) -> usize {
         self.values.len()
     }

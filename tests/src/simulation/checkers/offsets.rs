@@ -1,4 +1,5 @@
-//! Rule: offsets are given densely, each to one message, and an expectation is met or refused.
+//! Rule: offsets have no gaps, each belongs to one message, and a message that expects an offset gets that one or
+//! is refused.
 
 use liftbridge_replication::Refusal;
 use liftbridge_types::Offset;
@@ -6,12 +7,12 @@ use liftbridge_types::Offset;
 use super::Verdict;
 use crate::simulation::partition::Publish;
 
-/// Watches what offsets are given. It remembers nothing: every rule here is about one answer.
+/// Checks the offsets that messages get. It keeps no state, because each rule is about a single answer.
 #[derive(Debug, Default)]
 pub(in crate::simulation) struct Offsets;
 
 impl Offsets {
-    /// A batch of `count` messages was written.
+    /// Checks a batch of `count` messages that was written.
     pub(in crate::simulation) fn on_append(
         &self,
         expected: Offset,
@@ -25,7 +26,7 @@ impl Offsets {
         Err(format!("{count} messages at {expected} got the offsets {}..{}", given.start, given.end))
     }
 
-    /// A publisher was told an offset.
+    /// Checks the offset that a publisher got.
     pub(in crate::simulation) fn on_ack(&self, publish: &Publish, offset: Offset) -> Verdict {
         match publish.expected_offset {
             Some(expected) if expected != offset => Err(format!("a message that expected {expected} got {offset}")),
@@ -33,7 +34,7 @@ impl Offsets {
         }
     }
 
-    /// A publisher was refused.
+    /// Checks a refusal of a publisher.
     pub(in crate::simulation) fn on_refusal(&self, publish: &Publish, refusal: Refusal) -> Verdict {
         match (refusal, publish.expected_offset) {
             (Refusal::IncorrectOffset { next }, Some(expected)) if next == expected => {

@@ -1,5 +1,5 @@
-//! Rule: a reader sees exactly what the model holds: nothing twice, nothing else, nothing missing but what is reported as
-//! damaged, and nothing is reported as damaged but what is.
+//! Rule: a reader gets exactly the records of the model, each once. Only damaged records may be missing. They must
+//! be reported as damaged, and no others may be.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -11,13 +11,13 @@ use super::Verdict;
 use crate::simulation::model::Model;
 use crate::simulation::read_back::{ReadBack, Seen};
 
-/// Judges a reading upward of `offsets`.
+/// Checks what was read upward in `offsets`.
 pub(in crate::simulation) fn check_forward(model: &Model, offsets: Range<Offset>, found: &ReadBack) -> Verdict {
     check_order(&found.seen, |before, after| before < after)?;
     check_contents(model, offsets, found)
 }
 
-/// Judges a reading downward of `offsets`.
+/// Checks what was read downward in `offsets`.
 pub(in crate::simulation) fn check_reverse(model: &Model, offsets: Range<Offset>, found: &ReadBack) -> Verdict {
     check_order(&found.seen, |before, after| before > after)?;
     check_contents(model, offsets, found)
@@ -61,7 +61,7 @@ fn check_contents(model: &Model, offsets: Range<Offset>, found: &ReadBack) -> Ve
     Ok(())
 }
 
-/// Judges what the log says about one time, below `end`.
+/// Checks the log's answer for a time, among the records below `end`.
 pub(in crate::simulation) fn check_times(model: &Model, view: &LogView, time: Timestamp, end: Offset) -> Verdict {
     let all = || model.range(model.start..end);
     let expected = all().find(|(_, kept)| kept.time >= time).map(|(offset, _)| offset);

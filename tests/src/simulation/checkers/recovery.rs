@@ -1,4 +1,5 @@
-//! Rule: an opened log has everything that was durable, at most what was written, and says what is damaged.
+//! Rule: a log that was just opened has all durable records and none that were never written, and reports its
+//! damage.
 
 use liftbridge_commitlog::{CommitLog, RecoveryReport};
 use liftbridge_types::Offset;
@@ -7,18 +8,18 @@ use super::Verdict;
 use crate::simulation::model::Model;
 use crate::simulation::read_back::ReadBack;
 
-/// How the log's last life ended.
+/// How the last run of the log ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::simulation) enum Stop {
-    /// It was parked.
+    /// The log was parked.
     Clean,
-    /// The process ended without a word; the machine went on, and nothing on it failed.
+    /// The process was killed. The machine kept running, and its disk did not fail.
     Killed,
-    /// The power or the medium failed.
+    /// The power or the disk failed.
     Failed,
 }
 
-/// Judges a log right after it was opened, against the model of what was there before.
+/// Compares a log that was just opened with the model of its contents before.
 pub(in crate::simulation) fn check_recovered(
     model: &Model,
     log: &CommitLog,
@@ -49,7 +50,8 @@ pub(in crate::simulation) fn check_recovered(
     check_all_told(model, start..end, found)
 }
 
-/// Every offset of the log is read or reported, or compaction has let go of it; reported is only what was damaged on purpose.
+/// Checks that every offset was read, was reported as damaged, or was removed by compaction. Only records that were
+/// damaged on purpose may be reported.
 fn check_all_told(model: &Model, offsets: std::ops::Range<Offset>, found: &ReadBack) -> Verdict {
     let mut next = offsets.start;
     let mut seen = found.seen.iter().peekable();

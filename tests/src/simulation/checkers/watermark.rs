@@ -1,17 +1,17 @@
-//! Rule: the high watermark never goes back, and never passes what is durable.
+//! Rule: the high watermark never goes back, and never passes the end of the durable records.
 
 use liftbridge_types::Offset;
 
 use super::Verdict;
 
-/// The high watermark as it was told so far.
+/// The highest high watermark so far.
 #[derive(Debug, Default)]
 pub(in crate::simulation) struct Watermark {
     highest: Offset,
 }
 
 impl Watermark {
-    /// Somebody was told that everything before `end` is committed.
+    /// Checks a high watermark that subscribers or the publisher were told.
     pub(in crate::simulation) fn on_told(&mut self, end: Offset, durable_end: Offset) -> Verdict {
         if end < self.highest {
             return Err(format!("the high watermark goes back from {} to {end}", self.highest));
@@ -23,7 +23,7 @@ impl Watermark {
         Ok(())
     }
 
-    /// A crash of the machine under a policy that promises nothing for it: what was committed may be gone.
+    /// Forgets the high watermark: the machine has crashed, and the sync policy promises nothing for that.
     pub(in crate::simulation) fn forget(&mut self) {
         self.highest = Offset::ZERO;
     }

@@ -1,79 +1,79 @@
-//! What can happen in one step of a cluster, and how often. Owns the odds; knows no outcome.
+//! The accidents and actions that a step of a cluster can have, and how likely each is.
 
 use crate::dice::Dice;
 
-/// What happens in one step.
+/// What happens in a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Accident {
-    /// Publishers send messages to whoever they take for a leader.
+    /// Publishers send messages to a server that takes itself for the leader.
     Publish,
     /// A consumer reads.
     Read,
-    /// Somebody creates a stream, or deletes one.
+    /// A client creates a stream, or deletes one.
     Create,
     Delete,
-    /// Partitions of a stream are closed until somebody needs them, or somebody does; they refuse messages, or take them again.
+    /// The partitions of a stream are paused or resumed, or are made read-only or writable.
     PauseStream,
     ResumeStream,
     SetReadonly,
-    /// A consumer freezes, dies, or leaves its group; a group without members is moved.
+    /// A consumer freezes, dies or leaves its group. A group without members is moved.
     DisturbConsumer,
     MoveGroup,
-    /// Whoever controls the cluster publishes what has happened.
+    /// The controller publishes activity events.
     PublishActivity,
-    /// Two servers that applied the same are compared.
+    /// The states of two servers that have applied the same index are compared.
     Compare,
-    /// The power of a server fails, in the middle of something.
+    /// The power of a server fails, in the middle of an operation.
     CutPower,
-    /// The power of all servers fails, of each in the middle of something.
+    /// The power of all servers fails, for each in the middle of an operation.
     CutAllPower,
-    /// A process is killed; the machine goes on.
+    /// A process is killed. Its machine keeps running.
     Kill,
     /// A process stops cleanly.
     Stop,
     /// A server that is down starts.
     Start,
-    /// A process stands still, or goes on.
+    /// A process is frozen, or continues.
     Pause,
     Resume,
-    /// The network is cut in one direction, or around one server, or whole again, or has other weather.
+    /// The network is cut in one direction, or around one server, or is repaired, or its quality changes.
     CutOneWay,
     Isolate,
     MendNetwork,
     ChangeWeather,
-    /// One of the next operations of a volume fails; all syncs do; it is full; there is room again.
+    /// One of the next operations of a volume fails. All its syncs fail. It becomes full. It has free space again.
     FailOperation,
     FailSyncs,
     FillDisk,
     FreeDisk,
-    /// A process has no descriptors left to open files with; there are some again.
+    /// A process has no file descriptors left, or has some again.
     ExhaustFiles,
     ReleaseFiles,
-    /// A bit of a durable batch flips.
+    /// A bit flips in a durable batch.
     FlipBit,
-    /// A server's clock is set.
+    /// A server's clock is set to another time.
     SetClock,
-    /// A server loses its disk for ever.
+    /// A server loses its disk for good.
     LoseDisk,
-    /// A server comes to be down, with the files of a partition gone.
+    /// A server is stopped, and the files of one partition are gone.
     LoseFiles,
     /// Another server joins.
     Join,
-    /// A leadership moves because somebody wants it to.
+    /// A client moves a leadership.
     MoveLeader,
-    /// Other servers are to keep partitions.
+    /// A client moves replicas to other servers.
     MoveReplicas,
-    /// Somebody changes how many in-sync replicas a stream needs.
+    /// A client changes how many in-sync replicas a stream needs.
     AlterStream,
-    /// Somebody has the beginning of a partition removed.
+    /// A client removes the beginning of a partition.
     Trim,
-    /// The controller hands its part on.
+    /// The controller gives up its role.
     Resign,
     /// Time passes.
     Wait,
 }
 
-/// How often each happens, relative to the sum.
+/// How likely each is, relative to the sum.
 const ODDS: &[(u64, Accident)] = &[
     (350, Accident::Publish),
     (70, Accident::Read),
@@ -117,7 +117,7 @@ const ODDS: &[(u64, Accident)] = &[
 ];
 
 impl Accident {
-    /// What happens next.
+    /// Chooses what happens next.
     pub(super) fn roll(dice: &mut Dice) -> Self {
         let sum = ODDS.iter().map(|(odds, _)| odds).sum();
         let mut place = dice.below(sum);

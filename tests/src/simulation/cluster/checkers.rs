@@ -1,8 +1,9 @@
-//! What must be true of a whole cluster, one rule a file. Owns judging what was told, read and stored; never makes anything
-//! happen.
+//! The rules that must hold in a whole cluster, each in its own file. They judge answers, the records that are
+//! read, and the contents of logs.
 
 mod acked;
 mod activity;
+mod ages;
 mod agreed;
 mod changes;
 mod durable;
@@ -25,6 +26,7 @@ use liftbridge_types::{GroupId, LeaderEpoch, Offset};
 
 pub(super) use acked::AckedMessages;
 pub(super) use activity::PublishedActivity;
+pub(super) use ages::{Ages, LeaderClock, Stamp};
 pub(super) use agreed::AgreedOrder;
 pub(super) use changes::{Change, Changes};
 pub(super) use durable::check_vouched;
@@ -41,10 +43,10 @@ pub(super) use watermark::Watermarks;
 
 use super::words::{PartitionKey, key_of};
 
-/// A broken rule, in words.
+/// `Err` = the text of a broken rule.
 pub(super) type Verdict = Result<(), String>;
 
-/// A partition as a consumer group reads it.
+/// A partition that a consumer group reads.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct GroupPlace {
     pub(super) group: GroupId,
@@ -57,32 +59,33 @@ impl fmt::Display for GroupPlace {
     }
 }
 
-/// What a log holds.
+/// The contents of a log.
 #[derive(Clone, Debug)]
 pub(super) struct Contents {
-    /// Where it begins and ends.
+    /// The first offset and the end of the log.
     pub(super) offsets: Range<Offset>,
     pub(super) records: Vec<(Offset, Vec<u8>)>,
-    /// What it says is damaged, where bits were flipped on purpose.
+    /// The ranges that the log reports as damaged. There are some only if bits were flipped.
     pub(super) damaged: Vec<Range<Offset>>,
-    /// Whether only the last message with each key is to stay.
+    /// Whether compaction removes all but the newest message of each key.
     pub(super) is_compacted: bool,
 }
 
 impl Contents {
-    /// Whether the message `value`, which was at `offset`, may be gone because a later one has its key.
+    /// Whether the message `value`, which was at `offset`, may have been removed because a later one has its key.
     fn is_superseded(&self, offset: Offset, value: &[u8]) -> bool {
         let has_its_key = |(later, other): &(Offset, Vec<u8>)| *later > offset && key_of(other) == key_of(value);
-        // Nobody can say what a damaged message is.
+        // The key of a damaged message is not known, so it may be this one.
         let is_there = || self.records.iter().any(has_its_key) || self.damaged.iter().any(|range| range.end > offset);
         self.is_compacted && is_there()
     }
 }
 
-/// Messages that must stay, with the leadership under which each was seen.
+/// Messages that must not be lost, each with the leadership under which it was seen.
 type Kept = BTreeMap<Offset, (LeaderEpoch, Vec<u8>)>;
 
-/// Judges whether a log has all of `kept` that was seen before the leadership `before`, if that is given. `what` they are.
+/// Checks that a log has all messages of `kept`. With `before`, only those that were seen before that leadership
+/// count. `what` describes them in the error.
 fn check_kept(kept: &Kept, contents: &Contents, before: Option<LeaderEpoch>, what: &str) -> Verdict {
     let found: BTreeMap<Offset, &Vec<u8>> = contents.records.iter().map(|(offset, value)| (*offset, value)).collect();
     for (offset, (epoch, value)) in kept.range(contents.offsets.start..) {

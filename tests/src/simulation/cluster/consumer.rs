@@ -1,4 +1,4 @@
-//! A member of a consumer group, as clients are: what it knows of its group and of the partitions it reads. Owns no behaviour.
+//! A member of a consumer group, with its knowledge of the group and of the partitions that it reads.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,15 +14,15 @@ pub(super) struct Consumer {
     pub(super) group: GroupId,
     pub(super) id: ConsumerId,
     pub(super) membership: Membership,
-    /// It does nothing before: it is frozen, or has ended and not begun again.
+    /// Until then it does nothing: it is frozen, or has died and not started again.
     pub(super) still_until: Duration,
     pub(super) next_fetch: Duration,
-    /// When its coordinator has answered last.
+    /// The time of the coordinator's last answer.
     pub(super) heard_at: Duration,
     pub(super) readings: BTreeMap<(StreamName, PartitionId), Reading>,
 }
 
-/// Whether it is in its group, as far as it knows.
+/// Whether the consumer is in its group, as far as it knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Membership {
     Out,
@@ -30,51 +30,51 @@ pub(super) enum Membership {
         request: u64,
         give_up_at: Duration,
     },
-    /// Since the group had this epoch.
+    /// A member since the group had this epoch.
     In(GroupEpoch),
 }
 
-/// A partition that it reads.
+/// A partition that the consumer reads.
 #[derive(Debug)]
 pub(super) struct Reading {
-    /// The membership and the group's epoch it was begun in.
+    /// The epoch in which the membership began, and the group's epoch when the consumer got the partition.
     pub(super) since: GroupEpoch,
     pub(super) epoch: GroupEpoch,
-    /// Which stream its position is in, as it was told.
+    /// The stream that the position is in, from the server's answer.
     pub(super) stream: Option<StreamId>,
-    /// The end of what was processed, and of what of it is committed.
+    /// The end of the processed messages, and of the committed ones.
     pub(super) processed: Offset,
     pub(super) committed: Offset,
-    /// The end of what it has got and not processed.
+    /// The end of the messages that it has received and not processed.
     pub(super) in_hand: Option<Offset>,
-    /// What it has asked about its position and was not told.
+    /// Its open request about the position.
     pub(super) asked: Option<Asked>,
-    /// The question by which it found out where to begin.
+    /// The request with which it found out where to begin.
     pub(super) begun_by: Option<u64>,
     pub(super) source: Option<Source>,
 }
 
-/// A question about a position.
+/// A request about a position.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Asked {
     pub(super) request: u64,
     pub(super) give_up_at: Duration,
-    /// What is committed when the answer is yes; `None` = it was asked where to begin.
+    /// The end of the committed messages if the request succeeds; `None` = the request asks where to begin.
     pub(super) next: Option<Offset>,
 }
 
-/// Where a partition is read from.
+/// The server from which a partition is read.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) server: u64,
-    /// Which life of that server's process.
+    /// The number of the process on that server.
     pub(super) life: u64,
     pub(super) partition: PartitionKey,
     pub(super) place: ReaderPlace,
 }
 
 impl Consumer {
-    /// One that has not joined.
+    /// A consumer that has not joined.
     pub(super) fn new(group: GroupId, id: ConsumerId) -> Self {
         Self {
             group,
@@ -87,14 +87,14 @@ impl Consumer {
         }
     }
 
-    /// As whom it reads and commits.
+    /// The identity with which it reads and commits.
     pub(super) fn reader(&self, epoch: GroupEpoch) -> GroupReader {
         GroupReader { group: self.group.clone(), consumer: self.id.clone(), epoch }
     }
 }
 
 impl Reading {
-    /// One that is still to find out where to begin.
+    /// A partition whose first message is not known yet.
     pub(super) fn new(since: GroupEpoch, epoch: GroupEpoch) -> Self {
         let (processed, committed) = (Offset::ZERO, Offset::ZERO);
         let (in_hand, asked, begun_by, source) = (None, None, None, None);

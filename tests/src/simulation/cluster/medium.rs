@@ -1,5 +1,5 @@
-//! What a server's medium holds of its logs, whatever the server itself says. Owns reading it past all caches, at the moment when
-//! something is said that counts on it; judges nothing.
+//! Reads what a server's disk really has of its logs, without any cache. This happens whenever the server promises
+//! something that depends on it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 use super::outbox::Outbox;
 use super::words::{PartitionKey, Said, Vouching};
 
-/// Who sees what a server vouches for, and what it has of that.
+/// Reports each promise of a server together with the durable end of its log.
 #[derive(Debug)]
 pub(super) struct Witness {
     outbox: Outbox,
     volume: FaultyVolume,
-    /// Whether syncs come before promises at all.
+    /// Whether logs are synced before each promise.
     is_synced_first: bool,
     directories: Mutex<BTreeMap<PartitionKey, String>>,
 }
@@ -27,19 +27,19 @@ impl Witness {
         Arc::new(Self { outbox, volume, is_synced_first: sync == SyncPolicy::Commit, directories: Mutex::default() })
     }
 
-    /// From now on a partition's files are there.
+    /// Notes the directory of a partition's files.
     pub(super) fn watch(&self, partition: PartitionKey, directory: &str) {
         self.directories.lock().insert(partition, directory.to_owned());
     }
 
-    /// The server says something that counts on its having everything of a partition before `end`.
+    /// The server promises something that depends on its having all records of a partition before `end`.
     pub(super) fn on_vouched(&self, partition: PartitionKey, vouching: Vouching, end: Offset) {
         if !self.is_synced_first {
             return;
         }
         let directory = self.directories.lock().get(&partition).cloned();
         let durable_end = directory.and_then(|directory| durable_end(&self.volume, &directory));
-        // A log that began anew behind what the others have dropped holds nothing yet that could be on the medium.
+        // A follower may begin its log anew where the leader's log begins. Such a log has nothing on the disk yet.
         let durable_end = durable_end.or_else(|| (vouching == Vouching::Acknowledging).then_some(Offset::ZERO));
         if let Some(durable_end) = durable_end {
             self.outbox.say(Said::Vouched { partition, vouching, end, durable_end });
@@ -47,7 +47,7 @@ impl Witness {
     }
 }
 
-/// The end of what a power cut now would leave of a log, whatever else it left; `None` when it has no file.
+/// The end of the records that would survive a power cut now; `None` if the log has no file.
 fn durable_end(volume: &FaultyVolume, directory: &str) -> Option<Offset> {
     let storage = volume.synced(directory).directory(directory);
     let files = log_files(&*storage).unwrap_or_default();

@@ -1,5 +1,4 @@
-//! The network: it loses, doubles, delays and reorders, and is cut, in one direction or both. Owns what is on its way; never
-//! what it means.
+//! The network. It loses, doubles, delays and reorders packets, and can be cut in one direction or both.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,7 +6,7 @@ use std::time::Duration;
 use super::words::Packet;
 use crate::dice::Dice;
 
-/// Something on its way.
+/// A packet on its way.
 #[derive(Clone, Debug)]
 pub(super) struct Flight {
     due: Duration,
@@ -16,21 +15,21 @@ pub(super) struct Flight {
     pub(super) packet: Packet,
 }
 
-/// How bad it is.
+/// The quality of the network.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Weather {
-    /// Of so many packets in a hundred each is lost, or comes twice.
+    /// The percentages of packets that are lost and that arrive twice.
     lost: u64,
     doubled: u64,
-    /// The longest way, in milliseconds.
+    /// The longest delay, in milliseconds.
     delay_max: u64,
 }
 
 impl Weather {
-    /// As good as it gets.
+    /// The best network.
     pub(super) const FAIR: Self = Self { lost: 0, doubled: 0, delay_max: 2 };
 
-    /// Some weather.
+    /// A random quality.
     pub(super) fn roll(dice: &mut Dice) -> Self {
         match dice.below(4) {
             0 => Self::FAIR,
@@ -46,22 +45,22 @@ impl Weather {
 pub(super) struct Network {
     pub(super) weather: Weather,
     flights: Vec<Flight>,
-    /// From whom nothing gets to whom.
+    /// The cut connections, as sender and receiver.
     cut: BTreeSet<(u64, u64)>,
 }
 
 impl Network {
-    /// A network in fair weather.
+    /// A network of the best quality.
     pub(super) fn new() -> Self {
         Self { weather: Weather::FAIR, flights: Vec::new(), cut: BTreeSet::new() }
     }
 
-    /// Takes a packet on.
+    /// Sends a packet.
     pub(super) fn send(&mut self, now: Duration, from: u64, to: u64, packet: &Packet, dice: &mut Dice) {
         if self.cut.contains(&(from, to)) {
             return;
         }
-        // A call is made once, or not at all.
+        // A call must not arrive twice.
         let may_double = matches!(packet, Packet::Raft(_) | Packet::Partition(..));
         let copies = 1 + u64::from(may_double && dice.percent(self.weather.doubled));
         for _ in 0..copies {
@@ -72,7 +71,7 @@ impl Network {
         }
     }
 
-    /// What arrives by now at whoever listens.
+    /// The packets that arrive by now at the servers that can receive.
     pub(super) fn arrivals(&mut self, now: Duration, listens: impl Fn(u64) -> bool) -> Vec<Flight> {
         let cut = &self.cut;
         let mut due: Vec<Flight> =
@@ -82,22 +81,22 @@ impl Network {
         due
     }
 
-    /// Forgets what is on its way to a server that is gone.
+    /// Drops the packets on their way to a server that has ended.
     pub(super) fn drop_to(&mut self, server: u64) {
         self.flights.retain(|flight| flight.to != server);
     }
 
-    /// Lets nothing through from one server to another any more.
+    /// Cuts the connection from one server to another.
     pub(super) fn cut(&mut self, from: u64, to: u64) {
         self.cut.insert((from, to));
     }
 
-    /// Lets everything through again.
+    /// Repairs all connections.
     pub(super) fn mend(&mut self) {
         self.cut.clear();
     }
 
-    /// Whether two servers hear each other.
+    /// Whether two servers can reach each other in both directions.
     pub(super) fn joins(&self, one: u64, other: u64) -> bool {
         !self.cut.contains(&(one, other)) && !self.cut.contains(&(other, one))
     }

@@ -1,4 +1,4 @@
-//! What a server says goes through here. Owns that a server without power says nothing; never what becomes of what it says.
+//! All messages and reports of a server go through here, so that a server without power cannot send any.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,13 +8,13 @@ use parking_lot::Mutex;
 
 use super::words::Said;
 
-/// A server's power supply, and its volume on it.
+/// The power supply of a server, and the volume that depends on it.
 #[derive(Clone, Debug)]
 pub(super) struct Power {
     pub(super) volume: FaultyVolume,
-    /// The number of the last operation that the volume carries out.
+    /// The number of the last storage operation that still has power.
     last_operation: Arc<AtomicU64>,
-    /// How often the power came back.
+    /// How often the machine was started after a power cut.
     boots: Arc<AtomicU64>,
 }
 
@@ -24,23 +24,23 @@ impl Power {
         Self { volume, last_operation: Arc::new(AtomicU64::new(u64::MAX)), boots: Arc::default() }
     }
 
-    /// In which boot its machine is.
+    /// The number of the machine's present boot.
     pub(super) fn boot(&self) -> u64 {
         self.boots.load(Ordering::Relaxed)
     }
 
-    /// Lets so many more operations happen.
+    /// Cuts the power after `operations` more storage operations.
     pub(super) fn cut_after(&self, operations: u64) {
         self.volume.cut_power(Some(operations));
         self.last_operation.store(self.volume.operation_count() + operations, Ordering::Relaxed);
     }
 
-    /// Whether an operation came too late.
+    /// Whether the server has tried an operation after the power was cut.
     pub(super) fn is_off(&self) -> bool {
         self.volume.operation_count() > self.last_operation.load(Ordering::Relaxed)
     }
 
-    /// Loses what was not synced; the power is on again.
+    /// Loses all data that was not synced, and turns the power on again.
     pub(super) fn crash(&self) {
         self.volume.crash();
         self.boots.fetch_add(1, Ordering::Relaxed);
@@ -48,7 +48,7 @@ impl Power {
     }
 }
 
-/// What a server has said and nobody has heard yet. Clones are the same.
+/// The messages and reports of a server that are not delivered yet. Clones share them.
 #[derive(Clone, Debug)]
 pub(super) struct Outbox {
     power: Power,

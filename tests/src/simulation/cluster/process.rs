@@ -1,22 +1,21 @@
-//! One life of a server: its metadata and its partitions, which are the broker's own, and between them a model of what the broker
-//! does in async tasks: joining, registering, signs of life, proposing. Owns the order of starting and what follows from what
-//! arrives; never when anything arrives, and judges nothing.
+//! The process of a server, from a start to its end. The metadata, the partitions and the rules between them are the
+//! broker's own code. This module does for them what the broker's async tasks do: it passes messages and time.
 
 mod agreement;
+mod follow;
 mod groups;
-mod news;
 mod partitions;
 mod registration;
+mod session;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_broker::{PartitionMessage, SteppedPartitions};
+use liftbridge_broker::{BrokerConfig, CommittedChanges, PartitionMessage, Registration, Session, SteppedPartitions};
 use liftbridge_metadata_raft::{
-    Applied, BrokerLife, CONTROLLER_LEASE, CallReply, ClusterState, DeletedStream, DirectoryId, FEATURE_LEVEL,
-    Heartbeat, HeartbeatAnswer, Join, JoinAnswer, LogIndex, MetadataNode, MetadataOptions, Part, Ports, Presence,
-    ProposalOutcome, RaftId, Standing, metadata_presence, note_joined,
+    Applied, CallReply, ClusterState, DirectoryId, FEATURE_LEVEL, Join, JoinAnswer, LogIndex, MetadataNode,
+    MetadataOptions, Part, Ports, Presence, ProposalOutcome, RaftId, Standing, metadata_presence, note_joined,
 };
 use liftbridge_types::{BrokerId, BrokerIncarnation, Timestamp};
 use parking_lot::Mutex;
@@ -32,40 +31,39 @@ use groups::Groups;
 
 pub(super) use groups::CONSUMER_TIMEOUT;
 
-/// How long a broker may be silent.
+/// How long a broker may go without a heartbeat.
 pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
-/// Between two signs of life, and between two requests to be let in.
-const HEARTBEAT: Duration = Duration::from_millis(300);
+/// The time between two requests to join.
 const JOIN_RETRY: Duration = Duration::from_millis(500);
-/// Commands after which a snapshot is taken: few, so that lagging servers are sent whole states.
+/// After how many commands a snapshot is taken. This is low, so that servers that lag behind get the whole state.
 const SNAPSHOT_THRESHOLD: u64 = 25;
 
-/// What a life begins with.
+/// The parameters of a process.
 #[derive(Clone, Debug)]
 pub(super) struct Beginning {
     pub(super) number: u64,
     pub(super) directory: DirectoryId,
     pub(super) power: Power,
     pub(super) settings: Settings,
-    /// In which boot of its machine it begins.
+    /// The number of its machine's boot.
     pub(super) boot: u64,
     pub(super) voters_max: usize,
-    /// Whether it founds the cluster if there is nothing on its volume.
+    /// Whether it founds the cluster if its volume is empty.
     pub(super) founds: bool,
     pub(super) seed: u64,
     pub(super) now: Duration,
 }
 
-/// Answers that raft gives while it is being driven.
+/// The answers that raft gives while it runs.
 #[derive(Debug, Default)]
 struct Answers {
-    /// To proposals of this server, by the number of the try.
+    /// To proposals of this server, by the number of the attempt.
     own: Vec<(u64, ProposalOutcome)>,
     /// To calls of other servers.
     others: Vec<(u64, u64, Answer)>,
 }
 
-/// What the ports of the metadata collect.
+/// What the metadata reports through its interfaces.
 #[derive(Clone, Debug, Default)]
 struct Collected {
     applied: Arc<Mutex<Vec<Applied>>>,
@@ -73,7 +71,7 @@ struct Collected {
     answers: Arc<Mutex<Answers>>,
 }
 
-/// One life of a server.
+/// The process of a server.
 #[derive(Debug)]
 pub(super) struct Process {
     beginning: Beginning,
@@ -81,52 +79,58 @@ pub(super) struct Process {
     outbox: Outbox,
     now: Duration,
     wall: Timestamp,
-    /// `None` before it was let into the cluster, and after its metadata failed.
+    /// `None` before the server has joined the cluster, and after its metadata has failed.
     metadata: Option<MetadataNode>,
     metadata_failed: bool,
     raft_id: RaftId,
     collected: Collected,
-    /// Where it was registered, until it is as far as that itself.
+    config: BrokerConfig,
+    /// `None` until the metadata is open.
+    registration: Option<Registration>,
+    /// The index of its registration, until the server has applied that index.
     registered: Option<LogIndex>,
     incarnation: Option<BrokerIncarnation>,
-    /// Its partitions, and what they showed of themselves when they were looked at last.
+    /// Its partitions, and their state when it was last read.
     partitions: SteppedPartitions,
     replicas: BTreeMap<PartitionKey, Replica>,
     links: Arc<Links>,
     witness: Arc<Witness>,
     groups: Groups,
-    /// As of which index its partitions were opened; `None` before they were.
-    opened_at: Option<LogIndex>,
-    /// Up to where everything is carried out, and deleted streams whose files are still there.
+    /// Whether its partitions are open.
+    serves: bool,
+    changes: CommittedChanges,
+    /// The index up to which the changes are carried out.
     carried_out: LogIndex,
-    unremoved: Vec<DeletedStream>,
-    /// Calls of other servers not answered, and own ones, by number.
+    /// The same, but only as far as no files of deleted streams are left. The metadata needs no earlier changes.
+    reported: LogIndex,
+    /// Open calls to other servers, by number.
     calls: BTreeMap<u64, Asked>,
     call_count: u64,
     wanted: Vec<Wanted>,
-    next_beat: Duration,
     next_giving_back: Duration,
     next_join: Duration,
-    lease_end: Duration,
-    lapsed: bool,
-    /// Whom to ask to be let in.
+    /// The session with the controller; `None` while there are no other servers.
+    session: Option<Session>,
+    /// The standing at the last heartbeat.
+    heartbeat_standing: Option<Standing>,
+    /// The server to ask next for joining.
     ask: u64,
 }
 
-/// What this server asked another one.
+/// A call to another server.
 #[derive(Clone, Copy, Debug)]
 enum Asked {
     Join,
-    Heartbeat { sent: Duration, lease: Duration },
+    Heartbeat,
     Propose { try_number: u64 },
     LogEnd { request: u64 },
 }
 
 impl Process {
-    /// Begins a life.
+    /// Starts a process.
     ///
     /// # Errors
-    /// When what is on the volume cannot be opened.
+    /// If the data on the volume cannot be opened.
     pub(super) fn start(beginning: Beginning, ask: u64) -> Result<Self, String> {
         let volume = beginning.power.volume.clone();
         let presence = metadata_presence(&volume).map_err(|error| error.to_string())?;
@@ -134,10 +138,13 @@ impl Process {
         let outbox = Outbox::new(beginning.power.clone());
         let witness = Witness::new(outbox.clone(), volume.clone(), beginning.settings.sync);
         let links = Links::new(outbox.clone(), witness.clone());
-        let config = beginning.settings.of_server(id.clone(), volume, links.clone(), beginning.boot);
-        let partitions = SteppedPartitions::begin(&config).map_err(|error| error.to_string())?;
+        let mut config = beginning.settings.of_server(id.clone(), volume, beginning.boot);
+        config.cluster.peer_address = Some(format!("h:{}", beginning.number));
+        config.cluster.session_timeout = SESSION_TIMEOUT;
+        let partitions = SteppedPartitions::begin(&config, links.clone()).map_err(|error| error.to_string())?;
         let mut process = Self {
             groups: Groups::new(id.clone()),
+            changes: CommittedChanges::new(id.clone(), Vec::new()),
             id,
             outbox,
             now,
@@ -146,23 +153,24 @@ impl Process {
             metadata_failed: false,
             raft_id: RaftId::FOUNDER,
             collected: Collected::default(),
+            config,
+            registration: None,
             registered: None,
             incarnation: None,
             partitions,
             replicas: BTreeMap::new(),
             links,
             witness,
-            opened_at: None,
+            serves: false,
             carried_out: LogIndex::default(),
-            unremoved: Vec::new(),
+            reported: LogIndex::default(),
             calls: BTreeMap::new(),
             call_count: beginning.seed << 20,
             wanted: Vec::new(),
-            next_beat: now,
             next_giving_back: now,
             next_join: now,
-            lease_end: now + SESSION_TIMEOUT,
-            lapsed: false,
+            session: None,
+            heartbeat_standing: None,
             ask,
             beginning,
         };
@@ -192,42 +200,40 @@ impl Process {
         let (metadata, recovery) =
             MetadataNode::open(&power.volume, &options, ports).map_err(|error| error.to_string())?;
         self.raft_id = recovery.raft_id;
-        self.unremoved = self.partitions.remove(recovery.deleted);
-        if self.unremoved.is_empty() {
-            self.carried_out = recovery.index;
-        }
+        self.changes = CommittedChanges::new(self.id.clone(), self.partitions.remove(recovery.deleted));
+        self.on_carried_out(recovery.index);
         self.metadata = Some(metadata);
-        self.look_for_lost().map(drop)?;
-        self.want_registration();
-        Ok(())
+        let directory = self.beginning.directory.clone();
+        self.registration = Some(self.partitions.registration(&self.config, recovery.raft_id, directory));
+        self.look_for_lost()
     }
 
-    /// What it has said since it was asked last.
+    /// Its messages and reports since the last call.
     pub(super) fn take_said(&self) -> Vec<Said> {
         self.outbox.take()
     }
 
-    /// What it knows of the agreement; `None` before it takes part.
+    /// The metadata that it knows; `None` before it has joined.
     pub(super) fn state(&self) -> Option<ClusterState> {
         self.metadata.as_ref().map(|metadata| metadata.state().clone())
     }
 
-    /// Up to where it has applied what was agreed on.
+    /// The index up to which it has applied the metadata.
     pub(super) fn applied(&self) -> LogIndex {
         self.metadata.as_ref().map_or(LogIndex::default(), MetadataNode::applied)
     }
 
-    /// Whether it takes part in the agreement and can.
+    /// Whether it has joined and its metadata works.
     pub(super) fn has_metadata(&self) -> bool {
         self.metadata.is_some()
     }
 
-    /// Whether something of it has failed that only another life mends.
+    /// Whether a part of it has failed so that only a restart helps.
     pub(super) fn is_lame(&self) -> bool {
         self.metadata_failed || self.replicas.values().any(Replica::is_lame)
     }
 
-    /// How it stands, for whoever reads that something went wrong.
+    /// Its state as text, for the report of a failure.
     pub(super) fn shown(&self) -> String {
         let Self { carried_out, incarnation, wanted, ask, .. } = self;
         let (standing, applied) = (self.standing(), self.applied());
@@ -236,7 +242,7 @@ impl Process {
         )
     }
 
-    /// Whether it is the controller, as it thinks.
+    /// Whether it takes itself for the controller.
     pub(super) fn controls(&self) -> bool {
         self.standing().is_some_and(|standing| standing.part == Part::Controller)
     }
@@ -248,10 +254,10 @@ impl Process {
 
     /// Whether its partitions are open.
     pub(super) fn serves(&self) -> bool {
-        self.opened_at.is_some()
+        self.serves
     }
 
-    /// It is this late.
+    /// Sets the time.
     pub(super) fn set_time(&mut self, now: Duration, wall: Timestamp) {
         (self.now, self.wall) = (now, wall);
         self.partitions.set_time(now, wall);
@@ -259,22 +265,21 @@ impl Process {
 
     /// Does everything that is due.
     pub(super) fn tick(&mut self) {
-        let is_lost = self.metadata.is_none() || !self.serves() || self.now >= self.lease_end + SESSION_TIMEOUT;
-        if is_lost && !self.metadata_failed {
+        if !self.serves && !self.metadata_failed {
             self.ask_to_join();
         }
         self.with_metadata(|metadata, now| metadata.advance_to(now));
         self.settle();
-        self.give_sign_of_life();
+        self.keep_session();
         self.give_back();
         self.pursue_wanted();
         self.work();
         self.look_after_groups();
-        self.pursue_wishes();
+        self.pursue_requests();
         self.settle();
     }
 
-    /// A packet arrives.
+    /// Handles a packet.
     pub(super) fn receive(&mut self, from: u64, packet: Packet) {
         match packet {
             Packet::Raft(bytes) => {
@@ -289,7 +294,7 @@ impl Process {
         }
     }
 
-    /// The way to another server opens or closes.
+    /// The connection to another server has opened or closed.
     pub(super) fn set_link(&mut self, to: u64, up: bool) {
         let to = broker(to);
         if self.links.set(&to, up) {
@@ -297,12 +302,12 @@ impl Process {
         }
     }
 
-    /// Whether it takes the way to another server for open.
+    /// Whether it takes the connection to another server for open.
     pub(super) fn is_linked(&self, to: u64) -> bool {
-        liftbridge_broker::Peers::is_linked(&*self.links, &broker(to))
+        liftbridge_broker::PartitionLinks::is_linked(&*self.links, &broker(to))
     }
 
-    /// Hands the part of the controller on.
+    /// Gives up the role of the controller.
     pub(super) fn resign(&mut self) {
         self.with_metadata(|metadata, _| {
             metadata.resign();
@@ -314,7 +319,7 @@ impl Process {
     pub(super) fn stop(self) {
         self.partitions.shut_down();
         if let Some(metadata) = self.metadata {
-            metadata.close(self.carried_out);
+            metadata.close(self.reported);
         }
     }
 
@@ -333,10 +338,10 @@ impl Process {
         }
     }
 
-    /// Has the metadata do what there is to do, and carries out what comes of it.
+    /// Lets the metadata do its work, and carries out the results.
     fn settle(&mut self) {
-        let carried_out = self.carried_out;
-        self.with_metadata(|metadata, _| metadata.settle(carried_out));
+        let reported = self.reported;
+        self.with_metadata(|metadata, _| metadata.settle(reported));
         let applied = std::mem::take(&mut *self.collected.applied.lock());
         for applied in applied {
             self.outbox.say(Said::Applied(applied.clone()));
@@ -355,25 +360,39 @@ impl Process {
         self.maybe_begin_to_serve();
     }
 
-    /// Asks to be let in, or whether it was removed if it was let in.
+    /// Asks a server to let this one join. A server that has joined before finds out with this whether it was
+    /// removed.
     fn ask_to_join(&mut self) {
         if self.now < self.next_join {
             return;
         }
         self.next_join = self.now + JOIN_RETRY;
+        let join = self.join();
+        self.call(self.ask, Call::Join(join), Asked::Join);
+        // If this server does not answer, ask all others before it is asked again.
+        self.ask = 1 + self.ask % super::world::SERVERS_MAX;
+    }
+
+    /// Asks all other servers whether this one was removed.
+    fn ask_whether_removed(&mut self) {
+        let (me, join) = (self.beginning.number, self.join());
+        for to in (1..=super::world::SERVERS_MAX).filter(|to| *to != me) {
+            self.call(to, Call::Join(join.clone()), Asked::Join);
+        }
+    }
+
+    /// The request to join, from which other servers also see whether this one was removed.
+    fn join(&self) -> Join {
         let metadata = self.metadata.as_ref();
         let membership = metadata.map(|metadata| (metadata.state().cluster_id().to_owned(), self.raft_id));
-        let join = Join {
+        Join {
             broker: self.id.clone(),
             directory: self.beginning.directory.clone(),
             peer_address: format!("h:{}", self.beginning.number),
             cluster_id: membership.as_ref().map(|(cluster_id, _)| cluster_id.clone()),
             raft_id: membership.map(|(_, raft_id)| raft_id),
             feature_levels: 1..=FEATURE_LEVEL,
-        };
-        self.call(self.ask, Call::Join(join), Asked::Join);
-        // Whoever does not answer is not asked again before all others were.
-        self.ask = 1 + self.ask % super::world::SERVERS_MAX;
+        }
     }
 
     fn call(&mut self, to: u64, call: Call, asked: Asked) {
@@ -402,7 +421,7 @@ impl Process {
     fn on_answer(&mut self, number: u64, answer: Answer) {
         match (self.calls.remove(&number), answer) {
             (Some(Asked::Join), Answer::Joined(answer)) => self.on_joined(answer),
-            (Some(Asked::Heartbeat { sent, lease }), Answer::Heard(answer)) => self.on_heard(sent, lease, answer),
+            (Some(Asked::Heartbeat), Answer::Heard(answer)) => self.end_heartbeat(Some(answer)),
             (Some(Asked::Propose { try_number }), Answer::Proposed(outcome)) => self.on_decided(try_number, outcome),
             (Some(Asked::LogEnd { request }), Answer::LogEnd(end)) => self.groups.on_log_end(request, end),
             _ => {}
@@ -420,60 +439,13 @@ impl Process {
             JoinAnswer::Admitted(admitted) => {
                 let volume = self.beginning.power.volume.clone();
                 let noted = note_joined(&volume, admitted.raft_id, &admitted.cluster_id);
-                // A failing disk: the next life asks again, or finds that it was noted.
+                // If the disk fails, the next process asks again, or finds that the admission was stored.
                 self.metadata_failed = noted.is_err() || self.open_metadata().is_err();
             }
             JoinAnswer::NotController(controller) => {
                 (self.ask, self.next_join) = (server(&controller.broker), self.now);
             }
             JoinAnswer::Refused(_) | JoinAnswer::Removed | JoinAnswer::Later => {}
-        }
-    }
-
-    fn give_sign_of_life(&mut self) {
-        let Some(standing) = self.standing().filter(|standing| !standing.alone && self.serves()) else { return };
-        if standing.part == Part::Controller {
-            self.lease_end = self.lease_end.min(self.now + CONTROLLER_LEASE);
-        }
-        if self.now >= self.next_beat {
-            self.next_beat = self.now + HEARTBEAT;
-            let incarnation = self.incarnation.unwrap_or_default();
-            let life = BrokerLife { id: self.id.clone(), incarnation };
-            let beat = Heartbeat { life, applied: self.carried_out };
-            if standing.part == Part::Controller {
-                if let Some(metadata) = &mut self.metadata {
-                    let answer = metadata.heartbeat(&beat);
-                    self.on_heard(self.now, CONTROLLER_LEASE, answer);
-                }
-            } else if let Some(controller) = standing.controller {
-                let asked = Asked::Heartbeat { sent: self.now, lease: SESSION_TIMEOUT };
-                self.call(server(&controller.broker), Call::Heartbeat(beat), asked);
-            }
-        }
-        if self.now >= self.lease_end {
-            self.set_lapsed(true);
-        }
-    }
-
-    fn on_heard(&mut self, sent: Duration, lease: Duration, answer: HeartbeatAnswer) {
-        match answer {
-            HeartbeatAnswer::Alive => {
-                self.lease_end = self.lease_end.max(sent + lease);
-                if self.now < self.lease_end {
-                    self.set_lapsed(false);
-                }
-            }
-            HeartbeatAnswer::Fenced => self.set_lapsed(true),
-            HeartbeatAnswer::Superseded => self.outbox.say(Said::Superseded),
-            HeartbeatAnswer::Removed => self.outbox.say(Said::Expelled),
-            HeartbeatAnswer::NotController => {}
-        }
-    }
-
-    fn set_lapsed(&mut self, lapsed: bool) {
-        if self.lapsed != lapsed {
-            self.lapsed = lapsed;
-            self.partitions.on_session(lapsed);
         }
     }
 }

@@ -1,14 +1,14 @@
-//! One run of a seed of a whole cluster. Owns its end: a summary, or a failure that says how to see it again.
+//! Runs one seed of a whole cluster. The result is a summary, or a failure with the command that repeats it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::world::World;
 use crate::simulation::run::{Failure, Summary, WorldKind};
 
-/// Lives one seed for this many steps, and then until everything is well again.
+/// Runs one seed for this many steps, and then until the cluster has recovered.
 ///
 /// # Errors
-/// When a rule is broken, or the code under test panics.
+/// If a rule is broken, or the code under test panics.
 pub fn run_cluster(seed: u64, steps: u64) -> Result<Summary, Failure> {
     let failure = |step, broken, newest| Failure { world: WorldKind::Cluster, seed, step, steps, broken, newest };
     let mut world = match catch_unwind(|| World::new(seed)) {

@@ -1,4 +1,4 @@
-//! A machine: its volume, its clock, and the process on it while there is one. Owns what outlives a process.
+//! A machine: its volume, its clock, and its process while there is one.
 
 use std::time::Duration;
 
@@ -10,24 +10,29 @@ use super::outbox::Power;
 use super::process::Process;
 use super::settings::Settings;
 
+/// The time at which every run begins, by a right clock: 2026-07-01. Logs trust the times of records only after
+/// 2025.
+pub(super) const BEGINNING: Timestamp = Timestamp::from_nanos(1_782_864_000_000_000_000);
+
 /// A machine.
 #[derive(Debug)]
 pub(super) struct Server {
     pub(super) number: u64,
     pub(super) power: Power,
-    /// How many disks it has had, and which life of its process this is.
+    /// How many disks it has had, and how many processes.
     pub(super) disks: u64,
     pub(super) lives: u64,
     pub(super) process: Option<Process>,
-    /// Whether its process stands still.
+    /// Whether its process is frozen.
     pub(super) paused: bool,
-    /// How far its clock is off, in nanoseconds.
+    /// The normal deviation of its clock, and the error while the clock is wrong, both in nanoseconds.
     pub(super) clock_off: i64,
-    /// When its power fails at the latest.
+    pub(super) clock_error: i64,
+    /// The latest time at which a planned power cut takes effect.
     pub(super) power_fails_at: Option<Duration>,
-    /// Whether its former self, with another disk, is still a member.
+    /// Whether its old entry in the cluster, with another disk, still has to be removed.
     pub(super) is_to_be_removed: bool,
-    /// Whether the cluster has expelled it with this disk.
+    /// Whether the cluster has expelled it with its present disk.
     pub(super) expelled: bool,
     pub(super) settings: Settings,
 }
@@ -42,6 +47,7 @@ impl Server {
             process: None,
             paused: false,
             clock_off: 0,
+            clock_error: 0,
             power_fails_at: None,
             is_to_be_removed: false,
             expelled: false,
@@ -54,23 +60,23 @@ impl Server {
         DirectoryId::new(&format!("d{}.{}", self.number, self.disks)).expect("a legal name")
     }
 
-    /// What its clock says.
+    /// The time that its clock shows.
     pub(super) fn wall(&self, now: Duration) -> Timestamp {
         let since = i64::try_from(now.as_nanos()).expect("runs are short");
-        Timestamp::from_nanos(1_000_000_000_000 + since + self.clock_off)
+        Timestamp::from_nanos(BEGINNING.as_nanos() + since + self.clock_off + self.clock_error)
     }
 
-    /// Up to where it has applied what was agreed on.
+    /// The index up to which it has applied the metadata.
     pub(super) fn applied(&self) -> LogIndex {
         self.process.as_ref().map_or(LogIndex::default(), Process::applied)
     }
 
-    /// Whether its process runs and moves.
+    /// Whether its process runs and is not frozen.
     pub(super) fn is_moving(&self) -> bool {
         self.process.is_some() && !self.paused
     }
 
-    /// Nothing on it fails by plan any more.
+    /// Ends all planned faults of its volume.
     pub(super) fn mend_volume(&self) {
         self.power.volume.fail_syncs(None);
         self.power.volume.limit_free_bytes(None);

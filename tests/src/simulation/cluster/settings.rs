@@ -1,10 +1,10 @@
-//! What the servers of one world are configured with: sizes and times so small that every edge is met often. Owns the choice;
-//! never what follows from it.
+//! The configuration of the servers of one world. Sizes and times are so small that runs often meet every edge
+//! case.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_broker::{BrokerConfig, ClusterConfig, Peers};
+use liftbridge_broker::{BrokerConfig, ClusterConfig};
 use liftbridge_commitlog::{FaultyVolume, KeyRing, LogOptions, MasterKey, SyncPolicy};
 use liftbridge_types::{BrokerId, StreamSettings};
 
@@ -13,21 +13,21 @@ use crate::dice::Dice;
 /// How long an in-sync replica may lag.
 const LAG_MAX: Duration = Duration::from_secs(3);
 
-/// What all servers of a world are configured with.
+/// The configuration that all servers of a world share.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings {
     pub(super) sync: SyncPolicy,
     log_options: LogOptions,
     segment_bytes_max: u64,
     messages_kept: Option<u64>,
-    cleaner_interval: Duration,
+    pub(super) cleaner_interval: Duration,
     park_after: Duration,
     batch_messages_max: usize,
     window_bytes: usize,
 }
 
 impl Settings {
-    /// Some settings.
+    /// A random configuration.
     pub(super) fn roll(dice: &mut Dice) -> Self {
         let log_options = LogOptions {
             index_interval_bytes: 100 + u32::try_from(dice.below(400)).expect("it is small"),
@@ -51,19 +51,13 @@ impl Settings {
         }
     }
 
-    /// Whether a server may lose what it has promised when its power fails. Then others must have it.
+    /// Whether a server may lose acknowledged records when its power fails. Then other replicas must have them.
     pub(super) fn is_lossy(&self) -> bool {
         self.sync != SyncPolicy::Commit
     }
 
-    /// The configuration of one server. `boot` says in which boot of its machine.
-    pub(super) fn of_server(
-        &self,
-        id: BrokerId,
-        volume: FaultyVolume,
-        peers: Arc<dyn Peers>,
-        boot: u64,
-    ) -> BrokerConfig {
+    /// The configuration of one server. `boot` is the number of its machine's boot.
+    pub(super) fn of_server(&self, id: BrokerId, volume: FaultyVolume, boot: u64) -> BrokerConfig {
         let key = MasterKey::new("simulated", &[7; 32]).expect("32 bytes are a key");
         BrokerConfig {
             keys: KeyRing::new(vec![key]).expect("there is one"),
@@ -72,7 +66,7 @@ impl Settings {
                 retention_max_age: None,
                 cleaner_interval: self.cleaner_interval,
                 segment_max_bytes: self.segment_bytes_max,
-                // Only then do publishers who expect an offset get that one or none.
+                // Without this, a publisher that expects an offset could get another one.
                 optimistic_concurrency_control: true,
                 sync: self.sync,
                 ..StreamSettings::default()
@@ -82,7 +76,7 @@ impl Settings {
             batch_messages_max: self.batch_messages_max,
             park_after: self.park_after,
             replica_window_bytes: self.window_bytes,
-            cluster: ClusterConfig { peers, replica_lag_max: LAG_MAX, ..ClusterConfig::default() },
+            cluster: ClusterConfig { replica_lag_max: LAG_MAX, ..ClusterConfig::default() },
             ..BrokerConfig::new(Arc::new(volume), id)
         }
     }

@@ -1,4 +1,4 @@
-//! The words that servers, network and checkers of a simulated cluster share: what is sent, what is told. Owns no behaviour.
+//! The types that the servers, the network and the checkers of a simulated cluster share.
 
 use std::fmt;
 use std::ops::Range;
@@ -8,7 +8,7 @@ use liftbridge_metadata_raft::{Applied, Command, Heartbeat, HeartbeatAnswer, Joi
 use liftbridge_replication::Message;
 use liftbridge_types::{AckPolicy, BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionId, StreamId};
 
-/// One partition of one life of a stream.
+/// A partition of a stream. The stream's id tells it from other streams of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PartitionKey {
     pub(super) stream: StreamId,
@@ -21,40 +21,40 @@ impl fmt::Display for PartitionKey {
     }
 }
 
-/// The stream that positions of consumer groups are kept in.
+/// The stream that keeps the positions of consumer groups.
 pub(super) const CURSORS: &str = "__cursors";
 
-/// A server's number as its broker's id.
+/// The broker id of a server.
 pub(super) fn broker(server: u64) -> BrokerId {
     BrokerId::new(&server.to_string()).expect("digits are a legal name")
 }
 
-/// The server that is this broker.
+/// The number of the server with this broker id.
 pub(super) fn server(broker: &BrokerId) -> u64 {
     broker.as_str().parse().expect("brokers are called by numbers here")
 }
 
-/// What one server sends another.
+/// A packet from one server to another.
 #[derive(Clone, Debug)]
 pub(super) enum Packet {
     Raft(Vec<u8>),
     Partition(PartitionKey, Message),
-    /// A call, answered with the same number.
+    /// A call. Its answer has the same number.
     Call(u64, Call),
     Answer(u64, Answer),
 }
 
-/// What one server asks of another.
+/// A call of one server to another.
 #[derive(Clone, Debug)]
 pub(super) enum Call {
     Propose(Command),
     Heartbeat(Heartbeat),
     Join(Join),
-    /// Where the log of a partition ends that it leads.
+    /// Asks for the end of a partition's log that the other server leads.
     LogEnd(PartitionKey),
 }
 
-/// What it is told.
+/// The answer to a call.
 #[derive(Clone, Debug)]
 pub(super) enum Answer {
     Proposed(ProposalOutcome),
@@ -63,7 +63,7 @@ pub(super) enum Answer {
     LogEnd(Option<Offset>),
 }
 
-/// What is asked of the server that keeps a position.
+/// A request to the server that keeps a position.
 #[derive(Clone, Debug)]
 pub(super) enum AboutPosition {
     Fetch(FetchCursor),
@@ -78,18 +78,18 @@ impl AboutPosition {
     }
 }
 
-/// What it answers.
+/// The answer to such a request.
 #[derive(Clone, Debug)]
 pub(super) enum PositionTold {
     Found(FoundCursor),
-    /// It is as asked for, or did not have to change; where that was stored, if it was.
+    /// The position is as requested. `stored_at` is the offset of its record; `None` = it did not have to change.
     Set {
         stored_at: Option<Offset>,
     },
     Refused(CursorError),
 }
 
-/// A message on its way into a partition, whose value begins with its number.
+/// A message to publish. Its value begins with its number.
 #[derive(Clone, Debug)]
 pub(super) struct Publish {
     pub(super) value: Vec<u8>,
@@ -97,7 +97,7 @@ pub(super) struct Publish {
     pub(super) expected_offset: Option<Offset>,
 }
 
-/// Keys of messages there are: few, so that compaction has something to remove.
+/// The number of different keys. This is low, so that compaction has records to remove.
 const KEYS: u8 = 5;
 
 /// The key of the message with this value.
@@ -105,18 +105,18 @@ pub(super) fn key_of(value: &[u8]) -> u8 {
     value.get(7).map_or(0, |byte| byte % KEYS)
 }
 
-/// In which way a server vouches for what it has.
+/// The promises that a server makes about its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Vouching {
-    /// To a publisher, under `ALL`.
+    /// An acknowledgement under `ALL` to a publisher.
     Acknowledging,
-    /// To the leader.
+    /// A confirmation to the leader.
     Confirming,
-    /// To readers.
+    /// A high watermark that is shown to readers.
     Showing,
 }
 
-/// Which leadership, in which life of which server.
+/// A leadership of a server, in one of its incarnations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Leadership {
     pub(super) epoch: LeaderEpoch,
@@ -124,67 +124,74 @@ pub(super) struct Leadership {
     pub(super) incarnation: BrokerIncarnation,
 }
 
-/// What a server says, to others or to whoever watches. Nothing is said by a server whose power is off.
+/// A message or a report of a server. A server without power sends none.
 #[derive(Clone, Debug)]
 pub(super) enum Said {
     Packet {
         to: u64,
         packet: Packet,
     },
-    /// To a publisher: stored as its policy wants, at this offset.
+    /// To a publisher: the message is stored as its ack policy asks, at this offset.
     Acked {
         partition: PartitionKey,
         leadership: Leadership,
         publish: Publish,
         offset: Offset,
     },
-    /// Something that counts on its having everything before `end`, of which its medium has what comes before `durable_end`.
+    /// A promise that depends on the server having everything before `end`. Its disk has the records before
+    /// `durable_end`.
     Vouched {
         partition: PartitionKey,
         vouching: Vouching,
         end: Offset,
         durable_end: Offset,
     },
-    /// To a publisher: not stored, or nobody knows.
+    /// To a publisher: the message is not stored, or its outcome is unknown.
     Refused,
-    /// To readers: everything before this is committed.
+    /// To readers: everything before this offset is committed.
     Committed {
         partition: PartitionKey,
         end: Offset,
     },
-    /// It takes the lead of a partition.
+    /// The server begins to lead a partition.
     Leads {
         partition: PartitionKey,
         leadership: Leadership,
     },
-    /// A partition goes offline here.
+    /// A partition goes offline on this server.
     Offline {
         partition: PartitionKey,
         reason: String,
     },
-    /// Others keep a partition that it kept: there is nothing of it here any more.
+    /// The partition has moved to other servers. This one has removed its files.
     Vacated {
         partition: PartitionKey,
     },
-    /// It cuts its log of a partition, which ended at `log.end`, to `log.start`.
+    /// The server cuts its log of a partition from `log.end` back to `log.start`.
     Cut {
         partition: PartitionKey,
         log: Range<Offset>,
     },
-    /// It applied what was agreed on.
+    /// The server removes the beginning of its log of a partition.
+    LetGo {
+        partition: PartitionKey,
+        offsets: Range<Offset>,
+        may_be_reset: bool,
+    },
+    /// The server has applied a change of the metadata.
     Applied(Applied),
-    /// To whoever asked for a change of the metadata.
+    /// The answer to a request for a change of the metadata.
     Decided {
         request: u64,
         outcome: ProposalOutcome,
     },
-    /// To whoever asked about a position.
+    /// The answer to a request about a position.
     Told {
         request: u64,
         told: PositionTold,
     },
-    /// It ends, because the cluster has no place for it.
+    /// The process ends, because the cluster has expelled the server.
     Expelled,
-    /// It ends, because a later life of it is the present one.
+    /// The process ends, because the broker has a later incarnation.
     Superseded,
 }

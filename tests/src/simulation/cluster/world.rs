@@ -1,9 +1,10 @@
-//! The world of a cluster: its servers, the network between them, clients and accidents. Owns the passing of time and handing
-//! what servers say to the checkers; the rules are theirs.
+//! The world of a cluster: its servers, the network, clients and accidents. It lets time pass, and hands the
+//! servers' reports to the checkers.
 
 mod accidents;
 mod activity;
 mod clients;
+mod clocks;
 mod consumers;
 mod full_disk;
 mod healing;
@@ -20,8 +21,8 @@ use liftbridge_types::StreamId;
 
 use super::accident::Accident;
 use super::checkers::{
-    AckedMessages, AgreedOrder, Changes, GroupEpochs, GroupPlace, Leaders, Memberships, Offsets, OwnCommits, Positions,
-    Processed, PublishedActivity, ReadMessages, Replicas, Watermarks,
+    AckedMessages, Ages, AgreedOrder, Changes, GroupEpochs, GroupPlace, Leaders, Memberships, Offsets, OwnCommits,
+    Positions, Processed, PublishedActivity, ReadMessages, Replicas, Watermarks,
 };
 use super::consumer::Consumer;
 use super::network::Network;
@@ -31,20 +32,21 @@ use super::settings::Settings;
 use super::words::{Packet, PartitionKey, PositionTold, Said};
 use crate::dice::Dice;
 use crate::simulation::trace::Trace;
+use clocks::Clocks;
 use reading::Question;
 
-/// Servers there are at most.
+/// The most servers in a world.
 pub(super) const SERVERS_MAX: u64 = 5;
-/// The founder.
+/// The number of the server that founds the cluster.
 const FOUNDER: u64 = 1;
-/// Starts that may fail one after the other on a volume with planned faults.
+/// How many starts in a row may fail on a volume with planned faults.
 const STARTS_MAX: usize = 40;
-/// How often partitions get at once to what they are told.
+/// How often partitions handle an event at once.
 const AT_ONCE_PERCENT: u64 = 50;
-/// How long the servers that a world begins with may take to become a cluster.
+/// How long the first servers may take to form a cluster.
 const FOUNDING_MAX: Duration = Duration::from_secs(60);
 
-/// How a step went: a sentence for the trace, or the broken rule.
+/// The result of a step: a sentence for the trace, or the broken rule.
 type Step = Result<String, String>;
 
 /// All rules.
@@ -52,6 +54,7 @@ type Step = Result<String, String>;
 struct Rules {
     acked: AckedMessages,
     activity: PublishedActivity,
+    ages: Ages,
     agreed: AgreedOrder,
     changes: Changes,
     groups: GroupEpochs,
@@ -70,47 +73,56 @@ struct Rules {
 pub(super) struct World {
     dice: Dice,
     now: Duration,
+    clocks: Clocks,
     servers: BTreeMap<u64, Server>,
     network: Network,
     rules: Rules,
     trace: Trace,
-    /// When somebody was last told that a message is stored under `ALL`.
+    /// The time of the last acknowledgement under `ALL`, by partition.
     acked_at: BTreeMap<PartitionKey, Duration>,
     published: u64,
+    /// The time at which each message was published. Message `n` is at `n - 1`.
+    published_at: Vec<Duration>,
     requests: u64,
     voters_max: usize,
     lives: u64,
-    /// The server whose disk flips bits; never two, since two copies damaged may be all there are.
+    /// The server whose disk flips bits. There is only one, because two damaged copies may be all copies.
     rotten: Option<u64>,
-    /// The server whose files are older than they were.
+    /// The server whose files were replaced by older ones.
     set_back: Option<u64>,
-    /// The server that loses what it has not synced, where servers do.
+    /// The server that may lose data that it has not synced, if the sync policy allows that.
     forgetful: Option<u64>,
-    /// Which server has ever lost the files of a partition; never two of the same.
+    /// The server that has lost the files of a partition. For each partition there is only one.
     lost_files: BTreeMap<PartitionKey, u64>,
-    /// Whether some stream was content with one in-sync replica: from then on what one server loses may be all there is.
+    /// Whether a stream ever needed only one in-sync replica. From then on, a server may lose the only copy of a
+    /// record.
     is_daring: bool,
-    /// Partitions whose only whole copy an operator gave up.
+    /// Partitions whose only complete copy an operator has given up.
     excused: BTreeSet<PartitionKey>,
-    /// What is asked for removals under way, by server.
+    /// Open requests to remove a server, by server.
     removals: BTreeMap<u64, u64>,
     removal_forced: BTreeSet<u64>,
     consumers: Vec<Consumer>,
-    /// The stream that their positions are kept in.
+    /// The stream that keeps the positions of groups.
     cursors: Option<StreamId>,
-    /// Streams of messages that are compacted.
+    /// The streams of messages that are compacted.
     compacted: BTreeSet<StreamId>,
-    /// What is asked about positions; what was told and who asked has not heard yet, also of changes of the metadata.
+    /// The streams whose messages are removed after some time.
+    aging: BTreeSet<StreamId>,
+    /// Open requests about positions, and answers that the client has not taken yet, also to requests for changes
+    /// of the metadata.
     questions: BTreeMap<u64, Question>,
     told: BTreeMap<u64, PositionTold>,
     decided: BTreeMap<u64, ProposalOutcome>,
-    /// Where groups are being moved, or nobody knows whether they were.
+    /// Groups that are being moved, or whose move has an unknown outcome.
     moving: BTreeSet<GroupPlace>,
     healing: bool,
+    /// The time at which the accidents ended.
+    mended_at: Duration,
 }
 
 impl World {
-    /// Some servers that have become a cluster.
+    /// A world whose first servers have formed a cluster.
     pub(super) fn new(seed: u64) -> Result<Self, String> {
         let mut dice = Dice::new(seed);
         let count = 3 + dice.below(SERVERS_MAX - 2);
@@ -120,12 +132,14 @@ impl World {
         let mut world = Self {
             dice,
             now: Duration::ZERO,
+            clocks: Clocks::new(seed),
             servers,
             network: Network::new(),
             rules: Rules::default(),
             trace: Trace::default(),
             acked_at: BTreeMap::new(),
             published: 0,
+            published_at: Vec::new(),
             requests: 0,
             voters_max,
             lives: 0,
@@ -137,14 +151,16 @@ impl World {
             excused: BTreeSet::new(),
             removals: BTreeMap::new(),
             removal_forced: BTreeSet::new(),
-            consumers: consumers::everybody(),
+            consumers: consumers::all(),
             cursors: None,
             compacted: BTreeSet::new(),
+            aging: BTreeSet::new(),
             questions: BTreeMap::new(),
             told: BTreeMap::new(),
             decided: BTreeMap::new(),
             moving: BTreeSet::new(),
             healing: false,
+            mended_at: Duration::ZERO,
         };
         for number in 1..=count {
             world.start(number)?;
@@ -159,10 +175,11 @@ impl World {
         Ok(world)
     }
 
-    /// One step.
+    /// Carries out one step.
     pub(super) fn step(&mut self, step: u64) -> Result<(), String> {
         let pause = Duration::from_micros(500 + self.dice.below(30_000));
         self.beat(pause)?;
+        self.disturb_clocks();
         let accident = Accident::roll(&mut self.dice);
         let told = self.happen(accident)?;
         self.trace.tell(format!("{step} {:?} {accident:?}: {told}", self.now));
@@ -193,7 +210,7 @@ impl World {
         self.now
     }
 
-    /// Some time passes for everybody.
+    /// Lets some time pass on all servers.
     fn beat(&mut self, pause: Duration) -> Result<(), String> {
         self.now += pause;
         let listening: BTreeSet<u64> = self.numbers(Server::is_moving).into_iter().collect();
@@ -209,7 +226,8 @@ impl World {
         self.pursue_removals()
     }
 
-    /// Has a process do something, and hears what it says. Its partitions get to it at once, or later, with more.
+    /// Calls a process and handles its reports. Its partitions handle their events at once, or later together with
+    /// others.
     fn with(&mut self, number: u64, act: impl FnOnce(&mut Process)) -> Result<(), String> {
         let Some(server) = self.servers.get_mut(&number) else { return Ok(()) };
         let wall = server.wall(self.now);
@@ -257,7 +275,7 @@ impl World {
         }
     }
 
-    /// Servers notice, some time, that the way to another one is open or not.
+    /// Tells servers, with some delay, whether they can reach the others.
     fn notice_links(&mut self) -> Result<(), String> {
         let numbers: Vec<u64> = self.servers.keys().copied().collect();
         for from in self.numbers(Server::is_moving) {
@@ -274,13 +292,13 @@ impl World {
         Ok(())
     }
 
-    /// Starts a process; however many of the planned faults get in its way, it has to start on a volume that works again.
+    /// Starts a process. Planned faults may make it fail, but it has to start once its volume works again.
     fn start(&mut self, number: u64) -> Result<(), String> {
         let mut last = String::new();
         for _ in 0..STARTS_MAX {
             self.lives += 1;
             let (now, lives, voters_max) = (self.now, self.lives, self.voters_max);
-            let ask = self.somebody_else(number);
+            let ask = self.another_server(number);
             let Some(server) = self.servers.get_mut(&number) else { return Ok(()) };
             server.lives += 1;
             server.paused = false;
@@ -312,7 +330,7 @@ impl World {
         Err(format!("server {number} does not start on a volume that works again: {last}"))
     }
 
-    /// A process is gone, however.
+    /// Removes a process that has ended for any reason.
     fn end(&mut self, number: u64) {
         if let Some(server) = self.servers.get_mut(&number) {
             drop(server.process.take());
@@ -323,7 +341,7 @@ impl World {
         self.rules.agreed.forget(number);
     }
 
-    /// The cluster has no place for this server with the disk it has.
+    /// The cluster has expelled this server with its present disk.
     fn expel(&mut self, number: u64) {
         self.trace.tell(format!("{:?} server {number} is expelled", self.now));
         self.end(number);
@@ -340,7 +358,7 @@ impl World {
         self.servers.values().filter(|server| which(server)).map(|server| server.number).collect()
     }
 
-    fn somebody_else(&mut self, number: u64) -> u64 {
+    fn another_server(&mut self, number: u64) -> u64 {
         let others = self.numbers(|server| server.number != number);
         others[self.dice.index(others.len())]
     }
@@ -354,7 +372,7 @@ impl World {
         self.servers.values().all(|server| server.process.as_ref().is_some_and(Process::serves))
     }
 
-    /// What is agreed on, as whoever is furthest knows it.
+    /// The metadata of the server that has applied the most.
     fn furthest_state(&self) -> Option<ClusterState> {
         let processes = self.servers.values().filter_map(|server| server.process.as_ref());
         let furthest = processes.filter(|process| process.has_metadata()).max_by_key(|process| process.applied())?;

@@ -1,4 +1,4 @@
-//! Stops, crashes and what disks do. Owns when they happen and what they entitle the partition to forget.
+//! Stops, crashes and disk faults, and the records that the partition may lose in each.
 
 use std::io;
 
@@ -10,9 +10,9 @@ use crate::simulation::checkers::Stop;
 use crate::simulation::partition::DIRECTORY;
 use crate::simulation::rot;
 
-/// Most operations that pass before a planned fault strikes.
+/// The most storage operations before a planned fault.
 const FAULT_DISTANCE_MAX: u64 = 12;
-/// Most bytes that a disk running full still has.
+/// The most free bytes of a disk that is about to become full.
 const FREE_BYTES_MAX: u64 = 800;
 
 impl World {
@@ -23,20 +23,20 @@ impl World {
         let stopped_cleanly = partition.log.is_parked() && self.model.durable_end == self.model.end;
         self.drop_partition();
         if self.dice.percent(20) {
-            // Somebody configured other sizes and limits meanwhile.
+            // An administrator has changed the sizes and limits in between.
             self.options = LogOptions { sync: self.options.sync, ..options(&mut self.dice) };
         }
         let opened = self.open(if stopped_cleanly { Stop::Clean } else { Stop::Failed })?;
         Ok(format!("{parked}; {opened}"))
     }
 
-    /// The process is killed and starts anew.
+    /// Kills the process and starts it again.
     pub(super) fn kill(&mut self) -> Step {
         self.drop_partition();
         self.open(Stop::Killed)
     }
 
-    /// The power fails, most often in the middle of something.
+    /// Cuts the power, most often in the middle of a write.
     pub(super) fn crash(&mut self) -> Step {
         let mut told = String::new();
         if self.dice.percent(60) {
@@ -50,7 +50,7 @@ impl World {
         Ok(told + &self.open(Stop::Failed)?)
     }
 
-    /// Without syncs nothing is promised for a crash of the machine, nor for a medium that fails.
+    /// If the log does not sync, no record is sure to survive a crash of the machine or a disk that fails.
     pub(super) fn forget_what_was_not_promised(&mut self) {
         if !self.survives_crashes() {
             self.watermark.forget();
@@ -58,7 +58,7 @@ impl World {
         }
     }
 
-    /// One of the next storage operations fails.
+    /// Makes one of the next storage operations fail.
     pub(super) fn fail_operation(&mut self) -> String {
         let after = self.dice.below(FAULT_DISTANCE_MAX);
         let kind = if self.dice.percent(70) { io::ErrorKind::Other } else { io::ErrorKind::Interrupted };
@@ -66,26 +66,26 @@ impl World {
         format!("after {after}: {kind}")
     }
 
-    /// The medium refuses to sync until the log is opened anew.
+    /// Makes syncs fail until the log is opened again.
     pub(super) fn fail_syncs(&mut self) -> String {
         self.volume.fail_syncs(Some(io::ErrorKind::Other));
         "from now on".to_owned()
     }
 
-    /// The medium runs full.
+    /// Makes the disk full.
     pub(super) fn fill_disk(&mut self) -> String {
         let bytes = self.dice.below(FREE_BYTES_MAX);
         self.volume.limit_free_bytes(Some(bytes));
         format!("{bytes} bytes are free")
     }
 
-    /// There is space again.
+    /// Gives the disk free space again.
     pub(super) fn free_disk(&mut self) -> String {
         self.volume.limit_free_bytes(None);
         "without limit".to_owned()
     }
 
-    /// A bit of a durable batch flips.
+    /// Flips a bit of a durable batch.
     pub(super) fn flip_bit_in_log(&mut self) -> String {
         let storage = self.volume.directory(DIRECTORY);
         let flipped = rot::flip_in_log(&self.volume, &*storage, DIRECTORY, self.model.durable_end, &mut self.dice);
@@ -99,14 +99,14 @@ impl World {
         }
     }
 
-    /// A bit of a file flips that can be derived from the log.
+    /// Flips a bit of a file that can be rebuilt from the log.
     pub(super) fn flip_bit_in_derived_file(&mut self) -> String {
         let storage = self.volume.directory(DIRECTORY);
         let flipped = rot::flip_in_derived_file(&self.volume, &*storage, &mut self.dice);
         flipped.unwrap_or_else(|| "no file to choose".to_owned())
     }
 
-    /// A file that can be derived from the log is lost, or the end of it.
+    /// Removes a file that can be rebuilt from the log, or its end.
     pub(super) fn lose_derived_file(&mut self) -> String {
         let storage = self.volume.directory(DIRECTORY);
         let lost = rot::lose_derived_file(&*storage, &mut self.dice);

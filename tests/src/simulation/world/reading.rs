@@ -1,4 +1,4 @@
-//! What readers do. Owns choosing what is read; the checkers judge it.
+//! Readers: chooses what they read, and passes it to the checkers.
 
 use liftbridge_types::{Offset, Timestamp};
 
@@ -6,11 +6,11 @@ use super::{Step, World};
 use crate::simulation::checkers::{check_forward, check_reverse, check_times};
 use crate::simulation::read_back::{ReadBack, read, read_on, read_reverse, read_tail};
 
-/// How many of the newest messages are looked for in memory: it holds no others.
+/// How many of the newest messages are looked for in memory. It never has more.
 const NEWEST_MAX: u64 = 20;
 
 impl World {
-    /// Somebody reads a range forward, from the files or from memory.
+    /// Reads a range upward, from the files or from memory.
     pub(super) fn read(&mut self) -> Step {
         if self.dice.percent(50) {
             return self.read_newest();
@@ -22,14 +22,14 @@ impl World {
         Ok(format!("{}..{}: {} records", range.start, range.end, found.seen.len()))
     }
 
-    /// Readers that are almost at the end get the rest from memory, wherever they are.
+    /// Reads the newest records from memory, from every offset near the end.
     fn read_newest(&mut self) -> Step {
         let (end, view) = (self.partition().high_watermark(), self.partition().log.view());
         let mut count = 0;
         for before_end in 1..=end.since(self.model.start).min(NEWEST_MAX) {
             let start = Offset::new(end.get() - before_end);
             let Some(found) = read_tail(&view, start, end)? else { continue };
-            // Memory gives as much as was asked for, so only what it gave is compared.
+            // A read from memory may stop early, so compare only up to its last record.
             let read_end = found.seen.last().map_or(start, |seen| seen.offset.next());
             check_forward(&self.model, start..read_end, &found)?;
             count += 1;
@@ -37,7 +37,7 @@ impl World {
         Ok(format!("{count} of those before {end} from memory"))
     }
 
-    /// Somebody reads downward.
+    /// Reads downward.
     pub(super) fn read_reverse(&mut self) -> Step {
         let end = self.committed_range().end;
         let found = read_reverse(&self.partition().log.view(), end)?;
@@ -45,7 +45,7 @@ impl World {
         Ok(format!("below {end}: {} records", found.seen.len()))
     }
 
-    /// A running subscriber reads on; it outlives retention, parking and everything but the end of the partition.
+    /// Lets a running subscriber read on. It must survive retention and parking, and ends only with the partition.
     pub(super) fn follow(&mut self) -> Step {
         let end = self.partition().high_watermark();
         let mut reader = match self.subscriber.take() {
@@ -64,11 +64,11 @@ impl World {
         Ok(format!("{start}..{until}"))
     }
 
-    /// Somebody asks for a time: one that a record has, or one right beside it.
+    /// Looks up a time: that of a record, or one right beside it.
     pub(super) fn look_up_time(&mut self) -> Step {
         let end = self.partition().high_watermark();
         let range = self.committed_range();
-        // Where bytes are damaged, what a time leads to is not decided.
+        // With damaged records, the right answer is not defined.
         if self.model.has_rot() {
             return Ok("not over damage".to_owned());
         }
@@ -80,7 +80,7 @@ impl World {
         Ok(format!("{time} below {end}"))
     }
 
-    /// A part of what is committed.
+    /// A random part of the committed records.
     fn committed_range(&mut self) -> std::ops::Range<Offset> {
         let high_watermark = self.partition().high_watermark();
         let count = high_watermark.since(self.model.start);

@@ -1,4 +1,5 @@
-//! What the partition's owner does to it: publish, sync, clean, depose, park. Owns keeping the model in step.
+//! The actions that change the partition: publish, sync, clean, compact, depose and park. Each also updates the
+//! model.
 
 use std::ops::ControlFlow;
 
@@ -10,18 +11,18 @@ use crate::simulation::checkers::check_forward;
 use crate::simulation::partition::{Batched, Publish, Told};
 use crate::simulation::read_back::read;
 
-/// What messages are about; `-` is nothing.
+/// The keys of the messages; `-` = no key.
 const KEYS: &[&str] = &["-", "a", "b", "c", "d", "e"];
-/// Most messages that arrive together.
+/// The most messages that arrive together.
 const BURST_MAX: u64 = 6;
-/// Longest value, in bytes.
+/// The longest value, in bytes.
 const VALUE_BYTES_MAX: u64 = 300;
-/// Some are too large to be kept in memory.
+/// The percentage of values that are too large to be kept in memory, and their longest length.
 const LARGE_PERCENT: u64 = 3;
 const LARGE_BYTES_MAX: u64 = 6000;
 
 impl World {
-    /// Several publishes arrive and become one batch.
+    /// Publishes several messages, which become one batch.
     pub(super) fn publish(&mut self) -> Step {
         let count = 1 + self.dice.below(BURST_MAX);
         let publishes = (0..count).map(|_| self.next_publish()).collect();
@@ -29,7 +30,7 @@ impl World {
         let now = self.now;
         let batched = self.partition().publish(now, publishes, &mut told);
         let outcome = match batched {
-            Batched::Nothing => "nobody was let in".to_owned(),
+            Batched::Nothing => "the leader accepted no message".to_owned(),
             Batched::Written { values, appended } => {
                 self.offsets.on_append(self.model.end, &appended.offsets, values.len())?;
                 self.model.append(values, appended.time);
@@ -60,13 +61,13 @@ impl World {
         Publish { value, ack_policy, expected_offset }
     }
 
-    /// What was written is forced to the medium.
+    /// Syncs the log.
     pub(super) fn sync(&mut self) -> Step {
         let result = self.partition().log.sync();
         self.after_sync(result)
     }
 
-    /// A sync is begun, more is written, and the sync ends.
+    /// Begins a sync, writes more, and ends the sync.
     pub(super) fn sync_across_append(&mut self) -> Step {
         let pending = match self.partition().log.prepare_sync() {
             Ok(Some(pending)) => pending,
@@ -76,7 +77,7 @@ impl World {
         let outcome = pending.run();
         let published = self.publish()?;
         if self.partition.is_none() {
-            return Ok(format!("{published}, and nobody is left to take the sync back"));
+            return Ok(format!("{published}, and no partition is left to take the sync back"));
         }
         let result = self.partition().log.finish_sync(&pending, outcome);
         Ok(format!("{published}, {}", self.after_sync(result)?))
@@ -94,7 +95,7 @@ impl World {
         Ok(format!("durable to {end}"))
     }
 
-    /// The log says on disk how far it is good.
+    /// Writes a checkpoint.
     pub(super) fn checkpoint(&mut self) -> Step {
         let high_watermark = self.partition().high_watermark();
         let when_due = self.dice.percent(30);
@@ -108,7 +109,7 @@ impl World {
         }
     }
 
-    /// Old segments go.
+    /// Removes old segments.
     pub(super) fn clean(&mut self) -> Step {
         let (now, high_watermark) = (self.now, self.partition().high_watermark());
         let log = &mut self.partition().log;
@@ -121,13 +122,13 @@ impl World {
             Ok(count) => {
                 self.model.retain_from(start);
                 self.note_durable_end();
-                // The second phase may fail or be left out; the next one, or the next opening, makes up for it.
+                // The files may stay: the next clean-up or the next opening removes them.
                 if self.dice.percent(70) {
                     let _ = self.partition().log.remove_released();
                 }
                 Ok(format!("{count} segments went, the log starts at {start}"))
             }
-            // It may have announced its new start before it failed; that is known when the log is opened again.
+            // The log may have moved its start before it failed. That is known only when it is opened again.
             Err(error) => {
                 self.unsure_start = Some(high_watermark);
                 self.reopen_after(&error)
@@ -135,7 +136,8 @@ impl World {
         }
     }
 
-    /// A pass of compaction begins, or goes on: it is worked on aside, and the log takes what came of that, now or later.
+    /// Begins a compaction or goes on with one. The work is done beside the log, which takes over the result now or
+    /// later.
     pub(super) fn compact(&mut self) -> Step {
         let (now, high_watermark) = (self.now, self.partition().high_watermark());
         let begun = self.compaction.take().or_else(|| {
@@ -166,7 +168,7 @@ impl World {
             Ok(is_going_on) => {
                 let totals = compaction.totals();
                 self.compaction = Some(compaction).filter(|_| is_going_on);
-                // Amid a power cut nobody can tell what came of it: the next opening does.
+                // If the power fails here, nothing can be read. The next opening finds out what the compaction did.
                 let Ok(found) = read(&self.partition().log.view(), Offset::ZERO, Offset::MAX) else {
                     return Ok(format!("{totals:?}, and nothing can be read"));
                 };
@@ -178,7 +180,7 @@ impl World {
         }
     }
 
-    /// The leadership ends and begins anew, without a part of what was not committed.
+    /// Ends the leadership, cuts off some of the uncommitted records, and begins a new leadership.
     pub(super) fn depose(&mut self) -> Step {
         let (now, mut told) = (self.now, Vec::new());
         self.partition().resign(now, &mut told);
@@ -187,7 +189,7 @@ impl World {
         let uncommitted = self.model.end.since(high_watermark);
         let end = high_watermark.plus(self.dice.below(uncommitted + 1));
         if let Err(error) = self.partition().log.truncate(end) {
-            // The cut is somewhere between the old end and the new one; the opened log says where.
+            // The cut is between the old end and the new one. The log tells where when it is opened again.
             self.model.durable_end = self.model.durable_end.min(end);
             return self.reopen_after(&error);
         }
@@ -202,7 +204,7 @@ impl World {
         Ok(format!("cut to {end}"))
     }
 
-    /// The partition closes its files and caches and goes on.
+    /// Parks the partition: it closes its files and caches, and goes on.
     pub(super) fn park(&mut self) -> Step {
         let high_watermark = self.partition().high_watermark();
         match self.partition().log.park(high_watermark) {
@@ -214,7 +216,7 @@ impl World {
         }
     }
 
-    /// Hands what was told to the checkers.
+    /// Passes the partition's answers to the checkers.
     pub(super) fn judge(&mut self, told: Vec<Told>) -> Result<(), String> {
         for told in told {
             match told {
@@ -233,7 +235,8 @@ impl World {
         Ok(())
     }
 
-    /// The end of what may be promised: what is durable, or what is written where writing is all that is promised.
+    /// The end of the records that may be acknowledged: the durable ones, or all written ones if the log does not
+    /// sync.
     fn trusted_end(&self) -> Offset {
         if self.survives_crashes() { self.model.durable_end } else { self.model.end }
     }
@@ -243,7 +246,8 @@ impl World {
         self.model.sync(end);
     }
 
-    /// A failure of the storage: a full disk is waited out, anything else closes the partition.
+    /// Handles a failed write. If the disk is full the partition goes on. After any other failure it is opened
+    /// again.
     fn after_failure(&mut self, error: &AppendError) -> Step {
         match error {
             AppendError::Storage(cause) if cause.is_disk_full() => {

@@ -22,8 +22,8 @@ async fn other_settings_hold_for_what_is_there_and_for_what_comes() {
     assert!(refused.code == 1 && refused.stderr.contains("invalid AES key size"), "{}", refused.stderr);
     let usage = admin(&fixture.server, &["streams", "alter", "orders"]).await;
     assert_eq!(usage.code, 2, "{}", usage.stderr);
-    let nobody = admin(&fixture.server, &["streams", "alter", "bills", "--min-isr", "1"]).await;
-    assert!(nobody.stderr.contains("stream `bills` does not exist"), "{}", nobody.stderr);
+    let absent = admin(&fixture.server, &["streams", "alter", "bills", "--min-isr", "1"]).await;
+    assert!(absent.stderr.contains("stream `bills` does not exist"), "{}", absent.stderr);
 
     let long = "the same again and again ".repeat(400);
     publish_values(&mut fixture.client, "orders", 0, &[&long]).await;

@@ -1,4 +1,4 @@
-//! Optimistic concurrency control (2.17).
+//! Optimistic concurrency control.
 
 use liftbridge_tests::api::wire::publish_async_error::Code as Refusal;
 use liftbridge_tests::api::{OCC_ANY, Pipeline, create, publish, read_committed, stream, wire};
@@ -21,7 +21,7 @@ async fn a_message_is_stored_only_at_the_offset_it_expects() {
     let mut fixture = Fixture::start().await;
     controlled(&mut fixture, "strict").await;
     let mut pipeline = Pipeline::open(&mut fixture.client).await;
-    // What is expected, and whether that is what comes next.
+    // The expected offset, and whether the message is stored.
     for (expected, stored) in
         [(1, false), (0, true), (0, false), (1, true), (OCC_ANY, true), (2, false), (-2, false), (3, true)]
     {

@@ -1,4 +1,4 @@
-//! SetCursor and FetchCursor (2.12).
+//! SetCursor and FetchCursor.
 
 use liftbridge_tests::api::{Client, assert_refused, connect, wire};
 use liftbridge_tests::server::{Options, Server};
@@ -35,7 +35,7 @@ async fn a_cursor_is_kept_with_no_configuration_through_a_crash_also_for_a_strea
 }
 
 #[tokio::test]
-async fn what_cannot_be_a_cursor_is_refused() {
+async fn a_cursor_without_a_stream_or_an_id_or_with_a_long_id_is_refused() {
     let mut fixture = Fixture::start().await;
     let client = &mut fixture.client;
     assert_refused(set(client, "", "", 0).await, InvalidArgument, "No stream provided");

@@ -1,4 +1,4 @@
-//! Consumer groups (2.11, 2.13 to 2.16, 7.7).
+//! Consumer groups.
 
 use liftbridge_tests::api::{assert_refused, create, open, publish_values, subscribe, wire};
 use tonic::Code::{Cancelled, FailedPrecondition, InvalidArgument, NotFound, Ok as Done};
@@ -41,7 +41,7 @@ impl Fixture {
     }
 }
 
-/// The worked example of 7.7, from the first member to the last.
+/// From the first member to the last.
 #[tokio::test]
 async fn members_come_and_go_and_share_what_they_read() {
     let mut fixture = Fixture::start().await;
@@ -72,7 +72,7 @@ async fn members_come_and_go_and_share_what_they_read() {
 }
 
 #[tokio::test]
-async fn what_makes_no_sense_is_refused_with_the_codes_and_texts_clients_know() {
+async fn invalid_requests_are_refused_with_the_codes_and_texts_that_clients_know() {
     let mut fixture = Fixture::start().await;
     create(&mut fixture.client, "foo", 1).await;
     let nothing = fixture.client.join_consumer_group(wire::JoinConsumerGroupRequest::default()).await;

@@ -1,4 +1,4 @@
-//! What clients see of a server's life: health, idle streams, restarts, the end (2.0, 12, 13.2).
+//! What clients see of a server's life: health, idle streams, restarts, the end.
 
 use liftbridge_tests::api::{
     Pipeline, connect, create, metadata, open, publish, publish_values, read_committed, subscribe, wire,

@@ -1,4 +1,4 @@
-//! FetchMetadata and FetchPartitionMetadata (2.6, 2.7).
+//! FetchMetadata and FetchPartitionMetadata.
 
 use liftbridge_tests::api::{assert_refused, create, metadata, publish_values, wire};
 use tonic::Code::{FailedPrecondition, NotFound};
@@ -48,7 +48,7 @@ async fn named_streams_come_in_the_order_of_the_request_unknown_ones_included() 
     create(&mut fixture.client, "known", 1).await;
     let request = wire::FetchMetadataRequest {
         streams: vec!["missing".into(), "known".into(), "../x".into()],
-        groups: vec!["nobody".into()],
+        groups: vec!["absent".into()],
     };
     let told = fixture.client.fetch_metadata(request).await.unwrap().into_inner();
     let streams: Vec<(&str, wire::stream_metadata::Error, usize)> =
@@ -56,9 +56,9 @@ async fn named_streams_come_in_the_order_of_the_request_unknown_ones_included() 
     use wire::stream_metadata::Error::{Ok, UnknownStream};
     assert_eq!(streams, [("missing", UnknownStream, 0), ("known", Ok, 1), ("../x", UnknownStream, 0)]);
     let [group] = told.group_metadata.as_slice() else { panic!("one group") };
-    // Whoever was put out of it asks there, and is a member again.
+    // A consumer that was put out of the group asks that server, and is a member again.
     let asked = told.brokers[0].id.as_str();
-    assert_eq!((group.group_id.as_str(), group.coordinator.as_str(), group.epoch), ("nobody", asked, 0));
+    assert_eq!((group.group_id.as_str(), group.coordinator.as_str(), group.epoch), ("absent", asked, 0));
     assert_eq!(group.error(), wire::consumer_group_metadata::Error::UnknownGroup);
 }
 
@@ -109,7 +109,7 @@ async fn changes_of_a_partition_leave_their_times() {
 }
 
 #[tokio::test]
-async fn what_nobody_leads_is_not_described() {
+async fn a_missing_or_paused_partition_is_not_described() {
     let mut fixture = Fixture::start().await;
     create(&mut fixture.client, "here", 1).await;
     for (stream, number) in [("missing", 0), ("here", 1), ("here", -1)] {

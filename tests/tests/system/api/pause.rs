@@ -1,4 +1,4 @@
-//! PauseStream and resuming (2.3, 2.4, 14.1).
+//! PauseStream and resuming.
 
 use liftbridge_tests::api::{
     Pipeline, assert_refused, create, message, open, publish, publish_values, read_committed, stream, subscribe,

@@ -1,4 +1,4 @@
-//! The unary Publish (2.8).
+//! The unary Publish.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ async fn a_waiting_publisher_gets_the_ack_of_its_message() {
 }
 
 #[tokio::test]
-async fn without_a_deadline_or_a_policy_there_is_no_ack_but_the_message_is_stored() {
+async fn without_a_deadline_there_is_an_ack_and_under_none_there_is_not() {
     let mut fixture = Fixture::start().await;
     create(&mut fixture.client, "unacked", 1).await;
     let follow = wire::SubscribeRequest {
@@ -51,16 +51,17 @@ async fn without_a_deadline_or_a_policy_there_is_no_ack_but_the_message_is_store
     };
     let subscription = open(&mut fixture.client, follow).await.unwrap();
     let response = fixture.client.publish(publish("unacked", 0, "no deadline")).await.unwrap().into_inner();
-    assert_eq!(response, wire::PublishResponse::default());
-    let nobody = wire::PublishRequest { ack_policy: wire::AckPolicy::None.into(), ..publish("unacked", 0, "none") };
-    let response = fixture.client.publish(waiting(nobody)).await.unwrap().into_inner();
+    assert_eq!(response.ack.expect("an ack").offset, 0);
+    let without_ack =
+        wire::PublishRequest { ack_policy: wire::AckPolicy::None.into(), ..publish("unacked", 0, "none") };
+    let response = fixture.client.publish(waiting(without_ack)).await.unwrap().into_inner();
     assert_eq!(response, wire::PublishResponse::default());
     let (messages, _) = subscription.to_end().await;
     assert_eq!(values(&messages), ["no deadline", "none"]);
 }
 
 #[tokio::test]
-async fn what_cannot_be_published_is_refused_with_the_reason() {
+async fn an_impossible_publish_is_refused_with_the_reason() {
     let mut fixture = Fixture::start().await;
     create(&mut fixture.client, "here", 1).await;
     create(&mut fixture.client, "readonly", 1).await;
@@ -137,9 +138,9 @@ async fn a_group_of_streams_does_not_matter_to_a_direct_publish() {
 #[tokio::test]
 async fn a_deadline_that_has_passed_is_deadline_exceeded() {
     let mut fixture = Fixture::start().await;
-    let mut request = liftbridge_tests::api::message("nobody.listens", "x", Duration::from_millis(50));
+    let mut request = liftbridge_tests::api::message("absent.listens", "x", Duration::from_millis(50));
     request.set_timeout(Duration::from_millis(50));
-    let refusal = fixture.client.publish_to_subject(request).await.expect_err("nobody can ack");
+    let refusal = fixture.client.publish_to_subject(request).await.expect_err("no partition can ack");
     // The client's own clock may be first; both say the same.
     assert!(matches!(refusal.code(), Code::DeadlineExceeded | Code::Cancelled), "{refusal}");
 }

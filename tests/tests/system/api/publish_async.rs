@@ -1,4 +1,4 @@
-//! PublishAsync (2.9).
+//! PublishAsync.
 
 use bytes::Bytes;
 use liftbridge_tests::api::wire::publish_async_error::Code as Refusal;
@@ -60,7 +60,7 @@ async fn a_refused_message_is_answered_and_the_stream_goes_on() {
 }
 
 #[tokio::test]
-async fn nobody_is_answered_who_asked_for_no_answer() {
+async fn a_message_that_wants_no_ack_gets_no_answer() {
     let mut fixture = Fixture::start().await;
     create(&mut fixture.client, "quiet", 1).await;
     let mut pipeline = Pipeline::open(&mut fixture.client).await;

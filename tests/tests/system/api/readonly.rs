@@ -1,4 +1,4 @@
-//! SetStreamReadonly (2.5, 14.2).
+//! SetStreamReadonly.
 
 use liftbridge_tests::api::{Pipeline, assert_refused, create, open, publish, publish_values, subscribe, values, wire};
 use tonic::Code::{NotFound, ResourceExhausted};
@@ -24,7 +24,7 @@ fn follow(name: &str) -> wire::SubscribeRequest {
 }
 
 #[tokio::test]
-async fn what_is_not_there_cannot_become_readonly() {
+async fn a_missing_stream_or_partition_cannot_become_readonly() {
     let mut fixture = Fixture::start().await;
     create(&mut fixture.client, "here", 1).await;
     let refused = [

@@ -1,4 +1,4 @@
-//! CreateStream and DeleteStream (2.1, 2.2).
+//! CreateStream and DeleteStream.
 
 use liftbridge_tests::api::{
     assert_refused, create, metadata, open, publish_values, read_committed, stream, subscribe, values, wire,
@@ -61,7 +61,7 @@ async fn names_with_paths_and_negative_partitions_are_invalid_arguments() {
 }
 
 #[tokio::test]
-async fn what_is_left_out_has_its_default() {
+async fn settings_that_a_request_leaves_out_have_their_defaults() {
     let mut fixture = Fixture::start().await;
     let request = wire::CreateStreamRequest { replication_factor: 0, partitions: 0, ..stream("defaults") };
     fixture.client.create_stream(request).await.unwrap();

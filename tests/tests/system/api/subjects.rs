@@ -1,15 +1,15 @@
-//! PublishToSubject (2.10).
+//! PublishToSubject.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_tests::api::{create, message, read_committed, stream, values, wire};
-use liftbridge_tests::server::PATIENCE;
+use liftbridge_tests::server::{PATIENCE, next_check};
 use tonic::Code;
 
 use super::Fixture;
 
-/// How long a publish that nobody can answer waits; only such publishes use it.
+/// How long a publish that no partition can answer waits; only such publishes use it.
 const SHORT: Duration = Duration::from_millis(200);
 
 async fn on_subject(fixture: &mut Fixture, name: &str, subject: &str, group: &str, partitions: i32) {
@@ -42,7 +42,7 @@ async fn every_matching_partition_gets_the_message() {
     // Only the first ack is waited for; the other partitions answer a reader once theirs is committed.
     let all = async {
         while counts(&mut fixture, &partitions).await != [1, 1, 1, 2, 0] {
-            tokio::task::yield_now().await;
+            next_check().await;
         }
     };
     liftbridge_tests::server::within("the message in every matching partition", all).await;
@@ -51,7 +51,7 @@ async fn every_matching_partition_gets_the_message() {
 }
 
 #[tokio::test]
-async fn of_a_load_balance_group_one_gets_it() {
+async fn one_stream_of_a_load_balance_group_gets_each_message() {
     let mut fixture = Fixture::start().await;
     on_subject(&mut fixture, "a", "shared", "workers", 1).await;
     on_subject(&mut fixture, "b", "shared", "workers", 1).await;
@@ -82,7 +82,7 @@ async fn keys_and_headers_arrive_and_the_ack_names_its_message() {
 }
 
 #[tokio::test]
-async fn who_does_not_wait_gets_an_empty_answer() {
+async fn only_a_publisher_that_wants_no_ack_gets_an_empty_answer() {
     let mut fixture = Fixture::start().await;
     create(&mut fixture.client, "quiet", 1).await;
     let mut publish = message("quiet", "x", PATIENCE);
@@ -91,11 +91,11 @@ async fn who_does_not_wait_gets_an_empty_answer() {
     assert_eq!(response, wire::PublishToSubjectResponse::default());
     let no_deadline = message("quiet", "x", PATIENCE).into_inner();
     let response = fixture.client.publish_to_subject(no_deadline).await.unwrap().into_inner();
-    assert_eq!(response, wire::PublishToSubjectResponse::default());
+    assert_eq!(response.ack.expect("an ack").offset, 1);
 }
 
 #[tokio::test]
-async fn where_nobody_takes_it_the_deadline_passes() {
+async fn a_publish_that_no_partition_takes_ends_at_its_deadline() {
     let mut fixture = Fixture::start().await;
     create(&mut fixture.client, "readonly", 1).await;
     create(&mut fixture.client, "paused", 1).await;
@@ -103,7 +103,7 @@ async fn where_nobody_takes_it_the_deadline_passes() {
     fixture.client.set_stream_readonly(readonly).await.unwrap();
     let pause = wire::PauseStreamRequest { name: "paused".into(), ..Default::default() };
     fixture.client.pause_stream(pause).await.unwrap();
-    for subject in ["nobody", "readonly", "paused"] {
+    for subject in ["absent", "readonly", "paused"] {
         let refusal = fixture.client.publish_to_subject(message(subject, "x", SHORT)).await.expect_err(subject);
         assert!(matches!(refusal.code(), Code::DeadlineExceeded | Code::Cancelled), "{subject}: {refusal}");
     }

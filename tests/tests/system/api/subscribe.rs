@@ -1,4 +1,4 @@
-//! Subscribe: where it begins, where it ends, which way it goes, how it is told (2.11).
+//! Subscribe: where it begins, where it ends, which way it goes, how it is told.
 
 use liftbridge_tests::api::wire::{StartPosition, StopPosition};
 use liftbridge_tests::api::{

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::{STREAM, assert_kept, publish_through, replicated};
 
-/// A cluster of which all servers were killed after everything was on all three of them, and what was acknowledged.
+/// A cluster of which all servers were killed after everything was on all three of them, and the acknowledged texts.
 async fn killed() -> (Cluster, Vec<Vec<String>>) {
     let mut cluster = Cluster::start(3, &Options::default()).await;
     connect(cluster.members[0].running()).await.create_stream(replicated()).await.expect("the stream is created");
@@ -26,10 +26,10 @@ async fn killed() -> (Cluster, Vec<Vec<String>>) {
 /// Asserts that the partition is led, takes messages under `ALL` and has everything that was acknowledged.
 async fn assert_all_there(cluster: &Cluster, mut acked: Vec<Vec<String>>, asked: &str) {
     cluster.until("a leader", asked, STREAM, |partition| partition.isr.len() >= 2).await;
-    acked.push(publish_through(&mut connect(cluster.other_than("nobody")).await, "after").await);
+    acked.push(publish_through(&mut connect(cluster.other_than("absent")).await, "after").await);
     let kept = within("an answer of the leader", async {
         loop {
-            // A leadership may still be on its way back to who is to have it.
+            // A leadership may still be on its way back to the server that is to have it.
             let leader =
                 cluster.until("a leader", asked, STREAM, |partition| !partition.leader.is_empty()).await.leader;
             let leader = cluster.members.iter().find(|member| member.id == leader).expect("a member leads");
@@ -50,7 +50,7 @@ async fn one_server_that_lost_its_partitions_files_undoes_nothing_that_the_other
     cluster.restart_all().await;
     cluster.members.push(loser);
     cluster.restart_all().await;
-    cluster.until("everybody in sync", "node-0", STREAM, |partition| partition.isr.len() == 3).await;
+    cluster.until("all replicas in sync", "node-0", STREAM, |partition| partition.isr.len() == 3).await;
     assert_all_there(&cluster, acked, "node-1").await;
 }
 
@@ -70,7 +70,7 @@ async fn one_server_that_comes_back_first_with_older_files_undoes_nothing_that_t
     std::fs::remove_dir_all(&data).expect("a stopped server's files can be removed");
     std::fs::rename(&copy, &data).expect("the copy can take their place");
     cluster.restart_all_after(&leader).await;
-    cluster.until("everybody in sync", &leader, STREAM, |partition| partition.isr.len() == 3).await;
+    cluster.until("all replicas in sync", &leader, STREAM, |partition| partition.isr.len() == 3).await;
     assert_all_there(&cluster, acked, &leader).await;
 }
 

@@ -10,7 +10,7 @@ use liftbridge_client::{
 };
 use liftbridge_tests::admin::admin;
 use liftbridge_tests::cluster::Cluster;
-use liftbridge_tests::server::{Options, within};
+use liftbridge_tests::server::{Options, next_check, within};
 use parking_lot::{Condvar, Mutex};
 
 const GROUP: &str = "workers";
@@ -21,10 +21,11 @@ const BATCH: u32 = 120;
 /// How often something is looked at again.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Who has processed which message, and how many times.
+/// Which workers have processed each message, and how many times.
 type Processed = Arc<Mutex<BTreeMap<String, Vec<&'static str>>>>;
 
-/// A consumer on a thread and runtime of its own, so that it can be frozen with its signs of life, as a stopped process is.
+/// A consumer on a thread and runtime of its own, so that it can be frozen with its signs of life, as a stopped process
+/// is.
 struct Worker {
     control: Arc<Control>,
     thread: std::thread::JoinHandle<()>,
@@ -88,7 +89,7 @@ impl Control {
         consumer.close().await.expect("the group is left");
     }
 
-    /// Blocks the whole runtime, not only the one who waits.
+    /// Blocks the whole runtime, not only the task that waits.
     fn stay_frozen(&self) {
         let mut is_frozen = self.is_frozen.lock();
         while *is_frozen {
@@ -109,7 +110,11 @@ impl Work {
             let partition = PartitionId::new(self.published % PARTITIONS).unwrap();
             let message =
                 Outgoing::new(self.published.to_string()).partition(partition).ack(AckPolicy::All).at_least_once();
-            let stored = async { while self.client.publish(STREAM, message.clone()).await.is_err() {} };
+            let stored = async {
+                while self.client.publish(STREAM, message.clone()).await.is_err() {
+                    next_check().await;
+                }
+            };
             within("a stored message", stored).await;
             self.published += 1;
         }
@@ -153,7 +158,7 @@ impl Work {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_message_is_processed_and_no_position_lost_whoever_comes_goes_freezes_or_is_killed() {
+async fn no_message_or_position_is_lost_when_members_join_leave_or_freeze_or_a_server_is_killed() {
     let options =
         Options::default().with_config("groups.consumer.timeout: 3s").with_config("groups.coordinator.timeout: 3s");
     let mut cluster = Cluster::start(3, &options).await;
@@ -207,7 +212,7 @@ async fn every_message_is_processed_and_no_position_lost_whoever_comes_goes_free
     assert_eq!(old, 0, "what was committed is not processed again");
 }
 
-/// Nobody can tell how far a partition goes that has no leader. That leaves the others worth knowing.
+/// No server can tell where a partition without a leader ends. The lag in the others is still worth knowing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_lag_of_a_group_is_told_although_a_partition_has_no_leader() {
     let mut cluster = Cluster::start(3, &Options::default()).await;

@@ -1,11 +1,11 @@
-//! Three servers that are told the same: who founds the cluster, and where all of them are.
+//! Three servers with the same settings: which one founds the cluster, and where all of them are.
 
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::Stdio;
 
 use liftbridge_tests::api::{Pipeline, connect, metadata, publish, stream, wire};
-use liftbridge_tests::server::{Options, Output, Server, command, within};
+use liftbridge_tests::server::{Options, Output, Server, command, next_check, within};
 use tempfile::TempDir;
 
 struct Three {
@@ -97,7 +97,11 @@ async fn a_stream_that_is_created_while_the_others_join_is_published_to_at_once(
         let mut client = connect(&founder).await;
         let replicated = wire::CreateStreamRequest { replication_factor: 3, ..stream("first") };
         // Refused while the cluster knows of fewer servers.
-        let created = async { while client.create_stream(replicated.clone()).await.is_err() {} };
+        let created = async {
+            while client.create_stream(replicated.clone()).await.is_err() {
+                next_check().await;
+            }
+        };
         within("a stream with three replicas", created).await;
         let stored = Pipeline::open(&mut client).await.publish(publish("first", 0, "at once")).await;
         assert_eq!(stored.expect("no publish is refused").offset, 0);

@@ -1,4 +1,5 @@
-//! Messages that somebody gives up in the files of a stopped server: got back where another replica has them, passed where none has.
+//! Messages that an operator gives up in the files of a stopped server: got back where another replica has them,
+//! passed where none has.
 
 use std::path::Path;
 
@@ -42,7 +43,7 @@ async fn healthy(cluster: &Cluster) {
 }
 
 #[tokio::test]
-async fn what_one_replica_gave_up_comes_back_from_the_others() {
+async fn messages_that_one_replica_gave_up_come_back_from_the_others() {
     let mut cluster = three().await;
     let log = partition(cluster.members[1].running());
     let good = sound_batches(&log).expect("nothing has rotted yet");
@@ -56,10 +57,10 @@ async fn what_one_replica_gave_up_comes_back_from_the_others() {
 }
 
 #[tokio::test]
-async fn what_no_replica_has_stops_no_publish_and_is_passed_when_each_server_was_told() {
+async fn messages_that_no_replica_has_stop_no_publish_and_are_skipped_after_repairing_each_log() {
     let mut cluster = three().await;
     let logs: Vec<_> = cluster.members.iter().map(|member| partition(member.running())).collect();
-    // Whoever still had it in memory would give it to the others.
+    // A server that still had the messages in memory would give them to the others.
     for member in &mut cluster.members {
         member.stop().await;
     }
@@ -72,7 +73,7 @@ async fn what_no_replica_has_stops_no_publish_and_is_passed_when_each_server_was
     };
     within("the damage to be known of all three", found).await;
     publish_through(&mut connect(cluster.members[0].running()).await, "more").await;
-    cluster.until("everybody in sync", "node-0", STREAM, |told| told.isr.len() == 3).await;
+    cluster.until("all replicas in sync", "node-0", STREAM, |told| told.isr.len() == 3).await;
     let explained = admin(cluster.members[0].running(), &["partitions", "explain", STREAM, "0"]).await.succeeded();
     assert!(explained.contains("cannot be read") && explained.contains("log repair"), "{explained}");
 

@@ -1,4 +1,4 @@
-//! Servers that are stopped in an orderly way, as for an upgrade, while everybody publishes.
+//! Servers that are stopped in an orderly way, as for an upgrade, while clients publish.
 
 use std::collections::VecDeque;
 

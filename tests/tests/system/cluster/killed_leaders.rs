@@ -1,4 +1,4 @@
-//! Leaders killed in turn while everybody publishes.
+//! Leaders killed in turn while clients publish.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use liftbridge_tests::api::{Client, Pipeline, connect, offsets, open, publish, stream, values, wire};
 use liftbridge_tests::cluster::{Cluster, Member};
-use liftbridge_tests::server::{Options, within};
+use liftbridge_tests::server::{Options, next_check, within};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
@@ -17,8 +17,9 @@ const ACKS: u32 = 200;
 /// Publishes of one publisher that may be on their way at once.
 const UNDER_WAY_MAX: usize = 32;
 
-/// Publishes unique texts under `ALL` until told to stop or its server is gone; what was acknowledged, by offset. Each ack
-/// adds a permit to `acks`. What was refused or never answered may be stored or not; it is not tried again.
+/// Publishes unique texts under `ALL` until told to stop or its server is gone. Returns the acknowledged ones by
+/// offset. Each ack adds a permit to `acks`. A text that was refused or never answered may be stored or not; it is not
+/// tried again.
 async fn fire(
     mut client: Client,
     name: String,
@@ -46,8 +47,8 @@ async fn fire(
                 assert_eq!(earlier, None, "offset {} is acknowledged once", ack.offset);
                 acks.add_permits(1);
             }
-            // Nobody leads at the moment; whoever fires on at full speed starves those who elect.
-            _ => tokio::task::yield_now().await,
+            // There is no leader now. A publisher that goes on at full speed starves the servers that elect one.
+            _ => next_check().await,
         }
     }
 }
@@ -87,7 +88,7 @@ async fn nothing_acked_is_lost_or_changed_on_any_replica_while_leaders_are_kille
             acked.extend(of_publisher);
         }
         cluster.member(&leader).restart().await;
-        cluster.until("everybody in sync", &leader, STREAM, |partition| partition.isr.len() == 3).await;
+        cluster.until("all replicas in sync", &leader, STREAM, |partition| partition.isr.len() == 3).await;
     }
 
     let last = *acked.keys().last().expect("messages were acknowledged");

@@ -1,4 +1,5 @@
-//! What programs and the command line do right after the leader of a partition was killed, before the cluster has another one.
+//! What programs and the command line do right after the leader of a partition was killed, before the cluster has
+//! another one.
 
 use std::process::Stdio;
 use std::time::Duration;

@@ -4,12 +4,12 @@ use liftbridge_tests::admin::admin;
 use liftbridge_tests::api::{connect, create, publish_values, read_committed, values, wire};
 use liftbridge_tests::cluster::Cluster;
 use liftbridge_tests::damage::partition_directories;
-use liftbridge_tests::server::{Options, within};
+use liftbridge_tests::server::{Options, next_check, within};
 
 const STREAM: &str = "moved";
 
 #[tokio::test]
-async fn a_server_that_ran_alone_gets_company_and_goes_with_nothing_lost() {
+async fn a_single_server_is_joined_by_others_and_leaves_with_nothing_lost() {
     let mut cluster = Cluster::start(1, &Options::default()).await;
     create(&mut connect(cluster.members[0].running()).await, STREAM, 2).await;
     let texts: Vec<String> = (0..200).map(|number| format!("message-{number}")).collect();
@@ -36,7 +36,7 @@ async fn a_server_that_ran_alone_gets_company_and_goes_with_nothing_lost() {
     cluster.until("others", "node-1", STREAM, is_elsewhere).await;
     within("its files to go", async {
         while !partition_directories(&cluster.members[0].running().data).is_empty() {
-            tokio::task::yield_now().await;
+            next_check().await;
         }
     })
     .await;

@@ -1,4 +1,4 @@
-//! Who is let into a cluster, and what is refused at start.
+//! Which servers are let into a cluster, and what is refused at start.
 
 use std::process::Stdio;
 
@@ -36,7 +36,7 @@ async fn servers_that_have_all_moved_find_each_other_again() {
     }
     cluster.move_all();
     within("a cluster at other addresses", cluster.restart_all()).await;
-    cluster.until("everybody in sync", "node-1", "before", |partition| partition.isr.len() == 3).await;
+    cluster.until("all replicas in sync", "node-1", "before", |partition| partition.isr.len() == 3).await;
 }
 
 #[tokio::test]
@@ -76,7 +76,7 @@ async fn a_server_with_a_cluster_of_its_own_says_that_it_joins_no_other() {
     let joining = ["--join", &seed, "--cluster-listen", "127.0.0.1:0"].into_iter();
     let options = joining.fold(Options::default(), |options, argument| options.with_argument(argument));
     let server = Server::start_with(&data, &options).await;
-    let said = within("a word about it", server.stderr().line_with("`clustering.join` is not asked")).await;
+    let said = within("a word about it", server.stderr().line_with("`clustering.join` is ignored")).await;
     let said = said.expect("the server runs");
     assert!(said.contains("streams=1") && said.contains("start it with an empty data directory"), "{said}");
     server.stop().await;

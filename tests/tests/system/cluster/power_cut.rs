@@ -8,7 +8,7 @@ use liftbridge_tests::server::Options;
 use super::{STREAM, assert_kept, publish_through, replicated};
 
 #[tokio::test]
-async fn a_partition_that_nobody_is_known_to_have_whole_is_led_by_whom_an_operator_chooses() {
+async fn an_operator_chooses_the_leader_if_no_replica_is_known_to_be_complete() {
     let mut cluster = Cluster::start(3, &Options::default().with_config("log.sync: never")).await;
     connect(cluster.members[0].running()).await.create_stream(replicated()).await.expect("the stream is created");
     let before = publish_through(&mut connect(cluster.members[0].running()).await, "before").await;
@@ -18,7 +18,7 @@ async fn a_partition_that_nobody_is_known_to_have_whole_is_led_by_whom_an_operat
     }
     cluster.restart_all().await;
 
-    cluster.until("nobody in sync", "node-0", STREAM, |partition| partition.isr.is_empty()).await;
+    cluster.until("no replica in sync", "node-0", STREAM, |partition| partition.isr.is_empty()).await;
     let server = cluster.members[0].running();
     let explained = admin(server, &["partitions", "explain", STREAM, "0"]).await.succeeded();
     assert!(explained.contains("liftbridge-admin partitions elect"), "{explained}");
@@ -29,7 +29,7 @@ async fn a_partition_that_nobody_is_known_to_have_whole_is_led_by_whom_an_operat
     assert!(told.contains("`node-1` leads partition 0"), "{told}");
 
     let leader =
-        cluster.until("everybody in sync", "node-0", STREAM, |partition| partition.isr.len() == 3).await.leader;
+        cluster.until("all replicas in sync", "node-0", STREAM, |partition| partition.isr.len() == 3).await.leader;
     let again = admin(server, &[&elect[..], &["--yes"]].concat()).await;
     assert!(again.code == 1 && again.stderr.contains("has a leader"), "{again:?}");
     let after = publish_through(&mut connect(server).await, "after").await;

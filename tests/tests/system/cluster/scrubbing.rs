@@ -1,4 +1,4 @@
-//! Bits that rot where nobody reads: found, and put right from another replica, while the servers run.
+//! Bits that rot where no client reads: found, and put right from another replica, while the servers run.
 
 use std::path::{Path, PathBuf};
 
@@ -28,7 +28,7 @@ fn rot(partition: &Path, segments: &[usize]) {
 }
 
 #[tokio::test]
-async fn rot_that_nobody_reads_is_found_and_repaired_on_followers_and_on_the_leader() {
+async fn rot_that_no_client_reads_is_found_and_repaired_on_followers_and_on_the_leader() {
     let options = Options::default()
         .with_config("streams.segment.max.bytes: 600")
         .with_config("log.scrub: {rate: 1000000000, interval: 1s}");
@@ -53,7 +53,7 @@ async fn rot_that_nobody_reads_is_found_and_repaired_on_followers_and_on_the_lea
     for member in &cluster.members {
         assert_eq!(sound_batches(&partition(member.running())).as_ref(), Some(&good), "on {}", member.id);
     }
-    cluster.until("everybody in sync again", "node-0", super::STREAM, |told| told.isr.len() == 3).await;
+    cluster.until("all replicas in sync again", "node-0", super::STREAM, |told| told.isr.len() == 3).await;
     let healthy = async { while admin(cluster.members[0].running(), &["cluster", "health"]).await.code != 0 {} };
     within("a healthy cluster", healthy).await;
 }

@@ -18,7 +18,7 @@ async fn read(client: &mut Client) -> (i64, Vec<String>) {
 }
 
 #[tokio::test]
-async fn what_was_truncated_is_gone_from_every_replica_whoever_leads_and_whoever_was_down() {
+async fn truncated_messages_stay_gone_from_every_replica_even_if_it_was_down_or_leads_later() {
     let mut cluster = Cluster::start(3, &Options::default()).await;
     let replicated = wire::CreateStreamRequest {
         replication_factor: 3,
@@ -34,7 +34,7 @@ async fn what_was_truncated_is_gone_from_every_replica_whoever_leads_and_whoever
 
     let sleeper = cluster.members.iter().find(|member| member.id != leader).expect("two follow").id.clone();
     cluster.member(&sleeper).kill().await;
-    // Whoever is asked, it goes to the leader.
+    // Any server passes the request on to the leader.
     let asked = cluster.other_than(&sleeper);
     let unasked = admin(asked, &["streams", "truncate", STREAM, "--before", "12"]).await;
     assert!(unasked.code == 2 && unasked.stderr.contains("--yes"), "{}", unasked.stderr);

@@ -17,7 +17,7 @@ async fn reading_what_is_there_waits_for_nothing_uncommitted() {
     let mut pipeline = Pipeline::open(&mut client).await;
     within("an ack", pipeline.publish(publish(STREAM, 0, "committed"))).await.unwrap();
 
-    // Without the other server nobody can agree that it is out of sync.
+    // Without the other server there is no majority to agree that it is out of sync.
     let other = cluster.members.iter().map(|member| member.id.clone()).find(|id| *id != leader).unwrap();
     cluster.member(&other).kill().await;
     let stored = wire::PublishRequest { ack_policy: wire::AckPolicy::Leader.into(), ..publish(STREAM, 0, "stored") };

@@ -15,7 +15,7 @@ use super::{STREAM, assert_kept, publish_through, replicated};
 /// What a busy machine may need to start a command, besides the time that command is given.
 const SLACK: Duration = Duration::from_secs(5);
 
-/// A cluster of which only the leader of the stream's partition runs; its id, and what was acknowledged.
+/// A cluster of which only the leader of the stream's partition runs, the leader's id, and the acknowledged texts.
 async fn left_alone() -> (Cluster, String, Vec<String>) {
     let mut cluster = Cluster::start(3, &Options::default()).await;
     connect(cluster.members[0].running()).await.create_stream(replicated()).await.expect("the stream is created");
@@ -27,7 +27,7 @@ async fn left_alone() -> (Cluster, String, Vec<String>) {
     (cluster, leader, acked)
 }
 
-/// Runs a command that cannot do what it is to do, with so much time.
+/// Runs a command that has to fail, with this timeout.
 async fn refused(server: &Server, seconds: u64, command: &[&str]) -> Ran {
     let timeout = format!("{seconds}s");
     let arguments: Vec<&str> = ["--timeout", &timeout].into_iter().chain(command.iter().copied()).collect();
@@ -50,15 +50,16 @@ async fn assert_lists_only(alone: &str, server: &Server) {
     }
 }
 
-/// Asserts that what needs a majority is refused in time, and that the reason names who is missing.
+/// Asserts that what needs a majority is refused in time, and that the reason names the missing servers.
 async fn assert_names_the_missing(cluster: &Cluster, alone: &str) {
     let server = cluster.members.iter().find(|member| member.id == alone).expect("a member of this id").running();
     let missing: Vec<&str> =
         cluster.members.iter().map(|member| member.id.as_str()).filter(|id| *id != alone).collect();
-    let commands: [(u64, &[&str]); 3] = [
+    let commands: [(u64, &[&str]); 4] = [
         (3, &["cluster", "remove", missing[0]]),
         (3, &["streams", "create", "--name", "new"]),
         (3, &["publish", STREAM, "lost"]),
+        (3, &["subscribe", STREAM]),
     ];
     for (seconds, command) in commands {
         let said = refused(server, seconds, command).await.stderr;
@@ -94,7 +95,7 @@ async fn a_server_that_is_started_alone_answers_what_it_can_and_goes_on_when_oth
     assert!(known.iter().any(|stream| stream.name == STREAM));
     let from_replica = wire::SubscribeRequest { read_isr_replica: true, ..subscribe(STREAM, 0) };
     assert_refused(open(&mut client, from_replica).await, Code::FailedPrecondition, "Server not partition leader");
-    let refusal = client.publish(publish(STREAM, 0, "lost")).await.expect_err("nobody can store it");
+    let refusal = client.publish(publish(STREAM, 0, "lost")).await.expect_err("no server can store it");
     assert_eq!(refusal.code(), Code::FailedPrecondition, "{refusal}");
     assert_names_the_missing(&cluster, &alone).await;
 

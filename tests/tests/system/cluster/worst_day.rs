@@ -1,5 +1,5 @@
-//! The worst day: of three replicas one has rotted in ten places and one is gone, of data that is keyed, compacted, compressed and
-//! encrypted. Nobody does anything but start the servers.
+//! The worst day: of three replicas one has rotted in ten places and one is gone, of data that is keyed, compacted,
+//! compressed and encrypted. The operator only starts the servers.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -104,10 +104,10 @@ async fn ten_rotten_places_and_a_lost_disk_are_repaired_from_the_one_replica_tha
     for member in &cluster.members {
         let log = partition(member.running());
         let log = log.to_str().expect("a temporary path is text").to_owned();
-        // Damage that nobody has found yet is no trouble that health could know of.
+        // The cluster's health does not show damage that no server has found yet.
         let whole = async { while admin_offline(&["log", "verify", &log]).await.code != 0 {} };
         within("a log without damage", whole).await;
-        // Not `assert_eq`: hundreds of readings on the screen would help nobody.
+        // Not `assert_eq`: hundreds of readings on the screen would not help.
         assert!(kept(member).await == expected, "{} has the newest reading of every hour", member.id);
     }
 }

@@ -16,7 +16,7 @@ use super::small_disk::SmallDisk;
 async fn a_full_disk_refuses_publishes_and_nothing_else() {
     let folder = TempDir::new().unwrap();
     let Some(disk) = SmallDisk::mount(&folder.path().join("disk"), 24 * 1024 * 1024) else {
-        eprintln!("NOT RUN: mounting a small file system needs root, so nothing was shown about full disks.");
+        liftbridge_tests::server::left_out("this test needs root, to mount a small file system");
         return;
     };
     let named = Options::default().with_argument("--id").with_argument("solo");
@@ -43,7 +43,7 @@ async fn a_full_disk_refuses_publishes_and_nothing_else() {
     let mut unary = Request::new(publish("filling", 0, &value));
     unary.set_timeout(PATIENCE);
     let status = client.publish(unary).await.expect_err("there is no space");
-    assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
+    assert_eq!(status.code(), Code::Unavailable, "{status}");
     assert!(status.message().contains("disk is full"), "{status}");
 
     let readable = read_committed(&mut client, "filling", 0).await;

@@ -30,8 +30,8 @@ async fn check_kills(config: &[&str]) {
     assert!(record.len() > ROUNDS, "messages were acknowledged");
 }
 
-/// Feeds every partition and kills the server as soon as partition 0 has this many acks; the others are in the middle of
-/// theirs then.
+/// Feeds every partition and kills the server as soon as partition 0 has this many acks; the others are in the middle
+/// of theirs then.
 async fn under_fire(mut record: Record, server: Server, acks: u64) -> Record {
     let mut busy = Vec::new();
     for partition in 1..PARTITIONS {

@@ -1,4 +1,4 @@
-//! A disk that can only be read, as somebody mounts one that fails to save what is on it.
+//! A disk that can only be read, as an operator mounts a failing one to save its files.
 
 use liftbridge_tests::admin::{admin, admin_offline};
 use liftbridge_tests::damage;
@@ -8,10 +8,10 @@ use tempfile::TempDir;
 use super::small_disk::SmallDisk;
 
 #[tokio::test]
-async fn what_is_on_a_disk_that_can_only_be_read_is_saved_from_there() {
+async fn the_log_tools_save_the_messages_on_a_read_only_disk() {
     let folder = TempDir::new().unwrap();
     let Some(disk) = SmallDisk::mount(&folder.path().join("disk"), 24 * 1024 * 1024) else {
-        eprintln!("NOT RUN: mounting a small file system needs root, so nothing was shown about read-only disks.");
+        liftbridge_tests::server::left_out("this test needs root, to mount a small file system");
         return;
     };
     let data = disk.path.join("data");

@@ -1,4 +1,5 @@
-//! `liftbridge-admin subscribe` over what cannot be read: it is told of, everything else is written, and the exit code says so.
+//! `liftbridge-admin subscribe` over what cannot be read: it is told of, everything else is written, and the exit code
+//! says so.
 
 use liftbridge_tests::admin::{Ran, admin};
 use liftbridge_tests::api::{connect, create, publish_values};
@@ -24,7 +25,7 @@ fn readable(partition: usize) -> Vec<String> {
 /// A server with a stream of three partitions, the first of which has rotted in three places.
 async fn rotten(data: &TempDir) -> Server {
     let folder = data.path().join("data");
-    // A batch is what is lost at once.
+    // Damage loses a whole batch.
     let options = Options::default().with_config("batch.max.messages: 1");
     let server = Server::start_with(&folder, &options).await;
     let mut client = connect(&server).await;
@@ -52,7 +53,8 @@ async fn subscribe(server: &Server, arguments: &[&str]) -> Ran {
     admin(server, &all).await
 }
 
-/// Everything that can be read of these partitions was written, in the order it was asked for, and every damage told of.
+/// Everything that can be read of these partitions was written, in the order it was asked for, and every damage told
+/// of.
 #[track_caller]
 fn check(ran: &Ran, partitions: &[usize], reverse: bool) {
     for partition in partitions {
@@ -81,7 +83,7 @@ fn check_told(ran: &Ran, damage: &[&str]) {
 }
 
 #[tokio::test]
-async fn what_lies_behind_damage_and_in_other_partitions_is_written() {
+async fn subscribe_prints_the_messages_behind_damage_and_in_other_partitions() {
     let data = TempDir::new().unwrap();
     let server = rotten(&data).await;
     let upward = subscribe(&server, &[]).await;

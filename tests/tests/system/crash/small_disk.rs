@@ -18,7 +18,7 @@ impl SmallDisk {
         status.is_ok_and(|output| output.status.success()).then(|| Self { path: path.to_owned() })
     }
 
-    /// Lets nobody write to it any more. No file may be open for that.
+    /// Mounts it read-only from now on. No file may be open for writing.
     pub(super) fn make_read_only(&self) {
         let status = Command::new("mount").args(["-o", "remount,ro"]).arg(&self.path).status();
         assert!(status.is_ok_and(|status| status.success()), "what was mounted can be mounted otherwise");

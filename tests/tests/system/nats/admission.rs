@@ -1,4 +1,4 @@
-//! Being let in by NATS servers that do not let everybody in.
+//! Being let in by NATS servers that do not let every client in.
 
 use std::path::Path;
 
@@ -18,7 +18,8 @@ const NKEY: (&str, &str) = (
     "SUACSSL3UAHUDXKFSNVUZRF5UHPMWZ6BFDTJ7M6USDXIEDNPPQYYYCU3VY",
 );
 
-/// Starts a NATS server with this configuration, and a server with each of these, of which the first is let in and the others are not.
+/// Starts a NATS server with this configuration, and a server with each of these, of which the first is let in and the
+/// others are not.
 async fn check(directory: &Path, nats: &str, settings: &[&str]) {
     let file = directory.join("nats.conf");
     std::fs::write(&file, nats).unwrap();
@@ -58,7 +59,8 @@ fn jwt(issuer: &Nkey, subject: &Nkey, about: &Value) -> String {
     format!("{text}.{}", BASE64URL_NOPAD.encode(&signature))
 }
 
-/// A NATS server in operator mode knows no user: it believes whom an account says it knows, and an account that the operator signed.
+/// A NATS server in operator mode has no list of users: it lets in users that an account signed, if the operator signed
+/// the account.
 #[tokio::test]
 async fn a_server_is_let_in_with_a_credentials_file_where_an_operator_decides() {
     let directory = TempDir::new().unwrap();

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::{Attached, header, until_gauge};
 
-/// Runs a case wherever there is somebody who serves NATS.
+/// Runs each case with a NATS server and with the embedded endpoint.
 macro_rules! cases {
     ($($name:ident)*) => {
         mod with_a_nats_server {$(
@@ -40,7 +40,7 @@ cases! {
     a_plain_message_is_stored_whole_with_its_subject_reply_and_headers
     an_enveloped_message_is_acked_to_its_inbox_by_every_partition_that_stored_it
     an_inbox_that_an_api_call_names_gets_an_ack_from_each_stream
-    who_wants_acks_where_nobody_can_be_harms_nobody
+    an_invalid_ack_inbox_does_not_affect_other_clients
     a_request_gets_a_durable_ack_when_it_asks_for_one
     who_responds_to_requests_is_not_disturbed
     a_message_reaches_wildcards_and_partitions_on_its_subject_once_each
@@ -111,7 +111,6 @@ async fn an_enveloped_message_is_acked_to_its_inbox_by_every_partition_that_stor
     }
 }
 
-/// The calls have no deadline, so their answers say nothing.
 async fn an_inbox_that_an_api_call_names_gets_an_ack_from_each_stream(mut attached: Attached) {
     for name in ["one", "two"] {
         attached.stream(name, "acked", "").await;
@@ -122,7 +121,7 @@ async fn an_inbox_that_an_api_call_names_gets_an_ack_from_each_stream(mut attach
     let correlation_id = "by name".to_owned();
     let by_name =
         wire::PublishRequest { ack_inbox: ack_inbox.clone(), correlation_id, ack_policy, ..publish("one", 0, "value") };
-    assert_eq!(attached.api.publish(by_name).await.unwrap().into_inner().ack, None);
+    assert_eq!(attached.api.publish(by_name).await.unwrap().into_inner().ack.unwrap().offset, 0);
     let (subject, correlation_id) = ("acked".to_owned(), "by subject".to_owned());
     let by_subject = wire::PublishToSubjectRequest {
         subject,
@@ -132,7 +131,7 @@ async fn an_inbox_that_an_api_call_names_gets_an_ack_from_each_stream(mut attach
         ack_policy,
         ..wire::PublishToSubjectRequest::default()
     };
-    assert_eq!(attached.api.publish_to_subject(by_subject).await.unwrap().into_inner().ack, None);
+    assert_eq!(attached.api.publish_to_subject(by_subject).await.unwrap().into_inner().ack.unwrap().offset, 1);
 
     let mut acks = BTreeSet::new();
     for _ in 0..4 {
@@ -144,7 +143,7 @@ async fn an_inbox_that_an_api_call_names_gets_an_ack_from_each_stream(mut attach
     assert_eq!(acks, expected.map(|(id, stream, offset)| (id.to_owned(), stream.to_owned(), offset)).into());
 }
 
-async fn who_wants_acks_where_nobody_can_be_harms_nobody(mut attached: Attached) {
+async fn an_invalid_ack_inbox_does_not_affect_other_clients(mut attached: Attached) {
     attached.stream("calm", "calm", "").await;
     let mut inbox = attached.nats.subscribe("acks").await.unwrap();
     let long = "a".repeat(5000);
@@ -238,7 +237,7 @@ async fn what_the_api_publishes_is_heard_by_nats_subscribers_and_other_streams_o
     attached.stream("one", "news.eu", "").await;
     attached.stream("other", "news.*", "").await;
     let mut subscriber = attached.nats.subscribe("news.>").await.unwrap();
-    // What is asked for after a subscription comes after it.
+    // The server handles a request after the subscriptions that were sent before it.
     attached.nats.flush().await.unwrap();
     within("an answer", attached.nats.request_with_headers("news.eu", header("Liftbridge-Ack", "all"), "nats".into()))
         .await
@@ -251,7 +250,7 @@ async fn what_the_api_publishes_is_heard_by_nats_subscribers_and_other_streams_o
     let enveloped = wire::Message::decode(envelope::open(EnvelopeKind::Publish, &heard.payload).unwrap()).unwrap();
     assert_eq!((&enveloped.value[..], &*enveloped.stream, &*enveloped.subject), (&b"api"[..], "one", "news.eu"));
 
-    // Who passes a message on with its headers publishes a new one.
+    // A client that passes a message on with its headers publishes a new one.
     attached.stream("copies", "copies.eu", "").await;
     let headers = heard.headers.unwrap_or_else(|| header("passed", "on"));
     for subject in ["copies.eu", "news.eu"] {
@@ -259,7 +258,7 @@ async fn what_the_api_publishes_is_heard_by_nats_subscribers_and_other_streams_o
     }
     assert_eq!(values(&attached.stored("copies", 0, 1).await), ["api"]);
 
-    // One that came after all of these over every way: whatever was there twice would be before it.
+    // A message that comes after all of these over every way: duplicates would be before it.
     attached.nats.publish("news.eu", "last".into()).await.unwrap();
     for name in ["one", "other"] {
         assert_eq!(values(&attached.stored(name, 0, 4).await), ["nats", "api", "api", "last"], "{name}");

@@ -19,10 +19,10 @@ const PUBLISHERS: usize = 4;
 const ROUNDS: usize = 2;
 /// Acks waited for before each kill and after the last.
 const ACKS: usize = 100;
-/// After this a message counts as lost: nobody leads, or it came to a leader that died. It is not sent again.
+/// After this a message counts as lost: there is no leader, or it came to a leader that died. It is not sent again.
 const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
 
-/// Publishes texts that nobody else publishes until told to stop; what was acknowledged, by offset.
+/// Publishes texts that no other client publishes, until told to stop. Returns the acknowledged ones by offset.
 async fn fire(
     address: String,
     name: usize,
@@ -84,7 +84,7 @@ impl Fire {
     }
 
     async fn all_in_sync(&self, asked: &str) {
-        self.cluster.until("everybody in sync", asked, STREAM, |partition| partition.isr.len() == 3).await;
+        self.cluster.until("all replicas in sync", asked, STREAM, |partition| partition.isr.len() == 3).await;
     }
 
     /// Everything that was acknowledged is where that was said, and nothing is there twice.
@@ -122,7 +122,7 @@ async fn what_was_acked_is_there_and_nothing_twice_while_leaders_are_killed() {
     fire.end().await;
 }
 
-/// What its socket holds when it wakes up has been stored by whoever led meanwhile.
+/// The messages in the leader's socket when it wakes up have been stored by the server that led meanwhile.
 #[tokio::test]
 async fn nothing_is_there_twice_when_a_leader_stands_still_and_goes_on() {
     let Some(mut fire) = Fire::begin().await else { return };

@@ -1,5 +1,5 @@
-//! Clusters whose servers have NATS in different ways. Each partition has each message once, whichever server leads it and whichever way the message
-//! came.
+//! Clusters whose servers have NATS in different ways. Each partition has each message once, whichever server leads it
+//! and whichever way the message came.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,16 +20,17 @@ fn embedded() -> Options {
     Options::default().with_config("nats: {embedded: true, listen: \"127.0.0.1:0\"}")
 }
 
-/// A cluster with streams that take in what is published on [`SUBJECT`], of which each server leads some.
+/// A cluster with streams that store the messages on [`SUBJECT`]. Each server leads some of them.
 struct Layout {
     cluster: Cluster,
     streams: Vec<String>,
-    /// What was published so far.
+    /// The texts published so far.
     published: Vec<String>,
 }
 
 impl Layout {
-    /// Creates the streams through this server, which waits until they are reached by what is published where it is attached.
+    /// Creates the streams through this server, which waits until they get the messages published at the NATS that it
+    /// is attached to.
     async fn new(cluster: Cluster, creator: usize) -> Self {
         let mut layout = Self { cluster, streams: Vec::new(), published: Vec::new() };
         let count = layout.cluster.members.len();
@@ -92,7 +93,8 @@ impl Layout {
         text
     }
 
-    /// Every stream has every message once. One more is published behind them: a second copy of another would be before it.
+    /// Every stream has every message once. One more is published behind them: a second copy of another would be before
+    /// it.
     async fn check(&mut self, nats: &NatsClient, asked: usize) {
         let mut api = connect(self.cluster.members[asked].running()).await;
         for name in &self.streams {
@@ -172,7 +174,8 @@ async fn a_cluster_of_which_some_servers_are_attached_stores_each_message_once()
 
     layout.cluster.member("node-1").kill().await;
     within("leaders that run", async { while layout.leaders(0).await.contains("node-1") {} }).await;
-    // From here on the others have their messages through the second attached server: it creates a stream when each leader is reached.
+    // From here on the others have their messages through the second attached server: it creates a stream when each
+    // leader is reached.
     let mut api = connect(layout.cluster.members[2].running()).await;
     let request = wire::CreateStreamRequest { partitions: 3, ..stream("led-by-all") };
     within("a stream", api.create_stream(request)).await.unwrap();

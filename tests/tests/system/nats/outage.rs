@@ -4,7 +4,7 @@ use futures_util::StreamExt as _;
 use liftbridge_tests::admin::admin;
 use liftbridge_tests::api::{connect, create, publish_values, values};
 use liftbridge_tests::nats::{NatsServer, client};
-use liftbridge_tests::server::{Server, within};
+use liftbridge_tests::server::{Server, next_check, within};
 use tempfile::TempDir;
 
 use super::{attached_to, stored, until_gauge};
@@ -36,8 +36,11 @@ async fn a_server_serves_without_nats_and_is_attached_whenever_it_is_there() {
         let value = format!("{round} attachment");
         let mut headers = async_nats::HeaderMap::new();
         headers.insert("Liftbridge-Ack", "all");
-        let acked =
-            async { while nats.request_with_headers("kept", headers.clone(), value.clone().into()).await.is_err() {} };
+        let acked = async {
+            while nats.request_with_headers("kept", headers.clone(), value.clone().into()).await.is_err() {
+                next_check().await;
+            }
+        };
         within("an acknowledged message", acked).await;
         expected.push(value);
         drop(nats);

@@ -27,7 +27,7 @@ const CONFIGURATION: &str = r#"authorization {
 }
 "#;
 
-/// Who says what. Nothing is asked for twice, as who gets a message first may differ.
+/// Users, and what their clients send. No message matches two subscriptions, as the order of delivery may differ.
 const CONVERSATIONS: [(&str, &str); 8] = [
     ("lists", "SUB a.x 1\r\nSUB a.* 2\r\nSUB b.* 3\r\nSUB b.secret 4\r\nSUB > 5\r\nSUB * 6\r\nSUB *.x 7\r\n"),
     ("lists", "SUB a.x q 1\r\nSUB other q 2\r\nSUB b.hidden 3\r\nSUB b.hidden.x 4\r\n"),
@@ -51,7 +51,7 @@ async fn start(folder: &TempDir) -> Server {
     Server::start_with(&folder.path().join("data"), &options).await
 }
 
-/// What a user is told who says this.
+/// The lines that a user's client gets when it sends `words`.
 async fn told(address: &str, user: &str, words: &str) -> Vec<String> {
     let mut client = BufReader::new(TcpStream::connect(address).await.unwrap());
     let login = format!("CONNECT {{\"verbose\":false,\"pedantic\":false,\"user\":\"{user}\",\"pass\":\"p\"}}\r\n");
@@ -110,10 +110,10 @@ async fn what_a_user_may_not_publish_is_not_stored_and_its_client_goes_on() {
     assert_eq!(values(&stored(&mut api, "all", 0, 1).await), ["stored"]);
     api.delete_stream(liftbridge_tests::api::wire::DeleteStreamRequest { name: "all".to_owned() }).await.unwrap();
 
-    // What the servers keep for themselves is nobody's, even where everything is allowed.
+    // No client reaches the subjects that the servers keep for themselves, even if it is allowed everything.
     let most = client("most").await;
     for subject in ["__cursors", "liftbridge-default.cursors", "liftbridge-default.activity"] {
-        let nobody = within("an answer", most.request(subject, "".into())).await.unwrap_err();
-        assert_eq!(nobody.kind(), RequestErrorKind::NoResponders, "{subject}");
+        let no_responders = within("an answer", most.request(subject, "".into())).await.unwrap_err();
+        assert_eq!(no_responders.kind(), RequestErrorKind::NoResponders, "{subject}");
     }
 }

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::{attached_to, create_on, stored};
 
-/// What everybody may do at the NATS server.
+/// Writes what every client may do at the NATS server: all but subscribe to the subjects `denied`.
 fn permit(file: &Path, denied: &str) {
     let permissions = format!("{{ publish: \">\", subscribe: {{ deny: [{denied}] }} }}");
     let users = format!("[ {{ user: u, password: p, permissions: {permissions} }} ]");

@@ -7,7 +7,7 @@ use std::path::Path;
 use async_nats::{Client, ConnectOptions};
 use liftbridge_tests::api::{connect, create, values};
 use liftbridge_tests::nats::NatsServer;
-use liftbridge_tests::server::{Options, Server, within};
+use liftbridge_tests::server::{Options, Server, next_check, within};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tempfile::TempDir;
 
@@ -85,7 +85,9 @@ async fn check(first: Place, second: Place) {
     first_server.kill().await;
     let nats = authority.client(&second, &second_server).await;
     let acked = async {
-        while nats.request_with_headers("kept", header("Liftbridge-Ack", "all"), "from NATS".into()).await.is_err() {}
+        while nats.request_with_headers("kept", header("Liftbridge-Ack", "all"), "from NATS".into()).await.is_err() {
+            next_check().await;
+        }
     };
     within("an acknowledged message, which takes both connections", acked).await;
     assert_eq!(values(&stored(&mut api, "kept", 0, 1).await), ["from NATS"]);

@@ -36,7 +36,7 @@ fn assert_says(line: &str, parts: &[&str]) {
 async fn it_starts_with_no_flag_at_all() {
     let home = TempDir::new().unwrap();
     let mut command = Command::new(binary("liftbridged"));
-    // The default ports may be taken on this machine; everything else is as somebody's first try would have it.
+    // The default ports may be taken on this machine; everything else is as in a new user's first try.
     command.env("LIFTBRIDGE_LISTEN", "127.0.0.1:0").env("LIFTBRIDGE_HTTP_LISTEN", "127.0.0.1:0");
     command.env("LIFTBRIDGE_DATA_DIR", home.path().join("data"));
     command.env("HOME", home.path()).current_dir(home.path());

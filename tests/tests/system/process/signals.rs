@@ -33,7 +33,7 @@ async fn sigint_stops_cleanly() {
 }
 
 #[tokio::test]
-async fn a_second_signal_does_not_wait_for_anybody() {
+async fn a_second_signal_ends_the_server_without_waiting_for_clients() {
     let data = TempDir::new().unwrap();
     let server = Server::start(&data.path().join("data")).await;
     let mut client = connect(&server).await;

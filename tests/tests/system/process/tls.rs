@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use liftbridge_tests::api::{Client, connect, metadata};
-use liftbridge_tests::server::{Options, Server, within};
+use liftbridge_tests::server::{Options, Server, next_check, within};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -103,7 +103,11 @@ async fn sighup_reloads_certificates_and_keeps_the_old_ones_when_the_new_are_bad
 
     install(folder.path(), &second.issue("localhost", ExtendedKeyUsagePurpose::ServerAuth));
     server.signal(Signal::HUP);
-    let reloaded = async { while ask(&server, &second, None).await.is_err() {} };
+    let reloaded = async {
+        while ask(&server, &second, None).await.is_err() {
+            next_check().await;
+        }
+    };
     within("the new certificate", reloaded).await;
     assert!(ask(&server, &first, None).await.is_err(), "the old one is gone");
 

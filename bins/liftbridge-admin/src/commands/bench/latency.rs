@@ -1,16 +1,16 @@
-//! Times, as a distribution. Owns the histogram; averages are never given.
+//! Latencies as a distribution. The output shows quantiles and never averages.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-/// Three significant digits are kept: more is noise.
+/// Latencies are kept with three significant digits. Further digits would only be noise.
 const SIGNIFICANT_DIGITS: u8 = 3;
-/// The longest time told apart from longer ones, in nanoseconds: ten minutes.
+/// Latencies above ten minutes all count as ten minutes, in nanoseconds.
 const NANOS_MAX: u64 = 600_000_000_000;
 
-/// Measured times.
+/// The measured latencies.
 #[derive(Debug)]
 pub(super) struct Latencies {
     nanos: Histogram<u64>,
@@ -26,6 +26,12 @@ pub(super) struct LatencyView {
     #[serde(rename = "p99.99_us")]
     p99_99_us: f64,
     max_us: f64,
+}
+
+impl Default for Latencies {
+    fn default() -> Self {
+        Self::new()
+    }
 }
 
 impl Latencies {

@@ -1,4 +1,4 @@
-//! Publishers under measurement: each sends, and each times its own acks.
+//! The publishers of a measurement. Each one sends messages and measures the time until their acks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,27 +15,27 @@ use crate::commands::bench::latency::Latencies;
 use crate::commands::bench::pacer::{self, Extent};
 use crate::failure::Failure;
 
-/// Bytes a producer may have outstanding. Large, so that the window in messages is what counts.
+/// The most unacknowledged bytes of a producer. The limit is so high that only the window in messages matters.
 const WINDOW_BYTES: u32 = 256 * 1024 * 1024;
 
-/// What is to be published.
+/// The messages to publish.
 #[derive(Clone, Debug)]
 pub(super) struct Load {
     pub(super) stream: String,
     pub(super) value: Bytes,
     pub(super) ack: AckPolicy,
     pub(super) publishers: usize,
-    /// Messages each publisher may have outstanding.
+    /// The most unacknowledged messages of each publisher.
     pub(super) window: u32,
-    /// Messages a second altogether; `None` = as fast as the windows allow.
+    /// Messages per second of all publishers together. `None` = as fast as the windows allow.
     pub(super) rate: Option<u32>,
     pub(super) extent: Extent,
-    /// Writes into each value when it was due, as nanoseconds since this instant.
+    /// If set, each value contains the time at which it was due, in nanoseconds since this instant.
     pub(super) stamp: Option<Instant>,
 }
 
-/// How it went.
-#[derive(Debug)]
+/// The results of a measurement.
+#[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub(super) sent: u64,
     pub(super) acknowledged: u64,
@@ -43,8 +43,30 @@ pub(super) struct Outcome {
     pub(super) latencies: Latencies,
 }
 
+impl Outcome {
+    /// The outcome of a publisher that has sent so many messages, or could not send the one after them.
+    pub(super) fn of_sent(mut self, sent: Result<u64, (u64, PublishError)>) -> Self {
+        match sent {
+            Ok(sent) => self.sent = sent,
+            Err((sent, error)) => {
+                self.sent = sent + 1;
+                self.first_error.get_or_insert(error);
+            }
+        }
+        self
+    }
+
+    pub(super) fn add(&mut self, other: Self) {
+        self.sent += other.sent;
+        self.acknowledged += other.acknowledged;
+        self.first_error = self.first_error.take().or(other.first_error);
+        self.latencies.merge(&other.latencies);
+    }
+}
+
 impl Load {
-    /// Publishes, spread over `clients`, until the extent is reached and everything is acknowledged or given up.
+    /// Publishes messages, spread over `clients`, until the extent is reached and every message is acknowledged or
+    /// has failed.
     pub(super) async fn run(&self, clients: &[Client]) -> Result<Outcome, Failure> {
         let mut due = match self.rate {
             Some(rate) => pacer::start(rate, self.extent, self.publishers)?.into_iter().map(Some).collect(),
@@ -63,13 +85,8 @@ impl Load {
             };
             publishers.spawn(publisher.run(due));
         }
-        let mut total = Outcome { sent: 0, acknowledged: 0, first_error: None, latencies: Latencies::new() };
-        for outcome in publishers.join_all().await {
-            total.sent += outcome.sent;
-            total.acknowledged += outcome.acknowledged;
-            total.first_error = total.first_error.or(outcome.first_error);
-            total.latencies.merge(&outcome.latencies);
-        }
+        let mut total = Outcome::default();
+        publishers.join_all().await.into_iter().for_each(|outcome| total.add(outcome));
         Ok(total)
     }
 }
@@ -84,15 +101,8 @@ struct Publisher {
 impl Publisher {
     async fn run(self, due: Option<mpsc::Receiver<Instant>>) -> Outcome {
         let (acks, queue) = mpsc::channel(1024);
-        let (sent, mut outcome) = tokio::join!(self.send(due, acks), time_acks(queue));
-        match sent {
-            Ok(sent) => outcome.sent = sent,
-            Err((sent, error)) => {
-                outcome.sent = sent + 1;
-                outcome.first_error.get_or_insert(error);
-            }
-        }
-        outcome
+        let (sent, outcome) = tokio::join!(self.send(due, acks), time_acks(queue));
+        outcome.of_sent(sent)
     }
 
     async fn send(
@@ -112,7 +122,7 @@ impl Publisher {
         Ok(sent)
     }
 
-    /// From when the next message's time counts; `None` when there is no next one.
+    /// The moment from which the latency of the next message counts. `None` if there is no next message.
     async fn next(&self, due: &mut Option<mpsc::Receiver<Instant>>) -> Option<Instant> {
         match due {
             Some(due) => due.recv().await,
@@ -129,9 +139,9 @@ impl Publisher {
     }
 }
 
-/// Takes the time of each ack as it arrives, in whatever order.
+/// Measures the time of each ack when it arrives, in any order.
 async fn time_acks(mut queue: mpsc::Receiver<(Instant, AckFuture)>) -> Outcome {
-    let mut outcome = Outcome { sent: 0, acknowledged: 0, first_error: None, latencies: Latencies::new() };
+    let mut outcome = Outcome::default();
     let mut waiting = FuturesUnordered::new();
     let mut is_open = true;
     loop {
@@ -155,15 +165,15 @@ async fn time_acks(mut queue: mpsc::Receiver<(Instant, AckFuture)>) -> Outcome {
     }
 }
 
-/// What is left to be published in a closed loop, shared by all publishers.
+/// The messages that are still to be published in a closed loop. All publishers share this budget.
 #[derive(Debug)]
-struct Budget {
+pub(super) struct Budget {
     left: Option<AtomicU64>,
     until: Option<Instant>,
 }
 
 impl Budget {
-    fn new(extent: Extent) -> Self {
+    pub(super) fn new(extent: Extent) -> Self {
         Self {
             left: extent.count.map(AtomicU64::new),
             until: extent.duration.map(|duration| Instant::now() + duration),
@@ -177,9 +187,21 @@ impl Budget {
         };
         in_time && self.left.as_ref().is_none_or(take_one)
     }
+
+    /// Takes up to `count` messages. Returns how many there were.
+    pub(super) fn take_up_to(&self, count: usize) -> usize {
+        if self.until.is_some_and(|until| Instant::now() >= until) {
+            return 0;
+        }
+        let Some(left) = &self.left else { return count };
+        let taken = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+            Some(left.saturating_sub(count as u64)).filter(|_| left > 0)
+        });
+        taken.map_or(0, |left| usize::try_from(left).unwrap_or(usize::MAX).min(count))
+    }
 }
 
-/// Bytes of a stamp.
+/// The size of a timestamp in a value, in bytes.
 pub(super) const STAMP_BYTES: usize = 8;
 
 fn stamped(value: &Bytes, time: Duration) -> Bytes {
@@ -191,7 +213,7 @@ fn stamped(value: &Bytes, time: Duration) -> Bytes {
     stamped.into()
 }
 
-/// The time a value was stamped with.
+/// The timestamp in a value.
 pub(super) fn stamp_of(value: &[u8]) -> Option<Duration> {
     value.first_chunk::<STAMP_BYTES>().map(|bytes| Duration::from_nanos(u64::from_be_bytes(*bytes)))
 }
@@ -204,6 +226,12 @@ mod tests {
     fn a_budget_of_messages_is_used_up() {
         let budget = Budget::new(Extent { count: Some(2), duration: None });
         assert_eq!([budget.take(), budget.take(), budget.take()], [true, true, false]);
+    }
+
+    #[test]
+    fn a_budget_is_taken_in_pieces() {
+        let budget = Budget::new(Extent { count: Some(5), duration: None });
+        assert_eq!([budget.take_up_to(3), budget.take_up_to(3), budget.take_up_to(3)], [3, 2, 0]);
     }
 
     #[test]

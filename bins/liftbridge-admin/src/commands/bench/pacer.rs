@@ -1,4 +1,4 @@
-//! When messages are due. Owns the schedule of an open loop; never looks at how the messages fare.
+//! The schedule of an open loop: when each message is due. The schedule does not depend on how fast the server is.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -7,19 +7,21 @@ use tokio::sync::mpsc;
 
 use crate::failure::Failure;
 
-/// Due messages that wait for their publisher. When this is full the pacer waits too, but the schedule does not move.
+/// The most due messages that wait for their publisher. If there are more, the pacer waits too, but the due times
+/// stay the same.
 const DUE_MAX: usize = 1024;
 
-/// When an open loop ends, whichever comes first.
+/// The end of an open loop: after a number of messages or after a time, whichever comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Extent {
     pub(super) count: Option<u64>,
     pub(super) duration: Option<Duration>,
 }
 
-/// Starts to hand out due times at `rate` a second, in turn to each of `publishers` receivers.
+/// Starts to send due times at a `rate` per second, in turn to each of `publishers` receivers.
 ///
-/// A thread of its own, since its sleeps are exact to some 50 us; the timers of the async runtime only to 1 ms.
+/// It uses a separate thread, whose sleeps are exact to about 50 µs. The timers of the async runtime are only exact
+/// to 1 ms.
 pub(super) fn start(rate: u32, extent: Extent, publishers: usize) -> Result<Vec<mpsc::Receiver<Instant>>, Failure> {
     let (senders, receivers): (Vec<_>, Vec<_>) = (0..publishers).map(|_| mpsc::channel(DUE_MAX)).unzip();
     let run = move || {
@@ -27,7 +29,7 @@ pub(super) fn start(rate: u32, extent: Extent, publishers: usize) -> Result<Vec<
         for (due, sender) in due_times(rate, extent).zip(senders.iter().cycle()) {
             let due = started + due;
             thread::sleep(due.saturating_duration_since(Instant::now()));
-            // A publisher that is gone has failed and said so.
+            // A publisher that has ended early has already reported its error.
             if sender.blocking_send(due).is_err() {
                 return;
             }
@@ -37,7 +39,7 @@ pub(super) fn start(rate: u32, extent: Extent, publishers: usize) -> Result<Vec<
     Ok(receivers)
 }
 
-/// The due times since the start.
+/// The due times, counted from the start.
 fn due_times(rate: u32, extent: Extent) -> impl Iterator<Item = Duration> {
     let due =
         move |number: u64| Duration::from_nanos_u128(u128::from(number) * 1_000_000_000 / u128::from(rate.max(1)));

@@ -1,4 +1,4 @@
-//! `bench publish`.
+//! `bench publish`: measures how fast a cluster accepts messages.
 
 use std::time::{Duration, Instant};
 
@@ -6,6 +6,7 @@ use liftbridge_client::AckPolicy;
 use serde::Serialize;
 
 use crate::arguments::ConnectionArguments;
+use crate::commands::bench::batches;
 use crate::commands::bench::latency::LatencyView;
 use crate::commands::bench::load::Load;
 use crate::commands::bench::pacer::Extent;
@@ -14,7 +15,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::values;
 
-/// How long a bench runs that was given neither end.
+/// How long a measurement runs if the user gives neither a duration nor a count.
 const DURATION_DEFAULT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, clap::Args)]
@@ -39,6 +40,10 @@ pub(crate) struct PublishBenchArguments {
     /// Messages each publisher may have outstanding; 1 waits for each ack before the next message.
     #[arg(long, visible_alias = "batch", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..), value_name = "MESSAGES")]
     window: u32,
+    /// Publish in batches that this program encodes, and compresses if --compression says so. The fastest way to
+    /// publish.
+    #[arg(long, conflicts_with_all = ["rate", "window"])]
+    batches: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -49,13 +54,15 @@ struct ReportView {
     size_bytes: usize,
     connections: u32,
     publishers: u32,
-    window: u32,
-    /// Messages a second of an open loop; none for a closed one.
+    /// `None` if the messages were published in batches.
+    window: Option<u32>,
+    /// Messages per second in an open loop. `None` in a closed loop.
     rate: Option<u32>,
     #[serde(flatten)]
     throughput: Throughput,
     errors: u64,
-    /// From when a message was due (open loop) or offered (closed loop, waiting for the window included) to its ack.
+    /// Time until the ack. In an open loop it counts from when the message was due. In a closed loop it counts from
+    /// when the publisher had the message ready, including the wait for room in the window.
     latency: Option<LatencyView>,
 }
 
@@ -69,14 +76,14 @@ pub(super) async fn run(
     let partitions = workload.create_stream(&clients[0]).await?.partitions;
     let load = arguments.load();
     let started = Instant::now();
-    let outcome = load.run(&clients).await?;
+    let outcome = if arguments.batches { batches::publish(&load, &clients).await? } else { load.run(&clients).await? };
     let mut elapsed = started.elapsed();
     for client in clients {
         client.close().await;
     }
     let wants_acks = arguments.ack != AckPolicy::None;
     if !wants_acks {
-        // Without acks, messages are out of the way only when the streams have ended.
+        // Without acks, the messages are known to be sent only when the streams have ended.
         elapsed = started.elapsed();
     }
     let bytes = outcome.acknowledged * u64::try_from(workload.size).unwrap_or(u64::MAX);
@@ -87,7 +94,7 @@ pub(super) async fn run(
         size_bytes: workload.size,
         connections: workload.connections,
         publishers: arguments.publishers,
-        window: arguments.window,
+        window: (!arguments.batches).then_some(arguments.window),
         rate: arguments.rate,
         throughput: Throughput::new(outcome.acknowledged, bytes, elapsed),
         errors: outcome.sent - outcome.acknowledged,
@@ -121,9 +128,10 @@ impl PublishBenchArguments {
 impl ReportView {
     fn text(&self) -> String {
         let Self { stream, partitions, ack, size_bytes, connections, publishers, window, .. } = self;
-        let mode = match self.rate {
-            Some(rate) => format!("open loop at {rate}/s, latency from when a message was due"),
-            None => format!("closed loop, window {window}, latency from when a message was offered"),
+        let mode = match (self.rate, window) {
+            (Some(rate), _) => format!("open loop at {rate}/s, latency from when a message was due"),
+            (None, Some(window)) => format!("closed loop, window {window}, latency from when a message was offered"),
+            (None, None) => "in batches, latency from when a message was offered".to_owned(),
         };
         let latency = self.latency.as_ref().map_or_else(|| "not measured without acks".to_owned(), LatencyView::text);
         format!(

@@ -1,14 +1,17 @@
-//! `bench subscribe`: catching up with what is stored, or following what is being published.
+//! `bench subscribe`: measures how fast subscribers read stored messages, or how fast they receive new ones.
 
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
-use liftbridge_client::{AckPolicy, Client, PartitionId, Start, Stop, Subscribe, SubscribeError, Subscription};
+use liftbridge_client::{
+    AckPolicy, BatchReader, Client, PartitionId, Start, Stop, Subscribe, SubscribeError, Subscription,
+};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::arguments::ConnectionArguments;
+use crate::commands::bench::batches;
 use crate::commands::bench::latency::{Latencies, LatencyView};
 use crate::commands::bench::load::{Load, STAMP_BYTES, stamp_of};
 use crate::commands::bench::pacer::Extent;
@@ -17,20 +20,20 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::values;
 
-/// How long the last messages of a live measurement are waited for.
+/// How long a live measurement waits for the last messages.
 const LAST_MESSAGES_WAIT: Duration = Duration::from_secs(5);
-/// Messages outstanding while the stream is filled or fed.
+/// The most unacknowledged messages while the stream is filled, or while a live measurement publishes.
 const FILL_WINDOW: u32 = 1000;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SubscribeBenchArguments {
     #[command(flatten)]
     workload: WorkloadArguments,
-    /// Messages to read. When the stream has fewer, it is filled up first if it was created for that or is called `bench`. With
-    /// --rate: messages to publish and receive.
+    /// Messages to read. When the stream has fewer, it is filled up first if it was created for that or is called
+    /// `bench`. With --rate: messages to publish and receive.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
-    /// Fill up a stream that is somebody's, too.
+    /// Also fill up a stream that this command did not create.
     #[arg(long)]
     fill: bool,
     /// Stop after so long even when messages are left.
@@ -45,6 +48,9 @@ pub(crate) struct SubscribeBenchArguments {
     /// Live: publish so many messages a second and measure the time from when each was due to its receipt.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "PER_SECOND")]
     rate: Option<u32>,
+    /// Read whole batches, which this program decodes. The fastest way to read.
+    #[arg(long, conflicts_with_all = ["rate", "duration"])]
+    batches: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -54,7 +60,7 @@ struct ReportView {
     size_bytes: usize,
     connections: u32,
     subscribers: u32,
-    /// Messages published a second while reading; none when catching up.
+    /// Messages that are published per second during the measurement. `None` if it reads stored messages.
     rate: Option<u32>,
     ack: &'static str,
     #[serde(flatten)]
@@ -62,13 +68,8 @@ struct ReportView {
     latency: Option<LatencyView>,
 }
 
-/// What subscribers got.
-#[derive(Debug)]
-struct Received {
-    messages: u64,
-    bytes: u64,
-    latencies: Latencies,
-}
+/// The messages that the subscribers received.
+type Received = batches::Read;
 
 pub(super) async fn run(
     arguments: &SubscribeBenchArguments,
@@ -116,10 +117,15 @@ impl SubscribeBenchArguments {
         }
     }
 
-    /// Reads what is stored, from the earliest message on.
+    /// Reads the stored messages, from the earliest one on.
     async fn catch_up(&self, clients: &[Client], stream: BenchStream) -> Result<(Received, Duration), Failure> {
         self.fill(&clients[0], stream.is_ours || self.fill).await?;
         let started = Instant::now();
+        if self.batches {
+            let readers = self.begin_batches(clients, stream.partitions).await?;
+            let received = batches::read(readers, self.count).await?;
+            return Ok((received, started.elapsed()));
+        }
         let readers = self.begin(clients, stream.partitions, Start::Earliest, Stop::Latest).await?;
         let until = self.duration.map(|duration| started + duration);
         let (_, never) = watch::channel(());
@@ -127,7 +133,8 @@ impl SubscribeBenchArguments {
         Ok((received, started.elapsed()))
     }
 
-    /// Publishes until the stream has as many messages as are to be read, if it may be filled.
+    /// Publishes messages until the stream has as many as the measurement reads. Does so only if the stream may be
+    /// filled.
     async fn fill(&self, client: &Client, may_fill: bool) -> Result<(), Failure> {
         let metadata = client.fetch_metadata(&[&self.workload.stream]).await?;
         let stream =
@@ -147,7 +154,7 @@ impl SubscribeBenchArguments {
         published(&self.load(missing), client).await
     }
 
-    /// Reads what is being published.
+    /// Reads messages while they are being published.
     async fn follow(&self, clients: &[Client], partitions: u32) -> Result<(Received, Duration), Failure> {
         let readers = self.begin(clients, partitions, Start::NewOnly, Stop::OnCancel).await?;
         let started = Instant::now();
@@ -162,7 +169,25 @@ impl SubscribeBenchArguments {
         Ok((received, started.elapsed()))
     }
 
-    /// A subscription for each subscriber and partition.
+    /// Starts a reader of batches for each subscriber and partition.
+    async fn begin_batches(&self, clients: &[Client], partitions: u32) -> Result<Vec<Vec<BatchReader>>, Failure> {
+        let mut readers = Vec::new();
+        for (_, client) in (0..self.subscribers).zip(clients.iter().cycle()) {
+            let mut of_partitions = Vec::new();
+            for partition in (0..partitions).filter_map(PartitionId::new) {
+                let asked = Subscribe::new(&self.workload.stream).partition(partition);
+                match client.read(asked.start(Start::Earliest).stop(Stop::Latest)).await {
+                    Ok(reader) => of_partitions.push(reader),
+                    Err(SubscribeError::NothingToRead { .. }) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            readers.push(of_partitions);
+        }
+        Ok(readers)
+    }
+
+    /// Starts a subscription for each subscriber and partition.
     async fn begin(
         &self,
         clients: &[Client],
@@ -198,7 +223,7 @@ async fn published(load: &Load, client: &Client) -> Result<(), Failure> {
     }
 }
 
-/// Lets every reader read `count` messages, until `until`, or a while after `nothing_follows` was dropped.
+/// Each reader reads `count` messages. It stops early at `until`, or a while after `nothing_follows` was dropped.
 async fn read_all(
     readers: Vec<Vec<Subscription>>,
     count: u64,
@@ -226,7 +251,7 @@ async fn last_call(until: Option<Instant>, is_live: bool, mut nothing_follows: w
     match until {
         Some(until) => tokio::time::sleep_until(until.into()).await,
         None if is_live => {
-            // Nothing is ever sent: this returns when the publisher is done.
+            // No value is ever sent on this channel. The call returns when the publisher has finished.
             let _ = nothing_follows.changed().await;
             tokio::time::sleep(LAST_MESSAGES_WAIT).await;
         }

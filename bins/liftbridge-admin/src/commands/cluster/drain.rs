@@ -1,4 +1,4 @@
-//! `cluster drain`: a server that is to keep nothing.
+//! `cluster drain`: moves all partitions away from a server.
 
 use liftbridge_client::{Client, ReplicaChange, TroubledPage};
 

@@ -1,4 +1,4 @@
-//! `cluster health`: whether all is well, for people and for programs that look at exit codes.
+//! `cluster health`: reports whether the cluster is healthy, as text and in the exit code.
 
 use std::io::{IsTerminal, stderr, stdout};
 
@@ -13,7 +13,7 @@ use super::troubled::{self, TroubledArguments, TroubledView};
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// How a cluster is, from well to worst.
+/// The state of a cluster, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Health {
@@ -26,7 +26,8 @@ enum Health {
 struct HealthView {
     health: Health,
     reasons: Vec<String>,
-    /// What works now and soon will not. It does not keep scripts waiting for a healthy cluster.
+    /// Problems that do not affect the cluster yet but soon will. They do not change the exit code, so scripts that
+    /// wait for a healthy cluster can continue.
     warnings: Vec<String>,
     troubled: Vec<TroubledView>,
     servers: Vec<ServerView>,
@@ -69,7 +70,7 @@ impl HealthView {
     }
 }
 
-/// What is wrong and how bad that is, the worst first.
+/// The problems and how serious they are, the worst first.
 fn findings(survey: &ClusterSurvey) -> Vec<(Health, String)> {
     let of_servers = survey.servers.iter().flat_map(|server| of_server(server, &survey.status));
     let strangers = survey.strangers.iter().map(|Stranger { address, cluster_id }| {
@@ -82,12 +83,12 @@ fn findings(survey: &ClusterSurvey) -> Vec<(Health, String)> {
         .chain(of_servers)
         .chain(strangers)
         .collect();
-    // A stable sort: among equals what concerns the whole cluster comes first.
+    // The sort is stable, so problems of the whole cluster come first among equally serious ones.
     findings.sort_by_key(|(health, _)| std::cmp::Reverse(*health));
     findings
 }
 
-/// What is wrong as far as the cluster has agreed on it.
+/// The problems that show in the agreed state of the cluster.
 fn agreed(status: &ClusterStatus) -> Vec<(Health, String)> {
     let counts = status.counts;
     let silent = status.members.iter().filter(|member| member.state == MemberState::Fenced);
@@ -111,7 +112,8 @@ fn agreed(status: &ClusterStatus) -> Vec<(Health, String)> {
     ])
 }
 
-/// Which servers can store nothing more. As long as one of them can, it leads and the others are missing replicas.
+/// The servers whose disks are full. If other servers still have room, these lead the partitions, and the ones with
+/// full disks only count as missing replicas.
 fn full_disks(servers: &[SurveyedServer]) -> Vec<(Health, String)> {
     let directory_of = |server: &SurveyedServer| server.storage.as_ref().ok()?.full_disk.clone();
     let full = servers.iter().filter_map(|server| directory_of(server).map(|directory| (&server.id, directory)));
@@ -122,7 +124,7 @@ fn full_disks(servers: &[SurveyedServer]) -> Vec<(Health, String)> {
     full.into_iter().map(reason).collect()
 }
 
-/// What servers have run out of besides disk space.
+/// The resources other than disk space that servers have run out of.
 fn shortages(servers: &[SurveyedServer]) -> impl Iterator<Item = (Health, String)> {
     let heard = servers.iter().filter_map(|server| Some((&server.id, server.storage.as_ref().ok()?)));
     heard.flat_map(|(id, storage)| {
@@ -130,13 +132,13 @@ fn shortages(servers: &[SurveyedServer]) -> impl Iterator<Item = (Health, String
     })
 }
 
-/// What is wrong with one server's own files, of which the others do not know.
+/// The problems with the files of one server. Other servers do not know about them.
 fn of_server(server: &SurveyedServer, status: &ClusterStatus) -> Vec<(Health, String)> {
     let id = &server.id;
     let storage = match &server.storage {
         Ok(storage) => storage,
         Err(error) => {
-            // That nobody hears of it is said already.
+            // If the whole cluster hears nothing from the server, another line already says so.
             let member = status.members.iter().find(|member| member.id == *id);
             let is_silent = member.is_some_and(|member| member.state == MemberState::Fenced);
             return only_true([(!is_silent, Health::Degraded, format!("`{id}` could not be asked: {error}"))]);
@@ -172,7 +174,8 @@ fn of_server(server: &SurveyedServer, status: &ClusterStatus) -> Vec<(Health, St
     ])
 }
 
-/// How bad it is that partitions are offline at this server: no more than a missing replica where another one leads each.
+/// How serious it is that partitions are offline at this server. If another server leads each of them, they only
+/// lack a replica.
 fn offline_at(id: &str, storage: &StorageTroubles, status: &ClusterStatus) -> Health {
     let is_led_elsewhere = |replica: &&TroubledReplica| {
         let is_it = |known: &&TroubledPartition| known.stream == replica.stream && known.partition == replica.partition;
@@ -180,7 +183,7 @@ fn offline_at(id: &str, storage: &StorageTroubles, status: &ClusterStatus) -> He
         known.is_some_and(|known| known.leader.as_deref().is_some_and(|leader| leader != id))
     };
     let offline = storage.replicas.iter().filter(|replica| replica.storage.offline.is_some());
-    // One that is not listed may be led here.
+    // A partition that is not in the list may be led by this server.
     let elsewhere_count = offline.filter(is_led_elsewhere).count();
     if u32::try_from(elsewhere_count) == Ok(storage.offline) { Health::Degraded } else { Health::Unavailable }
 }
@@ -287,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_server_keeps_and_cannot_store_or_read_decides_too() {
+    fn storage_troubles_of_one_server_decide_the_health_too() {
         let well = StorageTroubles::default();
         check_server(Ok(well.clone()), Health::Healthy, &[]);
         let offline = StorageTroubles { offline: 3, damaged: 1, ..well.clone() };

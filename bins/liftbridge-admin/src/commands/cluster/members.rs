@@ -1,4 +1,4 @@
-//! `cluster members`: everything about the servers of the cluster.
+//! `cluster members`: shows all details about the servers of the cluster.
 
 use liftbridge_client::{Client, ClusterStatus, Member, MemberState, MemberVote, TroubledPage};
 use liftbridge_types::HostPort;
@@ -11,7 +11,7 @@ use crate::output::{Output, table};
 pub(super) struct MemberView {
     id: String,
     state: &'static str,
-    /// Whether it is to keep nothing.
+    /// Whether the server is drained, so that it gets no partitions.
     drained: bool,
     controller: bool,
     vote: &'static str,
@@ -62,7 +62,7 @@ impl MemberView {
     }
 }
 
-/// What matters day by day. The controller is marked.
+/// A table with the most important columns. It marks the controller.
 pub(super) fn short_table(members: &[MemberView]) -> String {
     let cells = |member: &MemberView| {
         vec![

@@ -1,4 +1,4 @@
-//! `cluster remove`: a server that will never come back.
+//! `cluster remove`: removes a server that will never return.
 
 use liftbridge_client::Client;
 use serde::Serialize;
@@ -10,7 +10,7 @@ use crate::output::Output;
 pub(crate) struct RemoveArguments {
     /// Id of the server. It must not run.
     id: String,
-    /// Remove it even if it alone has everything committed of some partitions. They lose what only it has.
+    /// Remove it even if it alone has all committed messages of some partitions. Messages that only it has are lost.
     #[arg(long)]
     force: bool,
 }

@@ -1,4 +1,4 @@
-//! What each server says of its own files, as commands list it.
+//! The problems that each server reports about its own files.
 
 use liftbridge_client::{StorageTroubles, SurveyedServer, TroubledReplica};
 use serde::Serialize;
@@ -9,7 +9,7 @@ use crate::storage_view::StorageView;
 #[derive(Debug, Serialize)]
 pub(super) struct ServerView {
     server: String,
-    /// Why it was not heard; then nothing else is known.
+    /// The reason why the server did not answer. Then nothing else is known about it.
     unheard: Option<String>,
     metadata_failure: Option<String>,
     full_disk: Option<String>,
@@ -67,7 +67,7 @@ impl ReplicaView {
     }
 }
 
-/// The partitions whose files are in trouble; nothing where none are.
+/// The partitions whose files have problems. An empty text if there are none.
 pub(super) fn text(servers: &[ServerView]) -> String {
     let rows: Vec<Vec<String>> = servers.iter().flat_map(ServerView::rows).collect();
     if rows.is_empty() {

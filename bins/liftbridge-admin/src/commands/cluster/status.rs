@@ -1,4 +1,4 @@
-//! `cluster status`: the members, and whether every partition is led and fully replicated.
+//! `cluster status`: shows the members, and whether every partition has a leader and all its replicas.
 
 use liftbridge_client::{Client, ClusterStatus};
 use serde::Serialize;
@@ -14,7 +14,7 @@ struct StatusView {
     feature_level: u32,
     controller: Option<String>,
     answered_by: String,
-    /// Whether who answered has lost touch with the others.
+    /// Whether the server that answered has lost its connection to the other servers.
     cut_off: bool,
     members: Vec<MemberView>,
     streams: u32,

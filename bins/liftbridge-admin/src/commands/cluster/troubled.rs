@@ -1,4 +1,4 @@
-//! The partitions that are not as they should be, as commands list them.
+//! The list of partitions with problems, which several commands show.
 
 use liftbridge_client::{ClusterStatus, TroubledPage, TroubledPartition};
 use serde::Serialize;
@@ -80,7 +80,7 @@ impl TroubledView {
     }
 }
 
-/// The list; nothing where nothing is wrong.
+/// The list as text. Empty if there are no such partitions.
 pub(super) fn text(troubled: &[TroubledView]) -> String {
     if troubled.is_empty() {
         return String::new();

@@ -5,7 +5,7 @@ use clap::CommandFactory;
 use super::*;
 use crate::Arguments;
 
-/// What bash offers for the last word of a line.
+/// The completions that bash offers for the last word of a line.
 fn offered(program: Program, line: &str) -> String {
     const ASK: &str = r#"
         source "$2"

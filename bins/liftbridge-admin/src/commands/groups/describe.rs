@@ -1,4 +1,4 @@
-//! `groups describe`.
+//! `groups describe`: shows the members of a group and the partitions that each one reads.
 
 use liftbridge_client::{Client, GroupMemberInfo};
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! `groups lag`: how much of each partition a group has still to process.
+//! `groups lag`: shows how many messages of each partition a group has not processed yet.
 
 use std::collections::BTreeSet;
 
@@ -10,16 +10,18 @@ use crate::commands::partitions::of_streams;
 use crate::failure::Failure;
 use crate::output::{Output, table};
 
-/// Stands for a lag that nobody can tell at the moment.
+/// Shown instead of a lag that is currently unknown.
 const UNKNOWN: &str = "unknown";
-/// Stands for the lag of a position that cannot be. The group begins with what is really there when it reads again.
+/// Shown instead of the lag if the group's position lies after the end of the partition. When the group reads again,
+/// it begins with the messages that exist.
 const BEYOND_END: &str = "beyond-end";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LagArguments {
     /// The group.
     group: String,
-    /// Only this stream; repeat it, or separate several by commas. Default: those its members read, and those where it has positions.
+    /// Only this stream; repeat it, or separate several by commas. Default: those its members read, and those where
+    /// it has positions.
     #[arg(long = "stream", value_name = "STREAM", value_delimiter = ',')]
     streams: Vec<String>,
 }
@@ -28,15 +30,16 @@ pub(crate) struct LagArguments {
 struct LagRow {
     stream: String,
     partition: u32,
-    /// The offset of the next message; `None` = nothing was committed.
+    /// The offset of the next message. `None` if the group has committed no position.
     position: Option<u64>,
-    /// The end of what is committed in the partition; `None` = not known.
+    /// The end of the committed messages in the partition. `None` if it is unknown.
     end: Option<u64>,
-    /// Messages from there to the end, those left out that are not kept any more; `None` = the position cannot be, or something is not
-    /// known.
+    /// The number of messages from the position to the end, without those that are already deleted. `None` if the
+    /// position lies after the end, or if something is unknown.
     lag: Option<u64>,
     consumer: Option<String>,
-    /// Why something is not known: nobody leads the partition, or what its positions are kept in.
+    /// The reason why something is unknown: the partition has no leader, or the partition that stores the group's
+    /// positions has none.
     failure: Option<String>,
 }
 
@@ -58,7 +61,7 @@ pub(super) async fn run(arguments: &LagArguments, client: &Client, output: &mut 
         let found = client.fetch_group_position(group, &name.stream, name.partition).await.map_err(Failure::from);
         let log = log_of(client, &name).await;
         let consumer = members.iter().find(|member| member.partitions.contains(&name)).map(|member| member.id.clone());
-        // One of them that nobody can tell about leaves the others worth knowing.
+        // An error in one partition must not hide the others.
         let failure = found.as_ref().err().or(log.as_ref().err()).map(ToString::to_string);
         let (known, position, log) = (found.is_ok(), found.ok().flatten(), log.ok());
         rows.push(LagRow {
@@ -75,7 +78,8 @@ pub(super) async fn run(arguments: &LagArguments, client: &Client, output: &mut 
     output.result(&rows, || table(&header, rows.iter().map(LagRow::cells)))
 }
 
-/// What a group has still to process; `None` where it is further than the partition goes.
+/// The number of messages that a group has not processed yet. `None` if its position lies after the end of the
+/// partition.
 fn lag(position: Option<Offset>, log: ExplainedLog) -> Option<u64> {
     let next = position.unwrap_or_default().max(log.log_start);
     (next <= log.log_end).then(|| log.high_watermark.since(next))
@@ -108,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_kept_any_more_is_not_to_be_processed() {
+    fn messages_that_are_not_kept_any_more_do_not_count_as_lag() {
         check(None, Some(5));
         check(Some(3), Some(5));
         check(Some(12), Some(3));

@@ -1,4 +1,4 @@
-//! `groups list`.
+//! `groups list`: lists all consumer groups.
 
 use liftbridge_client::{Client, GroupInfo};
 use serde::Serialize;
@@ -11,7 +11,7 @@ pub(super) struct GroupRow {
     id: String,
     members: u32,
     coordinator: Option<String>,
-    /// `None` = it has no members.
+    /// `None` if the group has no members.
     epoch: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! `groups seek` and `groups delete`: moving a group that nobody is in.
+//! `groups seek` and `groups delete`: change or delete the positions of a group without members.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +16,8 @@ use crate::values;
 pub(crate) struct SeekArguments {
     #[command(flatten)]
     positions: PositionArguments,
-    /// Where to go on: earliest, latest, new, offset:N, or a time such as 2026-12-24T10:00:00+01:00, 2026-12-24 (UTC), time:1798106400
-    /// or -1h.
+    /// Where to go on: earliest, latest, new, offset:N, or a time such as 2026-12-24T10:00:00+01:00, 2026-12-24
+    /// (UTC), time:1798106400 or -1h.
     #[arg(long, value_parser = values::start, allow_hyphen_values = true, value_name = "POSITION")]
     to: Start,
 }
@@ -38,7 +38,7 @@ struct PositionArguments {
     /// Only in this partition of each stream.
     #[arg(long, value_parser = values::partition, value_name = "NUMBER")]
     partition: Option<PartitionId>,
-    /// Change nothing, only show what would be.
+    /// Change nothing, only show the planned changes.
     #[arg(long)]
     dry_run: bool,
 }
@@ -47,15 +47,15 @@ struct PositionArguments {
 struct MoveRow {
     stream: String,
     partition: u32,
-    /// The offsets of the next message before and after; `None` = nothing is committed.
+    /// The offset of the next message, before and after the change. `None` if there is no committed position.
     from: Option<u64>,
     to: Option<u64>,
 }
 
-/// A position that is to change, and may.
+/// A position that will be changed. All checks have passed.
 struct Move {
     name: PartitionName,
-    /// The next message before and after; `None` = nothing is committed.
+    /// The next message, before and after the change. `None` if there is no committed position.
     from: Option<Offset>,
     to: Option<Offset>,
 }
@@ -74,7 +74,7 @@ pub(super) async fn delete(arguments: &DeleteArguments, client: &Client, output:
     let DeleteArguments { positions } = arguments;
     positions.refuse_members(client).await?;
     positions.want_streams(client).await?;
-    // Streams may be gone, and positions are left.
+    // Positions can remain after their stream was deleted.
     let mut names = client.list_group_positions(&positions.group).await?;
     names.retain(|name| {
         let is_meant = positions.partition.is_none_or(|partition| partition == name.partition);
@@ -88,7 +88,8 @@ pub(super) async fn delete(arguments: &DeleteArguments, client: &Client, output:
 }
 
 impl PositionArguments {
-    /// What is to be changed, if it may be, and where the group is in it.
+    /// The partitions to change, with the group's position in each of them. Returns an error if the group has
+    /// members.
     async fn present(&self, client: &Client) -> Result<Vec<(PartitionName, Option<Offset>)>, Failure> {
         self.refuse_members(client).await?;
         self.want_streams(client).await?;
@@ -111,7 +112,8 @@ impl PositionArguments {
         }
     }
 
-    /// Where no stream is named, says which ones there are to choose from: nobody is to move a group in all of them by mistake.
+    /// Returns an error with the possible streams if the user named none. So a user cannot change the positions in
+    /// all streams by mistake.
     async fn want_streams(&self, client: &Client) -> Result<(), Failure> {
         if !self.streams.is_empty() {
             return Ok(());
@@ -126,7 +128,7 @@ impl PositionArguments {
         Err(Failure::Usage(format!("name streams with --stream: group `{group}` has {where_it_is}")))
     }
 
-    /// Where the group is in these partitions.
+    /// The group's position in each of these partitions.
     async fn find(
         &self,
         names: Vec<PartitionName>,
@@ -140,7 +142,7 @@ impl PositionArguments {
         Ok(present)
     }
 
-    /// The offset of the first message that is meant. Nothing is woken for a dry run.
+    /// The offset of the first message after the requested position. A dry run does not resume paused partitions.
     async fn resolve(&self, client: &Client, name: &PartitionName, to: Start) -> Result<Offset, Failure> {
         let end = async || Ok::<_, Failure>(log_of(client, name).await?.high_watermark);
         match to {
@@ -159,7 +161,7 @@ impl PositionArguments {
                 }
                 let first = match client.subscribe(subscribe).await {
                     Ok(mut messages) => messages.next().await.transpose()?,
-                    // Every message is older.
+                    // All messages are older than this time.
                     Err(SubscribeError::NothingToRead { .. }) => None,
                     Err(SubscribeError::Paused(partition)) => return Err(Failure::PausedTimes { partition }),
                     Err(error) => return Err(error.into()),
@@ -172,7 +174,7 @@ impl PositionArguments {
         }
     }
 
-    /// Changes all of it, once it is known that all of it can be.
+    /// Changes all positions, after the checks have passed for every one of them.
     async fn carry_out(&self, moves: Vec<Move>, client: &Client, output: &mut Output) -> Result<(), Failure> {
         for Move { name: PartitionName { stream, partition }, to, .. } in moves.iter().filter(|_| !self.dry_run) {
             match to {

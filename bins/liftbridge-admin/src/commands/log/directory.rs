@@ -1,19 +1,23 @@
-//! Where logs lie. Owns finding them, what they are called, and whether a server has them; never what is in them.
+//! Finds the logs in a data directory, their names, and whether a server is using them.
 
-use std::fs;
+use std::fs::{self, DirEntry};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use liftbridge_client::PartitionId;
-use liftbridge_commitlog::{CommitLog, DirectoryLock, DiskVolume, Storage, Volume, paths_to};
+use liftbridge_commitlog::{
+    CommitLog, DirectoryLock, DiskVolume, Rehearsal, Storage, Volume, has_go_metadata, is_foreign_log, paths_to,
+};
 
 use crate::failure::Failure;
 use crate::values;
 
-/// Directories from a partition's own up to the data directory: `DATA/streams/7-orders/0` and three above.
+/// The number of directory levels from a partition up to the data directory: `DATA/streams/7-orders/0` is three
+/// levels below `DATA`.
 const LEVELS: usize = 4;
 
-/// The log of what the cluster decided, beside those of partitions. It is in the same format.
+/// The directory of the metadata log, beside those of the partitions. The log has the same format.
 const METADATA: &str = "raft";
 
 /// Which logs to look into.
@@ -41,7 +45,7 @@ pub(super) struct FoundLog {
     pub(super) name: LogName,
 }
 
-/// What users know a log by.
+/// The name by which users know a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LogName {
     Partition {
@@ -49,12 +53,17 @@ pub(super) enum LogName {
         partition: u32,
     },
     Metadata,
-    /// It was copied out of its data directory.
+    /// A directory that cannot be read and may contain partitions. If its name contains the name of a stream, that
+    /// is `stream`.
+    Unreadable {
+        stream: Option<String>,
+    },
+    /// A partition that was copied out of its data directory.
     Unknown,
 }
 
 impl DirectoryArgument {
-    /// The logs of partitions, at least one.
+    /// Finds the logs of partitions. Returns an error if there are none.
     pub(super) fn partitions(&self, partition: Option<&PartitionArgument>) -> Result<Vec<FoundLog>, Failure> {
         let mut logs = self.logs(partition)?;
         if !self.is_one_log()? {
@@ -63,8 +72,12 @@ impl DirectoryArgument {
         self.not_empty(logs)
     }
 
-    /// The same, and the log of the metadata if it is there.
+    /// Finds the logs of partitions, and the metadata log if there is one.
     pub(super) fn logs(&self, partition: Option<&PartitionArgument>) -> Result<Vec<FoundLog>, Failure> {
+        // If the directory cannot be read, the code below reports that.
+        if has_go_metadata(&DiskVolume::new(&self.directory)).unwrap_or(false) {
+            return Err(foreign(&self.directory));
+        }
         let mut found = Vec::new();
         find_logs(&self.directory, LEVELS, &mut found)?;
         let partition = partition.and_then(|argument| argument.partition);
@@ -72,6 +85,9 @@ impl DirectoryArgument {
             LogName::Partition { stream, partition: number } => {
                 self.stream.as_ref().is_none_or(|wanted| wanted == stream)
                     && partition.is_none_or(|wanted| wanted.get() == *number)
+            }
+            LogName::Unreadable { stream } => {
+                self.stream.is_none() || stream.is_none() || self.stream.as_ref() == stream.as_ref()
             }
             LogName::Metadata | LogName::Unknown => self.stream.is_none() && partition.is_none(),
         };
@@ -84,7 +100,7 @@ impl DirectoryArgument {
         self.not_empty(found)
     }
 
-    /// Whether the directory is that of a log, and not one with logs in it.
+    /// Whether the directory is itself a log, and does not contain several logs.
     pub(super) fn is_one_log(&self) -> Result<bool, Failure> {
         Ok(CommitLog::is_in(&*storage(&self.directory)?)?)
     }
@@ -99,12 +115,22 @@ impl FoundLog {
         Self { directory: directory.to_owned(), name: LogName::of(directory) }
     }
 
-    /// What it is called in a sentence.
+    /// A directory that cannot be read. The command that opens it later reports the reason.
+    fn unreadable(directory: &Path) -> Self {
+        let found = Self::new(directory);
+        if found.name != LogName::Unknown {
+            return found;
+        }
+        let stream = directory.file_name().and_then(|name| stream_of(name.to_str()?)).map(str::to_owned);
+        Self { name: LogName::Unreadable { stream }, ..found }
+    }
+
+    /// The name of the log in a sentence.
     pub(super) fn title(&self) -> String {
         match &self.name {
             LogName::Partition { stream, partition } => format!("partition {partition} of stream `{stream}`"),
             LogName::Metadata => "the metadata".to_owned(),
-            LogName::Unknown => format!("`{}`", self.directory.display()),
+            LogName::Unreadable { .. } | LogName::Unknown => format!("`{}`", self.directory.display()),
         }
     }
 }
@@ -115,13 +141,12 @@ impl LogName {
         names.into_iter().find(|name| *name != Self::Unknown).unwrap_or(Self::Unknown)
     }
 
-    /// Directories are called `7-orders/0`, where 7 is the number of the stream.
+    /// Partition directories have paths such as `7-orders/0`, in which 7 is the id of the stream.
     fn of_path(absolute: &Path) -> Self {
         let mut names = absolute.iter().rev().map(|name| name.to_str());
         let (Some(Some(own)), Some(Some(above))) = (names.next(), names.next()) else { return Self::Unknown };
-        let stream = above.split_once('-').filter(|(number, _)| number.parse::<u64>().is_ok());
-        match (stream, own.parse()) {
-            (Some((_, stream)), Ok(partition)) => Self::Partition { stream: stream.to_owned(), partition },
+        match (stream_of(above), own.parse()) {
+            (Some(stream), Ok(partition)) => Self::Partition { stream: stream.to_owned(), partition },
             _ if own == METADATA => Self::Metadata,
             _ => Self::Unknown,
         }
@@ -130,6 +155,7 @@ impl LogName {
     pub(super) fn stream(&self) -> Option<&str> {
         match self {
             Self::Partition { stream, .. } => Some(stream),
+            Self::Unreadable { stream } => stream.as_deref(),
             Self::Metadata | Self::Unknown => None,
         }
     }
@@ -137,27 +163,50 @@ impl LogName {
     pub(super) fn partition(&self) -> Option<u32> {
         match self {
             Self::Partition { partition, .. } => Some(*partition),
-            Self::Metadata | Self::Unknown => None,
+            Self::Metadata | Self::Unreadable { .. } | Self::Unknown => None,
         }
     }
 
-    /// The first two cells of a row about it.
+    /// The first two cells of the log's row in a table.
     pub(super) fn cells(&self) -> [String; 2] {
         match self {
             Self::Partition { stream, partition } => [stream.clone(), partition.to_string()],
             Self::Metadata => ["(metadata)".to_owned(), "-".to_owned()],
+            Self::Unreadable { stream } => [stream.clone().unwrap_or_else(|| "-".to_owned()), "?".to_owned()],
             Self::Unknown => ["-".to_owned(), "-".to_owned()],
         }
     }
 }
 
-/// A directory that a log is in.
-pub(super) fn log_storage(path: &Path) -> Result<Arc<dyn Storage>, Failure> {
-    let storage = storage(path)?;
-    if CommitLog::is_in(&*storage)? { Ok(storage) } else { Err(Failure::NoLogFiles { path: path.to_owned() }) }
+/// The name of the stream in a directory name such as `7-orders`.
+fn stream_of(directory: &str) -> Option<&str> {
+    directory.split_once('-').filter(|(number, _)| number.parse::<u64>().is_ok()).map(|(_, stream)| stream)
 }
 
-/// A directory that there is.
+/// Finds out what a server would do when it opens the log in `path`.
+///
+/// Returns an error if opening would empty a log file whose bytes no crash can have left. The file may be the only
+/// copy of another program's data.
+pub(super) fn rehearse(path: &Path) -> Result<Rehearsal, Failure> {
+    let storage = storage(path)?;
+    if !CommitLog::is_in(&*storage)? {
+        return Err(Failure::NoLogFiles { path: path.to_owned() });
+    }
+    let rehearsal = Rehearsal::of(&storage)?;
+    let Some(file) = rehearsal.foreign_file() else { return Ok(rehearsal) };
+    let reason = "this is no log file of a Liftbridge server, or all of it is damaged: nothing in it can be read, and nothing was \
+                  changed. Move it to another directory if the rest is to be looked at";
+    Err(Failure::BadInput { place: path.join(&file.name).display().to_string(), reason: reason.to_owned() })
+}
+
+/// The error for a directory that belongs to another program.
+fn foreign(path: &Path) -> Failure {
+    let reason = "this belongs to a Liftbridge server written in Go, or to Kafka, whose files these commands cannot read; nothing in it \
+                  was changed";
+    Failure::BadInput { place: path.display().to_string(), reason: reason.to_owned() }
+}
+
+/// Opens a directory, which must exist.
 pub(super) fn storage(path: &Path) -> Result<Arc<dyn Storage>, Failure> {
     match fs::read_dir(path) {
         Ok(_) => Ok(DiskVolume::new(path).directory("")),
@@ -165,13 +214,14 @@ pub(super) fn storage(path: &Path) -> Result<Arc<dyn Storage>, Failure> {
     }
 }
 
-/// Whether a server has the data directory that `path` is in. Where that cannot be told, nobody is known to have it.
+/// Whether a server is using the data directory that contains `path`. If that cannot be determined, the answer is
+/// no.
 pub(super) fn is_in_use(path: &Path) -> bool {
     above(path).iter().any(|directory| DirectoryLock::is_held(directory).unwrap_or(false))
 }
 
-/// The exclusive use of the data directory that `path` is in; `None` where it is in none, as a copy is. Where a link leads from one to
-/// another, opening the log finds out whether a server has the other one.
+/// Locks the data directory that contains `path`. `None` if it is in no data directory, for example because it is a
+/// copy. If `path` is a link into another data directory, opening the log checks whether a server is using that one.
 pub(super) fn lock(path: &Path) -> Result<Option<DirectoryLock>, Failure> {
     let data = above(path).into_iter().find(|directory| DirectoryLock::is_asked_for(directory));
     Ok(data.map(|directory| DirectoryLock::acquire(&directory)).transpose()?)
@@ -181,9 +231,14 @@ fn above(path: &Path) -> Vec<PathBuf> {
     paths_to(path).iter().flat_map(|path| path.ancestors().take(LEVELS)).map(Path::to_owned).collect()
 }
 
-/// Adds `path` if it has a log, else the directories in it that have one, in the order of their numbers.
+/// Adds `path` if it contains a log. Otherwise adds the directories in it that contain a log or cannot be read,
+/// ordered by their numbers.
 fn find_logs(path: &Path, levels: usize, found: &mut Vec<FoundLog>) -> Result<(), Failure> {
-    if CommitLog::is_in(&*storage(path)?)? {
+    let storage = storage(path)?;
+    if CommitLog::is_in(&*storage)? {
+        if is_foreign_log(&*storage)? {
+            return Err(foreign(path));
+        }
         found.push(FoundLog::new(path));
         return Ok(());
     }
@@ -192,14 +247,40 @@ fn find_logs(path: &Path, levels: usize, found: &mut Vec<FoundLog>) -> Result<()
     for entry in fs::read_dir(path).map_err(unreadable)? {
         let entry = entry.map_err(unreadable)?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        // What is being deleted is no partition any more.
-        if !name.starts_with("deleted-") && levels > 0 && entry.path().is_dir() {
+        if levels > 0 && may_have_logs(&name) && may_be_directory(&entry) {
             let number = name.split('-').next().and_then(|digits| digits.parse::<u64>().ok());
             directories.push((number, name, entry.path()));
         }
     }
     directories.sort();
-    directories.iter().try_for_each(|(_, _, directory)| find_logs(directory, levels - 1, found))
+    for (_, _, directory) in &directories {
+        match find_logs(directory, levels - 1, found) {
+            // A server may remove directories at any time.
+            Err(Failure::ReadFile { .. } | Failure::Log(_)) if is_gone(directory) => {}
+            Err(Failure::ReadFile { .. } | Failure::Log(_)) => found.push(FoundLog::unreadable(directory)),
+            searched => searched?,
+        }
+    }
+    Ok(())
+}
+
+/// Whether a directory with this name may contain logs. Partitions that are being deleted are skipped, and so is
+/// `lost+found`, which some file systems create.
+fn may_have_logs(name: &str) -> bool {
+    !name.starts_with("deleted-") && name != "lost+found"
+}
+
+/// Whether the entry is a directory, or a link whose target may be missing only temporarily, for example because its
+/// disk is not mounted.
+fn may_be_directory(entry: &DirEntry) -> bool {
+    match fs::metadata(entry.path()) {
+        Ok(found) => found.is_dir(),
+        Err(_) => entry.file_type().is_ok_and(|kind| !kind.is_file()),
+    }
+}
+
+fn is_gone(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
 #[cfg(test)]
@@ -233,6 +314,33 @@ mod tests {
         let tenth = PartitionArgument { partition: PartitionId::new(10) };
         assert_eq!(argument("", None).logs(Some(&tenth)).unwrap(), all[1..2]);
         assert!(matches!(argument("", Some("order")).logs(None), Err(Failure::BadInput { .. })));
+    }
+
+    #[test]
+    fn a_directory_that_cannot_be_read_hides_no_other() {
+        use std::os::unix::fs::{PermissionsExt, symlink};
+
+        let data = tempfile::tempdir().unwrap();
+        for path in ["streams/1-a/0", "streams/2-b/0", "streams/4-d/0", "lost+found/0"] {
+            fs::create_dir_all(data.path().join(path)).unwrap();
+            fs::write(data.path().join(path).join("00000000000000000000.log"), "").unwrap();
+        }
+        let unmounted = data.path().join("no such disk");
+        fs::create_dir(data.path().join("streams/3-c")).unwrap();
+        symlink(&unmounted, data.path().join("streams/3-c/0")).unwrap();
+        symlink(&unmounted, data.path().join("streams/5-e")).unwrap();
+        // If the test runs as root, the permissions do not keep it from reading the directory.
+        let locked = data.path().join("streams/2-b/0");
+        fs::set_permissions(&locked, fs::Permissions::from_mode(0o000)).unwrap();
+
+        let found = |stream: Option<&str>| {
+            let argument = DirectoryArgument { directory: data.path().to_owned(), stream: stream.map(str::to_owned) };
+            let logs = argument.partitions(None).unwrap();
+            logs.iter().map(|log| log.name.cells().join("/")).collect::<Vec<_>>()
+        };
+        assert_eq!(found(None), ["a/0", "b/0", "c/0", "d/0", "e/?"]);
+        assert_eq!([found(Some("c")), found(Some("e"))], [["c/0"], ["e/?"]]);
+        fs::set_permissions(&locked, fs::Permissions::from_mode(0o700)).unwrap();
     }
 
     #[test]

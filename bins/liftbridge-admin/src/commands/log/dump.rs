@@ -1,4 +1,4 @@
-//! `log dump`: the batches and records of a log, as they are stored.
+//! `log dump`: prints the batches and records of a log as they are stored.
 
 use liftbridge_client::Offset;
 use liftbridge_commitlog::scan::ScanItem;
@@ -7,8 +7,10 @@ use serde::Serialize;
 
 use crate::commands::log::directory::{DirectoryArgument, FoundLog, PartitionArgument};
 use crate::commands::log::keys::KeyArguments;
+use crate::commands::log::unread::Unread;
 use crate::commands::log::walk::Walk;
 use crate::failure::Failure;
+use crate::message_columns::MessageColumns;
 use crate::message_view::MessageView;
 use crate::output::{Format, Output};
 use crate::values;
@@ -56,11 +58,11 @@ struct BatchView<'a> {
     base_offset: u64,
     last_offset: u64,
     records: u32,
-    /// Whether the records take a master key that was not given, and are not shown.
+    /// Whether the records are encrypted with a master key that was not given. They are not shown then.
     locked: bool,
     leader_epoch: u64,
     append_time: String,
-    /// What was on stable storage and what was committed then, where the batch says so.
+    /// The ends of the synced and of the committed records when the batch was written, if the batch contains them.
     stable_end: Option<u64>,
     high_watermark: Option<u64>,
 }
@@ -76,28 +78,34 @@ struct DamageView<'a> {
 }
 
 pub(super) fn run(arguments: &DumpArguments, output: &mut Output) -> Result<(), Failure> {
-    let mut damaged = 0;
     let is_one_log = arguments.directory.is_one_log()?;
+    let mut unread = Unread::new(is_one_log);
     for (number, log) in arguments.directory.partitions(Some(&arguments.partition))?.iter().enumerate() {
         if !is_one_log && output.format() == Format::Table {
             let distance = if number > 0 { "\n" } else { "" };
             output.line(&format!("{distance}{}, in `{}`:", log.title(), log.directory.display()))?;
         }
         let walk = Walk::new(&log.directory, Some(&arguments.keys), Offset::new(arguments.from_offset));
-        let mut dump = Dump { log, batches_only: arguments.batches, output };
-        damaged += walk.run(|file, item| dump.write(file, item))?;
+        let columns = MessageColumns::default();
+        let mut dump = Dump { log, batches_only: arguments.batches, columns, output };
+        let damaged = unread.found(walk.run(|file, item| dump.write(file, item)))?;
+        unread.damaged += damaged.unwrap_or_default() as u64;
         output.flush()?;
     }
-    match damaged {
-        0 => Ok(()),
-        ranges => Err(Failure::Damaged { path: arguments.directory.directory.clone(), ranges }),
+    match unread {
+        Unread { damaged: 1.., broken_off: 0, .. } => {
+            let ranges = usize::try_from(unread.damaged).unwrap_or(usize::MAX);
+            Err(Failure::Damaged { path: arguments.directory.directory.clone(), ranges })
+        }
+        unread => unread.result(),
     }
 }
 
-/// A log being dumped.
+/// A log that is being dumped.
 struct Dump<'a> {
     log: &'a FoundLog,
     batches_only: bool,
+    columns: MessageColumns,
     output: &'a mut Output,
 }
 
@@ -122,7 +130,7 @@ impl Dump<'_> {
     }
 
     fn write_records(&mut self, batch: &Batch) -> Result<(), Failure> {
-        // With its checksums right, a batch has the records that were checked when it was appended.
+        // The batch's checksum is correct, so its records are the ones that were checked when they were appended.
         for record in batch.records().map_while(Result::ok) {
             self.write_line(LineView::Record(MessageView::stored(&record)))?;
         }
@@ -135,16 +143,16 @@ impl Dump<'_> {
                 let name = &self.log.name;
                 self.output.json(&DumpedView { stream: name.stream(), partition: name.partition(), line })
             }
-            Format::Table => self.output.line(&line.text()),
+            Format::Table => self.output.line(&line.text(&mut self.columns)),
         }
     }
 }
 
 impl LineView<'_> {
-    fn text(&self) -> String {
+    fn text(&self, columns: &mut MessageColumns) -> String {
         match self {
             Self::Batch(batch) => batch.text(),
-            Self::Record(record) => format!("  {}", record.text()),
+            Self::Record(record) => format!("  {}", record.text(columns)),
             Self::Damage(damage) => damage.text(),
         }
     }

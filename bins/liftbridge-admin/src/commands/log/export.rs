@@ -1,5 +1,5 @@
-//! `log export`: messages out of the files of partitions, for other programs or back to a server. Owns which messages and in what
-//! form; whether they can be read is the log's matter.
+//! `log export`: reads messages from the files of partitions, for other programs or to publish them to a server
+//! again.
 
 mod form;
 #[cfg(test)]
@@ -12,12 +12,13 @@ use std::path::Path;
 use clap::ArgGroup;
 use indicatif::ProgressBar;
 use liftbridge_client::{AckPolicy, Offset, Outgoing, PartitionId, Partitioner, Start, Stop, Timestamp};
-use liftbridge_commitlog::{ForwardReader, LogError, LogView, ReadError, Record, Rehearsal, TimeLookupError};
+use liftbridge_commitlog::{ForwardReader, LogError, LogView, ReadError, Record, TimeLookupError};
 
 use crate::arguments::ConnectionArguments;
-use crate::commands::log::directory::{DirectoryArgument, FoundLog, storage};
+use crate::commands::log::directory::{DirectoryArgument, FoundLog, LogName, rehearse};
 use crate::commands::log::keys::KeyArguments;
 use crate::commands::log::moment::Moment;
+use crate::commands::log::unread::Unread;
 use crate::commands::publish::delivery::Delivery;
 use crate::failure::{self, Failure};
 use crate::output::Output;
@@ -25,7 +26,7 @@ use crate::progress;
 use crate::values;
 use form::Form;
 
-/// Bytes of batches read at once.
+/// The bytes of batches that are read at once.
 const READ_BYTES: usize = 1024 * 1024;
 
 #[derive(Debug, clap::Args)]
@@ -33,17 +34,19 @@ const READ_BYTES: usize = 1024 * 1024;
 pub(crate) struct ExportArguments {
     #[command(flatten)]
     directory: DirectoryArgument,
-    /// Where to begin: earliest, offset:N, or a time such as 2026-12-24T10:00:00+01:00, 2026-12-24 (UTC), time:1798106400 or -1h.
+    /// Where to begin: earliest, offset:N, or a time such as 2026-12-24T10:00:00+01:00, 2026-12-24 (UTC),
+    /// time:1798106400 or -1h.
     #[arg(long, value_parser = values::start, allow_hyphen_values = true, value_name = "POSITION", default_value = "earliest")]
     from: Start,
     /// Where to end: latest, offset:N, or a time as for --from.
     #[arg(long, value_parser = values::stop, allow_hyphen_values = true, value_name = "POSITION", default_value = "latest")]
     to: Stop,
-    /// How messages are written: an object of JSON or a record of CSV on a line, or nothing but each value and a line feed.
+    /// How messages are written: an object of JSON or a record of CSV on a line, or nothing but each value and a
+    /// line feed.
     #[arg(long = "as", value_enum, value_name = "FORM", default_value_t = Form::Json)]
     form: Form,
-    /// Publish them to this stream instead, each acknowledged by all in-sync replicas. They get new offsets and times. They must be
-    /// of one stream: --stream names it where the directory has several.
+    /// Publish them to this stream instead, each acknowledged by all in-sync replicas. They get new offsets and
+    /// times. They must be of one stream: --stream names it where the directory has several.
     #[arg(long, value_name = "STREAM")]
     publish: Option<String>,
     /// Publish to this partition. Default: the one that belongs to the key, and the first for messages without.
@@ -59,7 +62,7 @@ pub(super) async fn run(
     output: &mut Output,
 ) -> Result<(), Failure> {
     let logs = arguments.directory.partitions(None)?;
-    let mut unread = Unread::default();
+    let mut unread = Unread::new(arguments.directory.is_one_log()?);
     match &arguments.publish {
         Some(stream) => arguments.publish(stream, &logs, &mut unread, connection, output).await?,
         None => arguments.write(&logs, &mut unread, output)?,
@@ -67,29 +70,13 @@ pub(super) async fn run(
     unread.result()
 }
 
-/// What could not be exported, which was told already.
-#[derive(Debug, Default)]
-struct Unread {
-    damaged: u64,
-    broken_off: u64,
-}
-
-impl Unread {
-    fn result(self) -> Result<(), Failure> {
-        match self {
-            Self { damaged: 0, broken_off: 0 } => Ok(()),
-            Self { damaged, broken_off } => Err(Failure::NotAllRead { damaged, broken_off }),
-        }
-    }
-}
-
 impl ExportArguments {
     fn write(&self, logs: &[FoundLog], unread: &mut Unread, output: &mut Output) -> Result<(), Failure> {
         let has_names = !self.directory.is_one_log()?;
         self.form.write_header(has_names, output)?;
         for log in logs {
-            let Some(mut messages) = self.messages(log, unread)? else { continue };
-            while let Some(record) = messages.next()? {
+            let Some(mut messages) = unread.found(Messages::of(self, &log.directory))? else { continue };
+            while let Some(record) = unread.found(messages.next())?.flatten() {
                 self.form.write(&record, has_names.then_some(&log.name), output)?;
             }
             output.flush()?;
@@ -98,48 +85,35 @@ impl ExportArguments {
         Ok(())
     }
 
-    /// The messages of one of several partitions. One that cannot be opened, as for want of its key, keeps no other from being exported.
-    fn messages<'a>(&'a self, log: &'a FoundLog, unread: &mut Unread) -> Result<Option<Messages<'a>>, Failure> {
-        match Messages::of(self, &log.directory) {
-            Err(error) if !self.directory.is_one_log()? => {
-                failure::tell(&error);
-                unread.broken_off += 1;
-                Ok(None)
-            }
-            messages => messages.map(Some),
-        }
-    }
-
-    /// The log as it is now.
+    /// Opens the log as it is now.
     fn open<'a>(&self, directory: &'a Path) -> Result<(Moment<'a>, LogView), Failure> {
         let moment = Moment::now(directory)?;
-        let rehearsal = Rehearsal::of(&storage(directory)?)?;
+        let rehearsal = rehearse(directory)?;
         if rehearsal.is_encrypted() {
             let keys = self.keys.keys(directory)?;
-            // Without any, the first file says which key it takes.
+            // Without any key, the error names the key that the first file needs.
             rehearsal.unlock(&keys.unwrap_or_default())?;
         }
         Ok((moment, rehearsal.view()))
     }
 
-    /// The offsets asked for.
-    fn offsets(&self, view: &LogView) -> Result<Range<Offset>, Failure> {
+    /// The requested offsets. Times in the request select messages by the same rules as in subscriptions.
+    fn offsets(&self, view: &LogView, now: Timestamp) -> Result<Range<Offset>, Failure> {
         let end = view.log_end();
         let start = match self.from {
             Start::Earliest => view.log_start(),
             Start::Offset(offset) => offset.max(view.log_start()),
-            Start::Time(time) => first_at(view, time, end)?,
+            Start::Time(time) => first_at(view, time, end, now)?,
             Start::Latest | Start::NewOnly => {
                 return Err(Failure::Usage("`--from` is earliest, offset:N or time:… here".to_owned()));
             }
         };
         let stop = match self.to {
             Stop::Offset(last) => last.next().min(end),
-            // Those of that very time, too.
-            Stop::Time(time) => first_at(view, Timestamp::from_nanos(time.as_nanos().saturating_add(1)), end)?,
+            Stop::Time(time) => behind(view, time, end, now)?,
             Stop::Latest | Stop::OnCancel => end,
         };
-        Ok(start..stop)
+        Ok(start..stop.max(start))
     }
 
     async fn publish(
@@ -150,7 +124,8 @@ impl ExportArguments {
         connection: &ConnectionArguments,
         output: &mut Output,
     ) -> Result<(), Failure> {
-        let streams: BTreeSet<Option<&str>> = logs.iter().map(|log| log.name.stream()).collect();
+        let readable = logs.iter().filter(|log| !matches!(log.name, LogName::Unreadable { .. }));
+        let streams: BTreeSet<Option<&str>> = readable.map(|log| log.name.stream()).collect();
         if streams.len() > 1 {
             let count = streams.len();
             return Err(Failure::Usage(format!("these are messages of {count} streams: name one with --stream")));
@@ -170,8 +145,8 @@ impl ExportArguments {
         delivery: &mut Delivery,
     ) -> Result<(), Failure> {
         for log in logs {
-            let Some(mut messages) = self.messages(log, unread)? else { continue };
-            let is_all_taken = self.publish_all(&mut messages, delivery).await?;
+            let Some(mut messages) = unread.found(Messages::of(self, &log.directory))? else { continue };
+            let is_all_taken = self.publish_all(&mut messages, unread, delivery).await?;
             unread.damaged += messages.finish();
             if !is_all_taken {
                 break;
@@ -180,15 +155,20 @@ impl ExportArguments {
         Ok(())
     }
 
-    /// False when there is no use in sending more.
-    async fn publish_all(&self, messages: &mut Messages<'_>, delivery: &mut Delivery) -> Result<bool, Failure> {
-        while let Some(record) = messages.next()? {
+    /// Publishes the messages. Returns `false` if it makes no sense to send more.
+    async fn publish_all(
+        &self,
+        messages: &mut Messages<'_>,
+        unread: &mut Unread,
+        delivery: &mut Delivery,
+    ) -> Result<bool, Failure> {
+        while let Some(record) = unread.found(messages.next())?.flatten() {
             let partitioner = match self.partition {
                 Some(partition) => Partitioner::Fixed(partition),
                 None if record.key.is_some() => Partitioner::ByKey,
                 None => Partitioner::Fixed(PartitionId::default()),
             };
-            // What has expired is not to begin a new life.
+            // An expired message must not be stored again as a new one.
             let Some(record) = record.to_store_anew(values::now()) else { continue };
             let value_bytes = record.value.len();
             let mut message = Outgoing::new(record.value).partitioner(partitioner);
@@ -196,7 +176,7 @@ impl ExportArguments {
                 message = message.key(key);
             }
             for header in record.headers {
-                // Names are UTF-8 by the API's contract; what is not cannot have come in through it.
+                // The API requires header names in UTF-8, so a client cannot have stored any other.
                 message = message.header(String::from_utf8_lossy(&header.name), header.value);
             }
             if !delivery.send(message, value_bytes).await? {
@@ -207,24 +187,35 @@ impl ExportArguments {
     }
 }
 
-/// Where the first message stored at `time` or later is, or the damage that may hold it.
-fn first_at(view: &LogView, time: Timestamp, end: Offset) -> Result<Offset, Failure> {
-    match view.first_at_or_after(time, end) {
+/// The offset of the first message stored at `time` or later. If a damaged range before it may contain that message,
+/// the start of that range.
+fn first_at(view: &LogView, time: Timestamp, end: Offset, now: Timestamp) -> Result<Offset, Failure> {
+    match view.first_at_or_after_by_clock(time, end, now) {
         Ok(found) => Ok(found.map_or(end, |offsets| offsets.start)),
         Err(TimeLookupError::Read(error)) => Err(error.into()),
         Err(TimeLookupError::BeforeBeginning | TimeLookupError::Empty) => Ok(end),
     }
 }
 
-/// The messages of a log, one after the other. What is damaged is told of in its place, and passed over.
+/// The offset after the last message stored at `time` or earlier. If a damaged range after it may contain that
+/// message, the end of that range.
+fn behind(view: &LogView, time: Timestamp, end: Offset, now: Timestamp) -> Result<Offset, Failure> {
+    match view.last_at_or_before_by_clock(time, end, now) {
+        Ok(found) => Ok(found.end),
+        Err(TimeLookupError::Read(error)) => Err(error.into()),
+        Err(TimeLookupError::BeforeBeginning | TimeLookupError::Empty) => Ok(view.log_start()),
+    }
+}
+
+/// The messages of a log in order. Damaged ranges are reported in their place and skipped.
 struct Messages<'a> {
     arguments: &'a ExportArguments,
     directory: &'a Path,
-    /// When the log was as the reader has it.
+    /// The files that the reader has opened.
     moment: Moment<'a>,
     reader: ForwardReader,
     offsets: Range<Offset>,
-    /// Read and not yet taken, the next one last.
+    /// The records that were read but not returned yet. The next one is last.
     read: Vec<Record>,
     damaged: u64,
     bar: ProgressBar,
@@ -233,7 +224,7 @@ struct Messages<'a> {
 impl<'a> Messages<'a> {
     fn of(arguments: &'a ExportArguments, directory: &'a Path) -> Result<Self, Failure> {
         let (moment, view) = arguments.open(directory)?;
-        let offsets = arguments.offsets(&view)?;
+        let offsets = arguments.offsets(&view, values::now())?;
         let bar = progress::messages(Some(offsets.end.since(offsets.start)));
         let reader = view.reader(offsets.start);
         Ok(Self { arguments, directory, moment, reader, offsets, read: Vec::new(), damaged: 0, bar })
@@ -246,9 +237,10 @@ impl<'a> Messages<'a> {
                 Ok(batches) if batches.is_empty() => break,
                 Ok(batches) => {
                     let records = batches.iter().flat_map(|batch| batch.records()).map_while(Result::ok);
-                    // Of what is begun anew some was taken already.
+                    // After a restart, the reader finds some records again that were already returned.
                     let offsets = from..self.offsets.end;
-                    // That a key was deleted matters where what it had may be stored anew.
+                    // A record that only marks the deletion of a key is needed when messages are published again,
+                    // because the stream may already have a value for that key.
                     let is_shown = |record: &Record| self.arguments.publish.is_some() || !record.is_remains();
                     let is_wanted = |record: &Record| offsets.contains(&record.offset) && is_shown(record);
                     self.read = records.filter(is_wanted).collect();
@@ -271,7 +263,7 @@ impl<'a> Messages<'a> {
         Ok(self.read.pop())
     }
 
-    /// How many stretches were damaged.
+    /// Returns the number of damaged ranges.
     fn finish(self) -> u64 {
         self.bar.finish_and_clear();
         self.damaged

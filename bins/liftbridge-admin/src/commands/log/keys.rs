@@ -1,4 +1,4 @@
-//! What encrypted partitions are read with. Owns where keys are given on the command line; never shows them.
+//! The master keys for encrypted partitions, from the command line or the environment. They are never printed.
 
 use std::path::{Path, PathBuf};
 
@@ -6,16 +6,16 @@ use liftbridge_commitlog::{KeyRing, LogKeys, MasterKey};
 
 use crate::failure::Failure;
 
-/// Where a server takes a key from, too, and what it is called then.
+/// The environment variable from which servers also take a key, and the id of that key.
 const KEY_VARIABLE: &str = "LIFTBRIDGE_ENCRYPTION_KEY";
 const VARIABLE_KEY_ID: &str = "environment";
 
-/// Directories that name a partition: `streams/7-orders/0`.
+/// The number of path components that name a partition, as in `streams/7-orders/0`.
 const NAMING_LEVELS: usize = 3;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyArguments {
-    /// File with the master keys of what is encrypted, like that of the server's `encryption.key.file`. The key in
+    /// File with the master keys for encrypted logs, like that of the server's `encryption.key.file`. The key in
     /// `LIFTBRIDGE_ENCRYPTION_KEY` is used, too.
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
@@ -25,7 +25,7 @@ pub(super) struct KeyArguments {
 }
 
 impl KeyArguments {
-    /// The keys of the partition in `directory`; `None` when none are given.
+    /// The keys for the partition in `directory`. `None` if the user gave no keys.
     pub(super) fn keys(&self, directory: &Path) -> Result<Option<LogKeys>, Failure> {
         let refused =
             |place: &dyn std::fmt::Display, reason: String| Failure::BadInput { place: place.to_string(), reason };
@@ -51,7 +51,7 @@ impl KeyArguments {
     }
 }
 
-/// What the partition in `directory` is called below its data directory.
+/// The path of the partition in `directory`, relative to its data directory.
 fn place_of(directory: &Path) -> String {
     let absolute = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
     let parts: Vec<String> = absolute.iter().map(|part| part.to_string_lossy().into_owned()).collect();

@@ -1,8 +1,8 @@
-//! Files as they were at one moment. Owns telling what is damaged from what a server has replaced or removed since; never what is in
-//! them.
+//! The log files of a partition at one moment. With it, a command can tell real damage from files that a server has
+//! replaced or removed since.
 //!
-//! Files are opened one after the other, by their names. A server that compacts a log puts others in their place meanwhile, which look
-//! damaged to who goes by the old ones, and it removes some.
+//! A command opens the files by name, one after the other. If a server compacts the log meanwhile, it replaces some
+//! files and removes others. Compared with the old list of files, the log then seems damaged.
 
 use std::path::Path;
 
@@ -19,17 +19,17 @@ pub(super) struct Moment<'a> {
 }
 
 impl<'a> Moment<'a> {
-    /// As they are now. To be taken before anything else is looked at that is to be judged by it.
+    /// The files as they are now. Create this before reading anything that is to be compared with it.
     pub(super) fn now(directory: &'a Path) -> Result<Self, Failure> {
         Ok(Self { directory, files: log_files(&*storage(directory)?)? })
     }
 
-    /// Whether the file of this name may be another one by now. What was found in it is not to be believed then.
+    /// Whether the file with this name may have been replaced since. If so, damage found in it may not be real.
     pub(super) fn has_changed(&self, name: &str) -> Result<bool, Failure> {
         Ok(self.differs(&log_files(&*storage(self.directory)?)?, name))
     }
 
-    /// Whether that is so for any file. What was found to be missing is not to be believed then.
+    /// Whether any file may have been replaced or removed since. If so, records found missing may not be missing.
     pub(super) fn is_over(&self) -> Result<bool, Failure> {
         let files = log_files(&*storage(self.directory)?)?;
         Ok(self.files.iter().any(|file| self.differs(&files, &file.name)))
@@ -38,7 +38,7 @@ impl<'a> Moment<'a> {
     fn differs(&self, files: &[LogFile], name: &str) -> bool {
         let then = self.files.iter().find(|file| file.name == name);
         let now = files.iter().find(|file| file.name == name);
-        // The newest one grows, and nothing takes its place before it is sealed.
+        // The newest file grows, and the server does not replace it before it is sealed.
         let is_newest = |files: &[LogFile]| files.last().is_some_and(|file| file.name == name);
         now != then && !(is_newest(&self.files) && is_newest(files))
     }

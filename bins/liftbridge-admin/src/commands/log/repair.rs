@@ -1,9 +1,8 @@
-//! `log repair`: what can be saved of partitions without another replica. Owns the order of steps and what is said of them; the steps
-//! are the log's own.
+//! `log repair`: saves what it can of partitions that have no other replica. The log library does the steps:
 //!
-//! 1. The log is opened as a server would open it: a torn tail is cut, derived files are made anew.
-//! 2. Every byte is read. What is damaged is copied to files of its own, and holds no messages from then on.
-//! 3. The log is closed as a server would close it.
+//! 1. It opens the log as a server would: it cuts a torn tail and creates missing files such as indexes again.
+//! 2. It reads every byte and copies damaged parts to separate files. The log then counts those offsets as lost.
+//! 3. It closes the log as a server would.
 
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
@@ -11,13 +10,16 @@ use std::path::Path;
 use indicatif::ProgressBar;
 use liftbridge_client::Offset;
 use liftbridge_commitlog::{
-    CommitLog, Damage, KeyFileError, LogOptions, LogView, OpenError, RecoveryReport, Rehearsal, Scrubbed, SetAside,
+    CommitLog, Damage, KeyFileError, LogOptions, LogView, OpenError, RecoveryReport, Scrubbed, SetAside,
 };
 use serde::Serialize;
 
-use crate::commands::log::directory::{DirectoryArgument, FoundLog, PartitionArgument, is_in_use, lock, storage};
+use crate::commands::log::directory::{
+    DirectoryArgument, FoundLog, PartitionArgument, is_in_use, lock, rehearse, storage,
+};
 use crate::commands::log::keys::KeyArguments;
 use crate::commands::log::undisturbed::undisturbed;
+use crate::commands::log::unread::Unread;
 use crate::confirmation::TerminalConfirmationArguments;
 use crate::failure::{self, Failure};
 use crate::output::{Format, Output};
@@ -29,7 +31,7 @@ pub(crate) struct RepairArguments {
     directory: DirectoryArgument,
     #[command(flatten)]
     partition: PartitionArgument,
-    /// Only show what there is to do. The default.
+    /// Only show the planned repair. The default.
     #[arg(long, conflicts_with = "write")]
     dry_run: bool,
     /// Do it. No server may be using the directory.
@@ -41,7 +43,7 @@ pub(crate) struct RepairArguments {
     keys: KeyArguments,
 }
 
-/// What there is to do, or was done.
+/// What a repair would do, or has done.
 #[derive(Debug, Serialize)]
 struct RepairView {
     directory: String,
@@ -49,13 +51,13 @@ struct RepairView {
     stream: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     partition: Option<u32>,
-    /// Whether it was done.
+    /// Whether the repair was done, and not only shown.
     written: bool,
-    /// Bytes of a torn tail that was never acknowledged.
+    /// Size of a torn tail, whose messages were never acknowledged.
     cut_bytes: u64,
-    /// Derived files that are missing or wrong.
+    /// Files that were missing or wrong and are created again, such as indexes.
     made_anew: Vec<String>,
-    /// Offsets of which the messages are lost.
+    /// Offsets whose messages are lost.
     set_aside: Vec<LostView>,
 }
 
@@ -63,53 +65,62 @@ struct RepairView {
 struct LostView {
     first_offset: u64,
     next_good_offset: u64,
-    /// The file that has the damaged bytes now; nothing where there are none, or as long as nothing was written.
+    /// The file that now contains the damaged bytes. `None` if there are no such bytes, or if nothing was written
+    /// yet.
     file: Option<String>,
 }
 
 pub(super) fn run(arguments: &RepairArguments, output: &mut Output) -> Result<(), Failure> {
     let logs = arguments.directory.partitions(Some(&arguments.partition))?;
-    // Held until everything is done.
+    // The lock is held until the repair is complete.
     let _lock = if arguments.write { lock(&arguments.directory.directory)? } else { None };
     if arguments.write {
         let path = arguments.directory.directory.display();
         arguments.confirmation.confirm(&format!("give up the messages in `{path}` that cannot be read"))?;
     }
     let (mut damaged_count, mut locked) = (0, Vec::new());
+    let mut unread = Unread::new(arguments.directory.is_one_log()?);
     for log in &logs {
         let directory = &log.directory;
         let done = match arguments.write {
             true => arguments.repair(log),
             false => undisturbed(directory, || arguments.rehearse(log), |view| view.set_aside.is_empty()),
         };
-        let view = match done {
-            // The others need not wait for its key.
+        let done = match done {
+            // The logs that need a master key are reported at the end.
             Err(error @ (Failure::OpenLog(OpenError::Key(_)) | Failure::LogKeys(KeyFileError::Key { .. }))) => {
                 locked.push((directory, error));
                 continue;
             }
-            done => done?,
+            done => done,
         };
+        let Some(view) = unread.found(done)? else { continue };
         damaged_count += usize::from(!view.set_aside.is_empty());
         output.result(&view, || view.text())?;
     }
     if logs.len() > 1 && output.format() == Format::Table {
-        let (count, left_out_count) = (logs.len(), locked.len());
+        let (count, left_out_count) = (logs.len(), locked.len() as u64 + unread.broken_off);
         output.line(&format!("{count} partitions, {damaged_count} with lost messages, {left_out_count} left out"))?;
         output.flush()?;
     }
-    let lost = Failure::Lost { path: arguments.directory.directory.clone() };
-    let lost = Some(lost).filter(|_| damaged_count > 0 && !arguments.write);
-    let Some((_, first)) = locked.first() else { return lost.map_or(Ok(()), Err) };
-    lost.iter().for_each(failure::tell);
-    let names: Vec<String> = locked.iter().map(|(directory, _)| format!("`{}`", directory.display())).collect();
-    Err(Failure::Locked { partitions: names.join(", "), reason: first.to_string() })
+    let mut failures = Vec::new();
+    if damaged_count > 0 && !arguments.write {
+        failures.push(Failure::Lost { path: arguments.directory.directory.clone() });
+    }
+    failures.extend(unread.result().err());
+    if let Some((_, first)) = locked.first() {
+        let names: Vec<String> = locked.iter().map(|(directory, _)| format!("`{}`", directory.display())).collect();
+        failures.push(Failure::Locked { partitions: names.join(", "), reason: first.to_string() });
+    }
+    let Some(last) = failures.pop() else { return Ok(()) };
+    failures.iter().for_each(failure::tell);
+    Err(last)
 }
 
 impl RepairArguments {
     fn rehearse(&self, log: &FoundLog) -> Result<RepairView, Failure> {
         let directory: &Path = &log.directory;
-        let rehearsal = Rehearsal::of(&storage(directory)?)?;
+        let rehearsal = rehearse(directory)?;
         if let Some(keys) = self.keys.keys(directory)? {
             rehearsal.unlock(&keys)?;
         }
@@ -121,6 +132,8 @@ impl RepairArguments {
 
     fn repair(&self, found: &FoundLog) -> Result<RepairView, Failure> {
         let directory: &Path = &found.directory;
+        // Refuses logs in which opening would destroy data.
+        rehearse(directory)?;
         let options = LogOptions::default();
         let (mut log, report) = CommitLog::open_with_keys(storage(directory)?, options, self.keys.keys(directory)?)?;
         let mut set_aside = Vec::new();
@@ -138,10 +151,10 @@ impl RepairArguments {
     }
 }
 
-/// What of a log cannot be read, which is read for that from end to end.
+/// The records of a log that cannot be read. Reads the whole log to find them.
 fn damage(view: &LogView, report: &RecoveryReport) -> Result<Damage, Failure> {
     let mut damage: Damage = report.damaged.iter().cloned().collect();
-    // What is before the log was let go of, or went with files that are lost.
+    // Records before the start of the log were removed by retention, or were in files that are lost.
     damage.trim(view.log_start());
     let bar: ProgressBar = progress::bytes(view.size_bytes());
     view.scrub(Offset::MAX, |scrubbed| {
@@ -169,7 +182,7 @@ impl RepairView {
             stream: log.name.stream().map(str::to_owned),
             partition: log.name.partition(),
             written,
-            // A server that is at work has not written these yet.
+            // If a server is using the log, it has not written these yet.
             cut_bytes: if in_use { 0 } else { report.bytes_cut },
             made_anew: if in_use { Vec::new() } else { report.rebuilt.clone() },
             set_aside,
@@ -223,7 +236,7 @@ mod tests {
         arguments: RepairArguments,
     }
 
-    /// Makes a partition of two messages, of which the first has rotted.
+    /// Creates a partition with two messages, of which the first is damaged.
     fn make_rotten(directory: &Path, keys: Option<LogKeys>) {
         fs::create_dir_all(directory).unwrap();
         let options = LogOptions { encryption: keys.is_some(), ..LogOptions::default() };

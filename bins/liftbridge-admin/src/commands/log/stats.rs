@@ -1,4 +1,4 @@
-//! `log stats`: what partitions hold, counted over every batch. Owns the counting and how it is told; judges nothing.
+//! `log stats`: counts what partitions contain, over every batch.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -7,18 +7,20 @@ use std::path::Path;
 use indicatif::ProgressBar;
 use liftbridge_client::Timestamp;
 use liftbridge_commitlog::scan::ScanItem;
-use liftbridge_commitlog::{Batch, HEADER_BYTES, Rehearsal, master_keys_in_use};
+use liftbridge_commitlog::{Batch, HEADER_BYTES, master_keys_in_use};
 use serde::Serialize;
 
-use crate::commands::log::directory::{DirectoryArgument, FoundLog, PartitionArgument, storage};
+use crate::commands::log::directory::{DirectoryArgument, FoundLog, PartitionArgument, rehearse, storage};
 use crate::commands::log::keys::KeyArguments;
+use crate::commands::log::unread::Unread;
 use crate::commands::log::walk::Walk;
 use crate::failure::{self, Failure};
 use crate::output::{Format, Output, table};
 use crate::progress;
 use crate::values;
 
-/// Keys of a partition that are told apart, by 8 bytes each. Of more it is only known that there are more.
+/// The most different keys that are counted in a partition; each takes 8 bytes of memory. With more keys, their
+/// number is not shown.
 const KEYS_TOLD_APART_MAX: usize = 8 * 1024 * 1024;
 
 #[derive(Debug, clap::Args)]
@@ -31,7 +33,7 @@ pub(crate) struct StatsArguments {
     keys: KeyArguments,
 }
 
-/// What a partition holds.
+/// What a partition contains.
 #[derive(Debug, Default, Serialize)]
 struct PartitionStats {
     directory: String,
@@ -39,22 +41,22 @@ struct PartitionStats {
     stream: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     partition: Option<u32>,
-    /// First offset of the log, and the one the next record gets.
+    /// First offset of the log, and the offset that the next record gets.
     start: u64,
     end: u64,
     segments: usize,
     batches: u64,
     messages: u64,
-    /// Messages that have a key; nothing where telling takes a master key.
+    /// Number of messages with a key. `None` if a master key is needed to count them.
     keyed_messages: Option<u64>,
-    /// Different keys; nothing when they are too many to tell apart.
+    /// Number of different keys. `None` if there are too many to count.
     keys: Option<usize>,
     stored_bytes: u64,
-    /// What the same batches take when they are neither compressed nor encrypted; nothing where that takes a key.
+    /// Size of the same batches without compression and encryption. `None` if a master key is needed to find out.
     plain_bytes: Option<u64>,
-    /// Batches by how their records are compressed.
+    /// Number of batches by codec.
     codecs: BTreeMap<String, u64>,
-    /// Files by the master key that opens them.
+    /// Number of files by the master key that decrypts them.
     master_keys: BTreeMap<String, usize>,
     first_time: Option<String>,
     newest_time: Option<String>,
@@ -62,12 +64,14 @@ struct PartitionStats {
 }
 
 pub(super) fn run(arguments: &StatsArguments, output: &mut Output) -> Result<(), Failure> {
-    let (mut rows, mut damaged, mut total) = (Vec::new(), 0, Total::default());
-    for log in arguments.directory.partitions(Some(&arguments.partition))? {
-        let (stats, ranges) = Count::of(&log, &arguments.keys)?;
+    let (mut rows, mut total) = (Vec::new(), Total::default());
+    let logs = arguments.directory.partitions(Some(&arguments.partition))?;
+    let mut unread = Unread::new(arguments.directory.is_one_log()?);
+    for log in logs {
+        let Some((stats, ranges)) = unread.found(Count::of(&log, &arguments.keys))? else { continue };
         if ranges > 0 {
             failure::tell(&Failure::Damaged { path: log.directory.clone(), ranges });
-            damaged += ranges as u64;
+            unread.damaged += ranges as u64;
         }
         total.add(&stats);
         match output.format() {
@@ -82,10 +86,10 @@ pub(super) fn run(arguments: &StatsArguments, output: &mut Output) -> Result<(),
         }
     }
     output.flush()?;
-    if damaged == 0 { Ok(()) } else { Err(Failure::NotAllRead { damaged, broken_off: 0 }) }
+    unread.result()
 }
 
-/// All partitions together.
+/// The sum over all partitions.
 #[derive(Debug, Default)]
 struct Total {
     partitions: usize,
@@ -108,10 +112,11 @@ impl Total {
     }
 }
 
-/// A partition being counted.
+/// A partition whose contents are being counted.
 struct Count {
     stats: PartitionStats,
-    /// By what they hash to: two that are taken for one in a million partitions are none too many.
+    /// The hashes of the keys seen so far. Two keys with the same hash count as one. That happens so rarely that it
+    /// does not matter.
     keys: Option<HashSet<u64>>,
     hasher: RandomState,
     times: Option<(Timestamp, Timestamp)>,
@@ -119,11 +124,10 @@ struct Count {
 }
 
 impl Count {
-    /// What a partition holds, and how many stretches of it are damaged.
+    /// The contents of a partition, and the number of its damaged ranges.
     fn of(log: &FoundLog, keys: &KeyArguments) -> Result<(PartitionStats, usize), Failure> {
         let directory: &Path = &log.directory;
-        let storage = storage(directory)?;
-        let rehearsal = Rehearsal::of(&storage)?;
+        let rehearsal = rehearse(directory)?;
         let (files, offsets) = (rehearsal.files(), rehearsal.offsets());
         let stats = PartitionStats {
             directory: directory.display().to_string(),
@@ -135,7 +139,7 @@ impl Count {
             stored_bytes: files.iter().map(|file| file.bytes).sum(),
             plain_bytes: Some(0),
             keyed_messages: Some(0),
-            master_keys: master_keys_in_use(&*storage)?,
+            master_keys: master_keys_in_use(&*storage(directory)?)?,
             ..PartitionStats::default()
         };
         let bar = progress::bytes(stats.stored_bytes);
@@ -175,7 +179,7 @@ impl Count {
         };
         stats.plain_bytes = stats.plain_bytes.map(|sum| sum + u64::try_from(plain_bytes).unwrap_or(u64::MAX));
         let (keys, hasher) = (&mut self.keys, &self.hasher);
-        // With its checksums right, a batch has the records that were checked when it was appended.
+        // The batch's checksum is correct, so its records are the ones that were checked when they were appended.
         let _ = batch.visit_keys(|_, key| {
             let Some(key) = key else { return };
             stats.keyed_messages = stats.keyed_messages.map(|count| count + 1);

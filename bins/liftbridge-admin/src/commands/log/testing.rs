@@ -1,4 +1,4 @@
-//! A partition that a server compacts while it is looked at.
+//! A partition that a server compacts while a command reads it.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -18,7 +18,7 @@ pub(super) struct Busy {
 }
 
 impl Busy {
-    /// With a file for each record.
+    /// A partition with one file for each record.
     pub(super) fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let compaction = Some(CompactionOptions { dirty_percent_min: 0, ..CompactionOptions::default() });
@@ -32,7 +32,7 @@ impl Busy {
         }
         log.sync().unwrap();
         log.checkpoint(Offset::new(RECORDS)).unwrap();
-        // What is compacted is merged, too.
+        // Compaction also merges small files.
         log.set_options(LogOptions { segment_bytes_max: 1000, ..options });
         Self { directory, log }
     }
@@ -41,7 +41,7 @@ impl Busy {
         self.directory.path()
     }
 
-    /// Removes every record that has a newer one, and most of the files.
+    /// Removes every record whose key has a newer one, and with them most of the files.
     pub(super) fn compact(&mut self) {
         let Some(mut compaction) = self.log.begin_compaction(Timestamp::MAX, Offset::new(RECORDS)) else { return };
         loop {
@@ -52,7 +52,7 @@ impl Busy {
         }
     }
 
-    /// What was seen is in order and has the newest record of each key.
+    /// Checks that the records seen are in order and include the newest one of each key.
     #[track_caller]
     pub(super) fn check(seen: &[u64]) {
         assert!(seen.is_sorted_by(|one, next| one < next), "{seen:?}");

@@ -1,4 +1,4 @@
-//! Looking at a log while a server may be using it. Owns that what the server does is not taken for damage.
+//! Reads a log while a server may be using it, without mistaking the server's changes for damage.
 
 use std::io;
 use std::path::Path;
@@ -8,11 +8,11 @@ use liftbridge_commitlog::scan::{LogFile, log_files};
 use crate::commands::log::directory::storage;
 use crate::failure::Failure;
 
-/// How often a log is looked at in which files are replaced meanwhile.
+/// How often a log is read again if a server replaces its files meanwhile.
 const ATTEMPTS_MAX: usize = 10;
 
-/// What `look` finds in the log at `path`. A server that compacts it puts other files in the place of those that are being read, which
-/// look damaged then, or are gone. What is damaged looks so again.
+/// Returns what `look` finds in the log at `path`. A server that compacts the log replaces files while they are
+/// being read. They then seem damaged or are missing, so `look` runs again. Real damage is found again.
 pub(super) fn undisturbed<T>(
     path: &Path,
     look: impl Fn() -> Result<T, Failure>,
@@ -35,7 +35,7 @@ pub(super) fn undisturbed<T>(
     }
 }
 
-/// The files that nothing is appended to any more.
+/// The files to which the server appends no more records.
 fn sealed(path: &Path) -> Result<Vec<LogFile>, Failure> {
     let mut files = log_files(&*storage(path)?)?;
     files.pop();

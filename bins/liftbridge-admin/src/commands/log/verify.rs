@@ -1,8 +1,9 @@
-//! `log verify`: every checksum of logs, and what the server would find at its next start. Owns where both are looked for; never
-//! what they come to (`verdict`) nor the judgement, which is the server's own ([`Rehearsal`]).
+//! `log verify`: checks every checksum of a log, and what a server would find when it next opens the log. `verdict`
+//! combines both results, and [`rehearse`] does the server's part.
 //!
-//! Neither would do alone. A server that opens a log believes the indexes of sealed segments and does not read what they
-//! vouch for; a checksum knows nothing of records that are gone, nor of a tail that was never acknowledged.
+//! Neither check is sufficient alone. A server that opens a log trusts the indexes of sealed segments and does not
+//! read the records they cover. Checksums cannot show that records are missing, or that a tail was never
+//! acknowledged.
 
 mod summary;
 #[cfg(test)]
@@ -12,9 +13,7 @@ mod verdict;
 use std::io;
 use std::path::Path;
 
-use liftbridge_commitlog::Rehearsal;
-
-use crate::commands::log::directory::{DirectoryArgument, FoundLog, PartitionArgument, is_in_use, log_storage};
+use crate::commands::log::directory::{DirectoryArgument, FoundLog, PartitionArgument, is_in_use, rehearse};
 use crate::commands::log::undisturbed::undisturbed;
 use crate::failure::{self, Failure};
 use crate::output::Output;
@@ -47,7 +46,7 @@ pub(super) fn run(arguments: &VerifyArguments, output: &mut Output) -> Result<()
     }
 }
 
-/// Returns how many ranges of offsets are damaged. A log that cannot be read keeps no other from being verified.
+/// Returns the number of damaged ranges. If one log cannot be read, the others are still verified.
 fn verify_all(logs: &[FoundLog], output: &mut Output) -> Result<usize, Failure> {
     let mut summary = Summary::default();
     for log in logs {
@@ -68,10 +67,9 @@ fn judge_undisturbed(log: &FoundLog) -> Result<Verdict, Failure> {
 }
 
 fn judge(path: &Path) -> Result<Verdict, Failure> {
-    let storage = log_storage(path)?;
     let was_in_use = is_in_use(path);
-    let rehearsal = Rehearsal::of(&storage)?;
-    // A server may have been started while this looked.
+    let rehearsal = rehearse(path)?;
+    // A server may have started while this command read the log.
     let in_use = was_in_use || is_in_use(path);
     let mut verdict = Verdict::new(&rehearsal, in_use);
     let files = rehearsal.files();
@@ -79,7 +77,7 @@ fn judge(path: &Path) -> Result<Verdict, Failure> {
     for (number, file) in files.iter().enumerate() {
         let mut walk = verdict.begin(file, files.get(number + 1));
         match rehearsal.scan(file, |item| walk.take(item).map(|bytes| bar.inc(bytes)).is_some()) {
-            // A server lets go of old files at any time.
+            // A server that uses the log may remove old files at any time.
             Err(error) if in_use && error.source.kind() == io::ErrorKind::NotFound => {}
             scanned => scanned?,
         }

@@ -1,5 +1,4 @@
-//! Going through the batches of a log file by file, beside a server or not. Owns that each is met once and in order; never what is done
-//! with them.
+//! Reads the batches of a log file by file, each batch once and in order, even while a server is using the log.
 
 #[cfg(test)]
 mod tests;
@@ -10,37 +9,38 @@ use liftbridge_client::Offset;
 use liftbridge_commitlog::scan::{LogFile, ScanItem};
 use liftbridge_commitlog::{Damage, RecoveryReport, Rehearsal};
 
-use crate::commands::log::directory::storage;
+use crate::commands::log::directory::rehearse;
 use crate::commands::log::keys::KeyArguments;
 use crate::commands::log::moment::Moment;
 use crate::failure::Failure;
 
-/// A way through a log.
+/// A pass over the batches of a log.
 pub(super) struct Walk<'a> {
     directory: &'a Path,
     keys: Option<&'a KeyArguments>,
     from: Offset,
-    /// What ends before this was met, or is not wanted.
+    /// Batches that end before this offset are skipped: they were already visited, or not requested.
     next: Offset,
-    /// Stretches met that are damaged.
+    /// The number of damaged ranges so far.
     damaged_count: usize,
     damaged: Damage,
 }
 
 impl<'a> Walk<'a> {
-    /// From the batch on that holds `from`. What is encrypted is opened with `keys`, where there are any.
+    /// A pass that begins with the batch that contains `from`. It decrypts batches with `keys`, if any are given.
     pub(super) fn new(directory: &'a Path, keys: Option<&'a KeyArguments>, from: Offset) -> Self {
         Self { directory, keys, from, next: from, damaged_count: 0, damaged: Damage::default() }
     }
 
-    /// Hands what there is to `visit`, with the name of its file. Returns how many stretches of it are damaged, or in no file any more.
+    /// Calls `visit` for each batch and damaged range, with the name of its file. Returns the number of ranges that
+    /// are damaged or in no file any more.
     pub(super) fn run(
         mut self,
         mut visit: impl FnMut(&str, &ScanItem) -> Result<(), Failure>,
     ) -> Result<usize, Failure> {
         loop {
             let moment = Moment::now(self.directory)?;
-            let rehearsal = Rehearsal::of(&storage(self.directory)?)?;
+            let rehearsal = rehearse(self.directory)?;
             if let Some(keys) = self.keys.map(|keys| keys.keys(self.directory)).transpose()?.flatten() {
                 rehearsal.unlock(&keys)?;
             }
@@ -54,14 +54,14 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// How many stretches were stored, and were not met.
+    /// The number of ranges that were once stored but are in none of the files.
     fn gone_count(&self, report: &RecoveryReport) -> usize {
         let mut gone = report.damaged.iter().cloned().collect::<Damage>().without(&self.damaged);
         gone.trim(self.from);
         gone.ranges().len()
     }
 
-    /// False where a server has put other files in the place of those that are to come.
+    /// Returns `false` if a server has replaced the files that were to be read next.
     fn go_on(
         &mut self,
         moment: &Moment<'_>,

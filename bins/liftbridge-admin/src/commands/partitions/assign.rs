@@ -1,4 +1,4 @@
-//! `partitions assign`: which servers keep a partition.
+//! `partitions assign`: chooses the servers that keep a partition.
 
 use liftbridge_client::{Client, PartitionId, ReplicaChange};
 

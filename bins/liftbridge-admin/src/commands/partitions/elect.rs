@@ -1,4 +1,4 @@
-//! `partitions elect`: a leader where nobody is left who has everything that was committed.
+//! `partitions elect`: chooses a leader if no replica is left that has every committed message.
 
 use liftbridge_client::{Client, PartitionId};
 use serde::Serialize;
@@ -15,7 +15,8 @@ pub(crate) struct ElectArguments {
     /// Number of the partition.
     #[arg(value_parser = values::partition)]
     partition: PartitionId,
-    /// Id of the server, which must keep a replica of it. `liftbridge-admin log stats`, run on each server, shows who has most.
+    /// Id of the server, which must keep a replica of it. `liftbridge-admin log stats`, run on each server, shows
+    /// which has most messages.
     server: String,
     #[command(flatten)]
     confirmation: ConfirmationArguments,
@@ -37,6 +38,6 @@ pub(super) async fn run(arguments: &ElectArguments, client: &Client, output: &mu
     let elected = ElectedView { stream, partition: partition.get(), leader };
     output.result(&elected, || match &elected.leader {
         Some(leader) => format!("elected: `{leader}` leads partition {partition} of stream `{stream}`"),
-        None => format!("elected, and gone again: nobody leads partition {partition} of stream `{stream}`"),
+        None => format!("elected, and gone again: partition {partition} of stream `{stream}` has no leader"),
     })
 }

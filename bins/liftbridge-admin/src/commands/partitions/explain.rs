@@ -1,4 +1,4 @@
-//! `partitions explain`: why a partition commits or does not, in one screen.
+//! `partitions explain`: shows on one screen why a partition commits messages, or why it does not.
 
 use std::time::Duration;
 
@@ -29,17 +29,17 @@ struct ExplanationView {
     paused: bool,
     readonly: bool,
     isr_min: u32,
-    /// From the leader; none where it did not answer, or there is none.
+    /// From the leader. `None` if the partition has no leader, or if the leader did not answer.
     log_start: Option<u64>,
     /// Offset after the newest committed message.
     high_watermark: Option<u64>,
-    /// Offset the next message gets.
+    /// Offset that the next message gets.
     log_end: Option<u64>,
     answered_by: String,
     replicas: Vec<ReplicaView>,
-    /// What committing waits for.
+    /// The reasons why no more messages are committed.
     waits_for: Vec<String>,
-    /// How the files of it are at the server that answered.
+    /// The state of the files at the server that answered.
     storage: StorageView,
 }
 
@@ -48,23 +48,23 @@ struct ReplicaView {
     id: String,
     leader: bool,
     in_sync: bool,
-    /// It is about to be in sync, if the cluster agrees.
+    /// The leader has proposed the replica as in-sync, and the cluster has not agreed yet.
     proposed: bool,
-    /// It is out of sync and may lead all the same: nothing was committed without it.
+    /// The replica is not in sync but may lead, because nothing has been committed without it.
     eligible: bool,
-    /// It keeps the partition only until those that are to stay have everything.
+    /// The replica leaves the partition as soon as the remaining ones have every message.
     leaving: bool,
     fenced: bool,
     damaged: bool,
     full: bool,
     linked: Option<bool>,
-    /// Offset after the newest message on its disk, as far as the leader knows.
+    /// Offset after the newest message on the replica's disk, as far as the leader knows.
     durable_end: Option<u64>,
-    /// Messages between that and the end of the leader's log.
+    /// Number of messages between that offset and the end of the leader's log.
     missing: Option<u64>,
     lag_ms: Option<u64>,
     silent_ms: Option<u64>,
-    /// How its files are, where it is out of sync and says so.
+    /// The state of the replica's files. Set only if the replica is not in sync and reported the state.
     storage: Option<StorageView>,
 }
 
@@ -146,7 +146,7 @@ impl ExplanationView {
         }
     }
 
-    /// Who goes, and whom that waits for.
+    /// The replicas that leave the partition, and the ones they wait for.
     fn moving(&self) -> String {
         let (leaving, staying): (Vec<_>, Vec<_>) = self.replicas.iter().partition(|replica| replica.leaving);
         if leaving.is_empty() {
@@ -158,7 +158,7 @@ impl ExplanationView {
         format!("\nmoving     {} will not keep it any more when {awaited}", leaving.join(", "))
     }
 
-    /// A line about the files of each server that has something wrong with them.
+    /// One line for each server whose files have a problem.
     fn storage(&self) -> String {
         let others = self.replicas.iter().filter_map(|replica| Some((&replica.id, replica.storage.as_ref()?)));
         let troubled = [(&self.answered_by, &self.storage)].into_iter().chain(others);
@@ -202,7 +202,7 @@ impl ReplicaView {
         }
     }
 
-    /// What somebody who is to leave waits for.
+    /// The condition on this replica that the leaving ones wait for. `None` if it is met.
     fn awaited(&self) -> Option<String> {
         let unheard = if self.fenced { ", of which nothing is heard," } else { "" };
         (!self.in_sync).then(|| format!("`{}`{unheard} is in sync", self.id))
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn one_screen_says_who_lacks_what_and_since_when() {
+    fn one_screen_says_which_replica_lacks_what_and_since_when() {
         let text = ExplanationView::of(explained()).text();
         for part in [
             "partition  0 of orders\n",
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leaves_and_whom_that_waits_for_is_said() {
+    fn a_replica_that_leaves_is_shown_with_what_that_waits_for() {
         let check = |coming: ExplainedReplica, expected: &str| {
             let leaving = ExplainedReplica { leaving: true, ..replica("a", None) };
             let text =
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_and_failed_files_are_said_of_who_answered() {
+    fn damage_and_failed_files_are_shown_of_replicas_that_answered() {
         assert!(!ExplanationView::of(explained()).text().contains("files"));
         let storage = ReplicaStorage {
             offline: Some("sync failed".to_owned()),

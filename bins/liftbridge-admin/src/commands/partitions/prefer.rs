@@ -1,4 +1,4 @@
-//! `partitions prefer`: who leads a partition.
+//! `partitions prefer`: chooses the server that leads a partition.
 
 use liftbridge_client::{Client, PartitionId};
 use serde::Serialize;

@@ -1,18 +1,19 @@
-//! Which row of a CSV file names its columns, and what stands between them. Owns the decision, made from the first rows of
-//! a file; never reads one.
+//! Finds the header row, the delimiter and the key column of a CSV file from its first rows.
 //!
-//! A row that is taken for the header is not published, and one that is not, is. So a file whose first rows allow two
-//! readings is refused, and its user says which one is right.
+//! The header row is not published, and every other row is. So if the first rows could be read in two ways, the file
+//! is refused, and the user has to say which way is right.
+
+use std::collections::BTreeSet;
 
 use csv_core::ReadRecordResult;
 
-/// Rows that are looked at.
+/// The number of rows that are examined.
 pub(super) const ROWS_MAX: usize = 20;
 
-/// What separates fields in files that people have, the most common first.
+/// The delimiters that CSV files use, the most common first.
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
-/// What the user says about a file.
+/// The user's options for the file.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Told<'a> {
     pub(super) delimiter: Option<u8>,
@@ -21,23 +22,23 @@ pub(super) struct Told<'a> {
     pub(super) is_header_first: bool,
 }
 
-/// How a file is read.
+/// How to read the file.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Layout {
     pub(super) delimiter: u8,
-    /// Rows up to the header and with it, which are not published.
+    /// The number of rows up to and including the header. They are not published.
     pub(super) header_rows: usize,
-    /// The columns' names.
+    /// The names of the columns.
     pub(super) names: Vec<String>,
-    /// Which of them is the key.
+    /// The index of the column with the key.
     pub(super) key_column: Option<usize>,
 }
 
 impl Layout {
-    /// Decides by the first `rows`.
+    /// Finds the layout from the first `rows`.
     ///
     /// # Errors
-    /// The index of the row in question, and what is wrong with it.
+    /// The index of the row with the problem, and the problem.
     pub(super) fn of(rows: &[&[u8]], told: &Told<'_>) -> Result<Self, (usize, String)> {
         // Excel reads its delimiter from such a line, and other programs write it for Excel.
         let declared = rows.first().and_then(|row| declared_delimiter(row));
@@ -52,11 +53,20 @@ impl Layout {
         let (header, key_column) = match told.key_column {
             Some(name) => {
                 let searched = if told.is_header_first { table.get(..1).unwrap_or_default() } else { &table };
-                let (row, column) = find_column(searched, name).ok_or_else(|| {
+                let found = find_columns(searched, name).ok_or_else(|| {
                     let names = table.first().map(|names| names.join(", ")).unwrap_or_default();
                     (declaration_rows, format!("there is no column `{name}`, only {names}"))
                 })?;
-                (row, Some(column))
+                match found {
+                    (row, columns) if columns.len() > 1 => {
+                        let reason = format!(
+                            "{} columns are called `{name}`: rename all but the one with the keys",
+                            columns.len()
+                        );
+                        return Err((declaration_rows + row, reason));
+                    }
+                    (row, columns) => (row, columns.first().copied()),
+                }
             }
             None => {
                 if !told.is_header_first {
@@ -76,7 +86,7 @@ fn declared_delimiter(row: &[u8]) -> Option<u8> {
     name.eq_ignore_ascii_case(b"sep=").then(|| rest.first().copied().unwrap_or(b'\t'))
 }
 
-/// The delimiter that cuts the most rows into the same number of fields.
+/// The delimiter that splits the most rows into the same number of fields.
 fn likely_delimiter(rows: &[&[u8]]) -> u8 {
     let regular_rows = |delimiter: u8| {
         let mut fields = Fields::new(delimiter);
@@ -93,22 +103,25 @@ fn likely_delimiter(rows: &[&[u8]]) -> u8 {
     likely.0
 }
 
-/// The smallest of the most common values, and how often it is there.
+/// The most common value and the number of its occurrences. If several values are equally common, the smallest.
 fn most_common(values: &[usize]) -> Option<(usize, usize)> {
     let count = |value: usize| values.iter().filter(|other| **other == value).count();
     values.iter().map(|value| (*value, count(*value))).max_by_key(|(value, count)| (*count, usize::MAX - value))
 }
 
-/// The first row that has a column of this name: written exactly so, or else but for blanks and capitals.
-fn find_column(table: &[Vec<String>], name: &str) -> Option<(usize, usize)> {
+/// The first row with columns of this name, and the indexes of these columns. If no column has exactly this name,
+/// blanks and upper case are ignored.
+fn find_columns(table: &[Vec<String>], name: &str) -> Option<(usize, Vec<usize>)> {
     let find = |is_it: &dyn Fn(&String) -> bool| {
-        table.iter().enumerate().find_map(|(row, names)| Some((row, names.iter().position(is_it)?)))
+        let columns = |names: &[String]| (0..).zip(names).filter(|(_, name)| is_it(name)).map(|(at, _)| at).collect();
+        let mut rows = table.iter().map(|names| columns(names)).enumerate();
+        rows.find(|(_, columns): &(usize, Vec<usize>)| !columns.is_empty())
     };
     let wanted = name.trim().to_lowercase();
     find(&|found| found == name).or_else(|| find(&|found| found.trim().to_lowercase() == wanted))
 }
 
-/// Refuses a file that may begin with a title, or with a row that spans the real header.
+/// Returns an error if the first row may be a title, or may span several columns of the real header below it.
 fn check_first_row(table: &[Vec<String>]) -> Result<(), String> {
     let Some((first, later)) = table.split_first() else { return Ok(()) };
     let filled = |row: &[String]| row.iter().filter(|field| !field.trim().is_empty()).count();
@@ -124,11 +137,58 @@ fn check_first_row(table: &[Vec<String>]) -> Result<(), String> {
     if has_gap && is_next_whole {
         return Err(format!("some columns have no name here: {remedy}"));
     }
+    let others: Vec<usize> = later.iter().filter(|row| !has_fields_of(first, row)).map(|row| row.len()).collect();
+    match most_common(&others) {
+        Some((width, _)) if others.len() * 2 >= later.len() => {
+            return Err(format!("this row has {} fields, and those after it have {width}: {remedy}", first.len()));
+        }
+        _ => {}
+    }
+    let has_values = |row: &[String]| row.iter().any(|field| is_value(field));
+    let is_next_header = later.first().is_some_and(|row| !has_values(row) && !has_twins(row));
+    if first.first().is_some_and(|field| is_value(field)) || (is_next_header && has_values(first)) {
+        return Err(format!("this row has a number or a date, not only the columns' names: {remedy}"));
+    }
+    if has_twins(first) && is_next_header {
+        return Err(format!("several columns have the same name here, and none below: {remedy}"));
+    }
+    if later.split_first().is_some_and(|(next, rest)| !has_values(next) && has_text_above_values(next, rest)) {
+        return Err(format!("the next row has text above a column of numbers, like a second header: {remedy}"));
+    }
     Ok(())
 }
 
-/// Whether a quoted field is open behind `line`, where one was before it or not. A quote opens a field only at its beginning: anywhere
-/// else it is text, such as an inch sign.
+/// Whether `row` has text in a column where each of several `later` rows has a number or a date.
+fn has_text_above_values(row: &[String], later: &[Vec<String>]) -> bool {
+    const NO_VALUE: [&str; 10] = ["", "-", "?", "na", "n/a", "#n/a", "nan", "none", "null", "unknown"];
+    let mut texts = row.iter().enumerate().filter(|(_, field)| !NO_VALUE.contains(&&*field.trim().to_lowercase()));
+    let has_values = |column: usize| later.iter().all(|row| row.get(column).is_some_and(|field| is_value(field)));
+    later.len() > 1 && texts.any(|(column, _)| has_values(column))
+}
+
+/// Whether a field looks like a number, a date or a time.
+fn is_value(field: &str) -> bool {
+    let field = field.trim();
+    let is_part = |letter: char| letter.is_ascii_digit() || "+-.,:/TZ %'".contains(letter);
+    field.contains(|letter: char| letter.is_ascii_digit()) && field.chars().all(is_part)
+}
+
+/// Whether two fields have the same text.
+fn has_twins(row: &[String]) -> bool {
+    let filled: Vec<&str> = row.iter().map(|field| field.trim()).filter(|field| !field.is_empty()).collect();
+    let different: BTreeSet<&str> = filled.iter().copied().collect();
+    different.len() < filled.len()
+}
+
+/// Whether two rows have the same number of fields. Blank fields at the end do not count, because some programs
+/// leave them out.
+fn has_fields_of(one: &[String], other: &[String]) -> bool {
+    let longer = if one.len() > other.len() { one } else { other };
+    longer.iter().skip(one.len().min(other.len())).all(|field| field.trim().is_empty())
+}
+
+/// Whether a quoted field is still open after `line`. `is_quoted` says whether one was open before it. A quote opens
+/// a field only at the beginning of the field. Anywhere else it is text, such as an inch sign.
 pub(super) fn leaves_open(line: &[u8], mut is_quoted: bool, delimiter: Option<u8>) -> bool {
     let is_delimiter = |byte: u8| delimiter.map_or(DELIMITERS.contains(&byte), |delimiter| byte == delimiter);
     let mut position = 0;
@@ -139,7 +199,7 @@ pub(super) fn leaves_open(line: &[u8], mut is_quoted: bool, delimiter: Option<u8
             is_quoted =
                 quote.checked_sub(1).and_then(|before| line.get(before)).is_none_or(|before| is_delimiter(*before));
         } else if line.get(position) == Some(&b'"') {
-            // A doubled quote is a quote within the field.
+            // Two quotes in a row are one quote within the field.
             position += 1;
         } else {
             is_quoted = false;
@@ -148,7 +208,7 @@ pub(super) fn leaves_open(line: &[u8], mut is_quoted: bool, delimiter: Option<u8
     is_quoted
 }
 
-/// Takes records apart, with memory that is used again.
+/// Splits records into fields. It uses the same memory for each record.
 pub(super) struct Fields {
     reader: csv_core::Reader,
     delimiter: u8,
@@ -162,17 +222,18 @@ impl Fields {
         Self { reader, delimiter, text: Vec::new(), ends: Vec::new() }
     }
 
-    /// The fields of one whole record, without their quotes.
+    /// The fields of one complete record, without their quotes.
     pub(super) fn of(&mut self, record: &[u8]) -> impl Iterator<Item = &[u8]> {
         self.reader.reset();
-        // Unquoting never adds a byte, and there is a delimiter between any two fields.
+        // Removing quotes never adds a byte, and there is a delimiter between any two fields.
         self.text.resize(record.len(), 0);
         self.ends.resize(memchr::memchr_iter(self.delimiter, record).count() + 1, 0);
         let (result, _, written, found) = self.reader.read_record(record, &mut self.text, &mut self.ends);
-        // Outside of quotes a carriage return would end the record early; what follows it belongs to no column.
+        // A carriage return outside of quotes ends the record for the parser. Anything after it belongs to no
+        // column.
         let last = match result {
             ReadRecordResult::Record => 0,
-            // The empty input says that the record ends here.
+            // An empty input tells the parser that the record is complete.
             _ => {
                 let text = self.text.get_mut(written..).unwrap_or_default();
                 let ends = self.ends.get_mut(found..).unwrap_or_default();
@@ -237,6 +298,9 @@ mod tests {
 
     #[test]
     fn without_a_key_a_first_row_that_may_be_none_is_refused() {
+        check_refused("Report, March\nid,name\n1,a\n2,b", None, 0, "like a second header");
+        check_refused("city,wind\n,km/h\nOslo,3\nRome,4", None, 0, "like a second header");
+        check("city,wind\nBern,NA\nOslo,3\nRome,4", None, b',', 1, None);
         check_refused("Sales 2024\nid,name\n1,a", None, 0, "looks like a title");
         check_refused("Sales in Berlin, 2024\nid,name,city,day\n1,a,b,c", None, 0, "looks like a title");
         check_refused("sep=,\nOrder,,Customer\nid,price,name\n1,2,a", None, 1, "no name here");
@@ -261,8 +325,41 @@ mod tests {
     }
 
     #[test]
-    fn headers_of_programs_that_leave_out_a_name_are_taken() {
-        check("a,b\nrow1,1,2\nrow2,3,4", None, b',', 1, None);
+    fn headers_of_programs_that_leave_out_a_name_or_blank_fields_are_taken() {
         check(",a,b\n0,x,y\n1,x,y", None, b',', 1, None);
+        check("a,b,\n1,2\n3,4", None, b',', 1, None);
+        check("a,b\n1,2,,\n3,4,,", None, b',', 1, None);
+        check("a,b,c\n1,2\n1,2,3\n4,5,6", None, b',', 1, None);
+    }
+
+    #[test]
+    fn a_first_row_with_another_number_of_fields_may_be_a_title() {
+        let reason = "this row has 2 fields, and those after it have 3: say with `--header-line`";
+        check_refused("Sales, by region\nid,n,x\n1,2,3", None, 0, reason);
+        check_refused("a,b\nrow1,1,2\nrow2,3,4", None, 0, reason);
+        check_refused("Sales, by region, in 2024\nid,n\n1,2", None, 0, "this row has 3 fields");
+        check("Sales, by region\nid,n,x\n1,2,3", Some("id"), b',', 2, Some(0));
+        let told = Told { is_header_first: true, ..Told::default() };
+        assert_eq!(layout("a,b\nrow1,1,2\nrow2,3,4", &told).unwrap().names, ["a", "b"]);
+    }
+
+    #[test]
+    fn a_first_row_with_values_may_be_none_with_names() {
+        let reason = "this row has a number or a date";
+        check_refused("Exported,2024-06-01\nid,name\n1,a", None, 0, reason);
+        check_refused(",2024,2024\nid,a,b\n1,2,3", None, 0, reason);
+        check_refused("2024,Sales,\nid,name,city\n1,a,b", None, 0, reason);
+        check_refused("1,Anna\n2,Bob\n3,Cid", None, 0, reason);
+        check_refused("Buyer,Buyer,Order,Order\nid,name,no,day\n1,a,2,3", None, 0, "the same name");
+        check("country,2023,2024\nCuba,1,2", None, b',', 1, None);
+        check("id,n,n\n1,2,3", None, b',', 1, None);
+    }
+
+    #[test]
+    fn a_key_column_of_which_there_are_two_is_refused() {
+        check_refused("id,n,id\n1,2,3", Some("id"), 0, "2 columns are called `id`");
+        check_refused("sep=,\nSales\nID, id\n1,2", Some("Id"), 2, "2 columns are called `Id`");
+        check("id,ID\n1,2", Some("ID"), b',', 1, Some(1));
+        check("id,n,n\n1,2,3", Some("id"), b',', 1, Some(0));
     }
 }

@@ -1,4 +1,4 @@
-//! CSV records as they stand, with the key from one column. Owns where a record ends; never changes a byte of it.
+//! Splits a CSV file into records and takes the key from one column. The records themselves stay unchanged.
 
 use std::collections::VecDeque;
 
@@ -11,42 +11,42 @@ use crate::failure::Failure;
 
 const END_OF_TEXT: u8 = 0x1a;
 
-/// The records after the header row. Rows without a value are left out: spreadsheets save them behind a table.
+/// The records after the header row. Rows without any value are skipped, because spreadsheets often save such rows
+/// after a table. The header row is skipped where it comes again, as in a file that was joined from several.
 pub(super) struct CsvRecords {
     lines: Lines,
     layout: Layout,
     fields: Fields,
-    /// Records that were read to find the header.
+    /// Records that were read while looking for the header.
     ahead: VecDeque<Record>,
-    header_line: u64,
+    header: Record,
 }
 
+#[derive(Debug, Default)]
 struct Record {
     text: Vec<u8>,
-    /// The line it begins in.
+    /// The line in which the record begins.
     line: u64,
 }
 
-/// What the user says about the file.
+/// The user's options for the file.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CsvOptions<'a> {
     pub(super) key_column: Option<&'a str>,
     pub(super) delimiter: Option<u8>,
-    /// The line with the columns' names.
+    /// The line with the names of the columns.
     pub(super) header_line: Option<u64>,
 }
 
 impl CsvRecords {
-    /// Reads up to the header row and finds the key's column in it.
+    /// Reads the rows up to the header and finds the column with the key.
     pub(super) fn new(mut lines: Lines, options: CsvOptions<'_>) -> Result<Self, Failure> {
         let CsvOptions { key_column, delimiter, header_line } = options;
         while lines.number() + 1 < header_line.unwrap_or(1) && lines.next().transpose()?.is_some() {}
         let mut ahead = VecDeque::new();
-        if let Some(reason) = lines.why_no_text() {
-            return Err(lines.bad_input(1, reason.to_owned()));
-        }
+        lines.check_text()?;
         while let Some(record) = next_record(&mut lines, delimiter)? {
-            // A declared delimiter stands above the header.
+            // A row such as `sep=;`, which declares the delimiter, comes before the header.
             let is_declaration = ahead.is_empty() && record.text.to_ascii_lowercase().starts_with(b"sep=");
             ahead.push_back(record);
             if ahead.len() == ROWS_MAX || !(lines.is_ready() || is_declaration) {
@@ -59,17 +59,17 @@ impl CsvRecords {
             let line = ahead.get(row).map_or(lines.number().max(1), |record| record.line);
             lines.bad_input(line, reason)
         })?;
-        let header_line = ahead.drain(..layout.header_rows).next_back().map_or(1, |header| header.line);
-        Ok(Self { fields: Fields::new(layout.delimiter), lines, layout, ahead, header_line })
+        let header = ahead.drain(..layout.header_rows).next_back().unwrap_or_default();
+        Ok(Self { fields: Fields::new(layout.delimiter), lines, layout, ahead, header })
     }
 
-    /// The line with the columns' names, and these.
+    /// The number of the header line, and the names of the columns.
     pub(super) fn header(&self) -> (u64, &[String]) {
-        (self.header_line, &self.layout.names)
+        (self.header.line, &self.layout.names)
     }
 
     fn next_filled(&mut self) -> Result<Option<Record>, Failure> {
-        // Old programs end a text with the control character for that.
+        // Old programs mark the end of a text with a control character.
         let is_blank =
             |text: &[u8]| text.iter().all(|byte| *byte == self.layout.delimiter || matches!(*byte, b' ' | END_OF_TEXT));
         loop {
@@ -79,6 +79,10 @@ impl CsvRecords {
                 .map_or_else(|| next_record(&mut self.lines, Some(self.layout.delimiter)), |record| Ok(Some(record)))?;
             match next {
                 Some(record) if is_blank(&record.text) => {}
+                // With a single column, a value may well be the same word.
+                Some(record) if self.layout.names.len() > 1 && record.text == self.header.text => {
+                    eprintln!("the header again in line {}, not published", record.line);
+                }
                 next => return Ok(next),
             }
         }
@@ -93,7 +97,7 @@ impl CsvRecords {
                 Some(key.ok_or_else(missing)?)
             }
         };
-        Ok(Entry { key, value: record.text.into() })
+        Ok(Entry { key, value: record.text.into(), line: Some(record.line) })
     }
 }
 
@@ -109,7 +113,7 @@ impl Iterator for CsvRecords {
     }
 }
 
-/// The lines up to the next one that ends outside of quotes.
+/// Reads lines until one ends outside of quotes. Together they are the next record.
 fn next_record(lines: &mut Lines, delimiter: Option<u8>) -> Result<Option<Record>, Failure> {
     let mut record = Record { text: Vec::new(), line: 0 };
     let mut is_quoted = false;
@@ -138,7 +142,7 @@ fn next_record(lines: &mut Lines, delimiter: Option<u8>) -> Result<Option<Record
     }
 }
 
-/// A row in an older encoding would reach readers as bytes that are no text.
+/// Refuses a row that is not UTF-8. Readers of the messages could not decode it.
 fn check_text(lines: &Lines, record: &Record) -> Result<(), Failure> {
     let Err(error) = std::str::from_utf8(&record.text) else { return Ok(()) };
     let before = record.text.get(..error.valid_up_to()).unwrap_or_default();

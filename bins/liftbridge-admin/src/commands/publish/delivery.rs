@@ -1,5 +1,7 @@
-//! Messages on their way to a stream. Owns the count of acks and what is said at the end; never where messages come from.
+//! Sends messages to a stream, counts their acks and reports the result at the end.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
@@ -8,32 +10,46 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use crate::commands::publish::unacknowledged::Unacknowledged;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::values;
 
-/// Acks on their way to be counted. What is outstanding is bounded by the producer's window.
+/// The most acks in the queue for counting. The producer's window limits how many messages are unacknowledged.
 const ACKS_QUEUED_MAX: usize = 4096;
 
-/// Messages that are sent one after the other, while their acks are counted.
+/// Messages that are sent one after the other while their acks are counted.
 #[derive(Debug)]
 pub(crate) struct Delivery {
     stream: String,
     ack: AckPolicy,
     producer: Producer,
-    acks: mpsc::Sender<AckFuture>,
+    acks: mpsc::Sender<Sent>,
     counting: JoinHandle<Counted>,
+    /// Whether an error was such that every further message would fail too.
+    is_hopeless: Arc<AtomicBool>,
     bar: ProgressBar,
     started: Instant,
     messages: u64,
     bytes: u64,
-    /// Whether there was more.
+    /// The line of the last message that was sent.
+    last_line: Option<u64>,
+    /// Whether sending stopped before the last message.
     gave_up: bool,
 }
 
-/// What became of what was sent.
+/// A message whose ack has not arrived yet.
+#[derive(Debug)]
+struct Sent {
+    ack: AckFuture,
+    /// The line of the input in which the message begins. `None` if it is not from a line.
+    line: Option<u64>,
+}
+
+/// The results of the messages that were sent.
 #[derive(Debug, Default)]
 struct Counted {
+    unacknowledged: Unacknowledged,
     acknowledged: u64,
     failed: u64,
     first_error: Option<PublishError>,
@@ -43,7 +59,7 @@ struct Counted {
 
 #[derive(Debug, Serialize)]
 struct PublishedView {
-    /// Where the message is stored, if it was the only one.
+    /// The place where the message is stored, if it was the only one.
     #[serde(flatten)]
     place: Option<PlaceView>,
     published: u64,
@@ -61,39 +77,76 @@ struct PlaceView {
 }
 
 impl Delivery {
-    /// Begins to send to `stream` messages that ask for `ack`; the bar counts those that were taken.
+    /// Begins to send messages to `stream` with the ack policy `ack`. The bar counts the messages with a known
+    /// result.
     pub(crate) fn begin(client: &Client, stream: &str, ack: AckPolicy, bar: ProgressBar) -> Self {
+        Self::begin_with(client, stream, ack, bar, Unacknowledged::default())
+    }
+
+    /// Like [`Self::begin`], for messages from lines of the input. `unacknowledged` collects the lines whose
+    /// messages get no ack.
+    pub(crate) fn begin_with(
+        client: &Client,
+        stream: &str,
+        ack: AckPolicy,
+        bar: ProgressBar,
+        unacknowledged: Unacknowledged,
+    ) -> Self {
         let (acks, queue) = mpsc::channel(ACKS_QUEUED_MAX);
+        let is_hopeless = Arc::new(AtomicBool::new(false));
+        let counting = count_acks(queue, bar.clone(), Arc::clone(&is_hopeless), unacknowledged);
         Self {
             stream: stream.to_owned(),
             ack,
             producer: client.producer(),
             acks,
-            counting: tokio::spawn(count_acks(queue, bar.clone())),
+            counting: tokio::spawn(counting),
+            is_hopeless,
             bar,
             started: Instant::now(),
             messages: 0,
             bytes: 0,
+            last_line: None,
             gave_up: false,
         }
     }
 
-    /// Sends one more, with a value of so many bytes; false when the stream takes none at all.
+    /// Sends a message whose value has `value_bytes` bytes. Returns `false` if the stream accepts no messages at
+    /// all.
     pub(crate) async fn send(&mut self, message: Outgoing, value_bytes: usize) -> Result<bool, Failure> {
+        self.send_line(message, value_bytes, None).await
+    }
+
+    /// Like [`Self::send`], for a message that begins in this line of the input.
+    pub(super) async fn send_line(
+        &mut self,
+        message: Outgoing,
+        value_bytes: usize,
+        line: Option<u64>,
+    ) -> Result<bool, Failure> {
+        self.gave_up = self.is_hopeless.load(Ordering::Relaxed);
+        if self.gave_up {
+            return Ok(false);
+        }
         let ack = self.producer.publish(&self.stream, message.ack(self.ack)).await?;
         self.messages += 1;
         self.bytes += u64::try_from(value_bytes).unwrap_or(u64::MAX);
-        // The counter is gone when no other message will fare better.
-        self.gave_up = self.acks.send(ack).await.is_err();
-        Ok(!self.gave_up)
+        self.last_line = line;
+        // The counting task ends only after the sender is dropped.
+        let _ = self.acks.send(Sent { ack, line }).await;
+        Ok(true)
     }
 
-    /// Waits for the acks of what was sent until everything was, or something `stopped` it, and says what became of it.
+    /// Waits for the acks of the messages that were sent and reports the result. `stopped` is the error that ended
+    /// the sending early, if there was one.
     pub(crate) async fn finish(self, stopped: Result<(), Failure>, output: &mut Output) -> Result<(), Failure> {
         drop(self.acks);
-        // Counting neither panics nor is it aborted; if it were, nothing would count as acknowledged.
-        let counted = self.counting.await.unwrap_or_default();
+        // The counting task does not panic and is not aborted. If it did or was, no message would count as
+        // acknowledged.
+        let mut counted = self.counting.await.unwrap_or_default();
         self.bar.finish_and_clear();
+        let rest_unsent = self.gave_up || stopped.is_err();
+        counted.unacknowledged.tell(self.last_line.filter(|_| rest_unsent));
         let seconds = self.started.elapsed().max(Duration::from_nanos(1)).as_secs_f64();
         let only_ack = counted.first_ack.filter(|_| self.messages == 1);
         let view = PublishedView {
@@ -107,33 +160,37 @@ impl Delivery {
         };
         output.result(&view, || view.text())?;
         match counted.first_error {
-            // Messages behind a hopeless one were sent but their acks not waited for.
             Some(first) => {
-                let failed = (self.messages - counted.acknowledged).max(counted.failed);
-                let rest_unsent = self.gave_up || stopped.is_err();
-                Err(Failure::NotAcknowledged { failed, attempted: self.messages, first, rest_unsent })
+                Err(Failure::NotAcknowledged { failed: counted.failed, attempted: self.messages, first, rest_unsent })
             }
             None => stopped,
         }
     }
 }
 
-/// Counts until nothing follows, or until it is clear that no other message will fare better.
-async fn count_acks(mut queue: mpsc::Receiver<AckFuture>, bar: ProgressBar) -> Counted {
-    let mut counted = Counted::default();
-    while let Some(ack) = queue.recv().await {
+/// Counts acks until the queue is closed.
+async fn count_acks(
+    mut queue: mpsc::Receiver<Sent>,
+    bar: ProgressBar,
+    is_hopeless: Arc<AtomicBool>,
+    unacknowledged: Unacknowledged,
+) -> Counted {
+    let mut counted = Counted { unacknowledged, ..Counted::default() };
+    while let Some(Sent { ack, line }) = queue.recv().await {
         match ack.await {
             Ok(ack) => {
                 counted.acknowledged += 1;
                 counted.first_ack = counted.first_ack.or(ack);
             }
             Err(error) => {
-                let hopeless = concerns_all(&error);
-                counted.failed += 1;
-                counted.first_error.get_or_insert(error);
-                if hopeless {
-                    break;
+                if concerns_all(&error) {
+                    is_hopeless.store(true, Ordering::Relaxed);
                 }
+                counted.failed += 1;
+                if let Some(line) = line {
+                    counted.unacknowledged.add(line, error.outcome_unknown());
+                }
+                counted.first_error.get_or_insert(error);
             }
         }
         bar.inc(1);

@@ -1,4 +1,4 @@
-//! Where the messages come from. Owns the thread that reads; the async side never blocks on a file.
+//! Reads the messages to publish. A separate thread reads the file, so that async code never blocks on it.
 
 use std::fs::File;
 use std::io::{self, BufReader};
@@ -15,17 +15,19 @@ use crate::commands::publish::saved_text::SavedText;
 use crate::failure::Failure;
 use crate::output::printable;
 
-/// Entries read ahead.
+/// The most messages that are read ahead.
 const READ_AHEAD_MAX: usize = 1024;
 
-/// The file name that stands for standard input.
+/// The file name that means standard input.
 const STANDARD_INPUT: &str = "-";
 
-/// One message to be.
+/// A message to publish.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) key: Option<Bytes>,
     pub(super) value: Bytes,
+    /// The line in which the message begins. `None` if the message is from the command line.
+    pub(super) line: Option<u64>,
 }
 
 /// The messages to publish, in order.
@@ -35,7 +37,7 @@ pub(super) struct Input {
 }
 
 impl Input {
-    /// Opens what the arguments name. What does not exist shows here, before anything is sent.
+    /// Opens the input that the arguments name. If a file does not exist, the error comes before anything is sent.
     pub(super) fn open(arguments: &PublishArguments) -> Result<Self, Failure> {
         let (text, place) = match (&arguments.message, &arguments.file) {
             (Some(message), _) => return Ok(Self::of_one(message)),
@@ -61,14 +63,16 @@ impl Input {
             eprintln!("header in line {line}, not published: {}", printable(&names.join(", ")));
             Self::from_iterator(records)
         } else {
-            Self::from_iterator(lines.map(|line| line.map(|value| Entry { key: None, value: value.into() })))
+            lines.check_text()?;
+            let entry = |value: Vec<u8>, number| Entry { key: None, value: value.into(), line: Some(number) };
+            Self::from_iterator(lines.zip(1..).map(move |(line, number)| line.map(|value| entry(value, number))))
         }
     }
 
     fn of_one(message: &str) -> Self {
         let (sender, entries) = mpsc::channel(1);
-        // There is room for one.
-        let _ = sender.try_send(Ok(Entry { key: None, value: message.to_owned().into() }));
+        // The queue has room for one message.
+        let _ = sender.try_send(Ok(Entry { key: None, value: message.to_owned().into(), line: None }));
         Self { entries }
     }
 
@@ -91,13 +95,13 @@ impl Input {
         Ok(Self { entries })
     }
 
-    /// The next message; `None` after the last.
+    /// The next message. `None` after the last one.
     pub(super) async fn next(&mut self) -> Result<Option<Entry>, Failure> {
         self.entries.recv().await.transpose()
     }
 }
 
-/// The file, and whether it is a regular one, which never has to be waited for.
+/// Opens the file. Also returns whether it is a regular file, so that reading never has to wait for data.
 fn open_file(path: &Path) -> Result<(File, bool), Failure> {
     let open = || {
         let file = File::open(path)?;

@@ -1,4 +1,4 @@
-//! Lines of any bytes, of bounded length.
+//! Reads lines of any bytes, up to a maximum length.
 
 use std::io::{BufRead, Read};
 use std::path::PathBuf;
@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use crate::commands::publish::saved_text::SavedText;
 use crate::failure::Failure;
 
-/// The longest line or CSV record, in bytes. No server takes a larger message.
+/// The longest line or CSV record, in bytes. No server accepts a larger message.
 pub(super) const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The lines of a text without their ends.
+/// The lines of a text without their line ends.
 pub(super) struct Lines {
     text: SavedText,
     place: PathBuf,
@@ -17,19 +17,19 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    /// Reads `text`, which errors call `place`.
+    /// Reads `text`. Errors name it as `place`.
     pub(super) fn new(text: SavedText, place: PathBuf) -> Self {
         Self { text, place, number: 0 }
     }
 
-    /// How many lines were read.
+    /// The number of lines read so far.
     pub(super) fn number(&self) -> u64 {
         self.number
     }
 
-    /// Why the input cannot be a text; `None` = it may be one.
-    pub(super) fn why_no_text(&self) -> Option<&'static str> {
-        self.text.why_no_text
+    /// Refuses files that users often mistake for text, such as workbooks and archives.
+    pub(super) fn check_text(&self) -> Result<(), Failure> {
+        self.text.why_no_text.map_or(Ok(()), |reason| Err(self.bad_input(1, reason.to_owned())))
     }
 
     /// Whether another line can be read without waiting for more input.
@@ -37,7 +37,7 @@ impl Lines {
         self.number < self.text.lines_ready
     }
 
-    /// An error about the line `number`.
+    /// An error in the line `number`.
     pub(super) fn bad_input(&self, number: u64, reason: String) -> Failure {
         Failure::BadInput { place: format!("{}, line {number}", self.place.display()), reason }
     }
@@ -48,7 +48,8 @@ impl Iterator for Lines {
 
     fn next(&mut self) -> Option<Self::Item> {
         let mut line = Vec::new();
-        // One more than a line may have and its end, to tell a long line from one that just fits.
+        // The maximum length, one byte more and the line end. So a line that is too long can be told from one that
+        // just fits.
         let limit = u64::try_from(LINE_BYTES_MAX).map_or(u64::MAX, |bytes| bytes + 2);
         match self.text.reader.by_ref().take(limit).read_until(self.text.line_end, &mut line) {
             Err(source) => return Some(Err(Failure::ReadFile { path: self.place.clone(), source })),

@@ -1,5 +1,5 @@
-//! Text files as programs save them: with or without a byte order mark, in UTF-8, UTF-16 or an older encoding, with any
-//! line end. Owns how their first bytes are understood; never what a line means.
+//! Reads text files from any program: with or without a byte order mark, in UTF-8, UTF-16 or an older encoding, with
+//! any kind of line end.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::str::FromStr;
@@ -7,10 +7,10 @@ use std::str::FromStr;
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
-/// Bytes that are looked at before the first line is read.
+/// The bytes that are examined before the first line is read.
 const SAMPLE_BYTES: usize = 64 * 1024;
 
-/// The encoding that a user names, by any label that browsers know.
+/// An encoding that the user named, by any label that browsers know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct NamedEncoding(&'static Encoding);
 
@@ -23,21 +23,21 @@ impl FromStr for NamedEncoding {
     }
 }
 
-/// A text in UTF-8 without a byte order mark, or the bytes as they stand where nothing says how they are encoded.
+/// A text in UTF-8 without a byte order mark. If the encoding is unknown, the unchanged bytes.
 pub(super) struct SavedText {
-    /// The whole text, its sample included.
+    /// The whole text, including the examined bytes.
     pub(super) reader: Box<dyn BufRead + Send>,
-    /// The byte that ends a line: a line feed, or a carriage return where there is no line feed.
+    /// The byte that ends a line. It is a line feed, or a carriage return if the text has no line feeds.
     pub(super) line_end: u8,
-    /// How many lines can be read without waiting for more input.
+    /// The number of lines that can be read without waiting for more input.
     pub(super) lines_ready: u64,
-    /// Why it is no text, as far as its first bytes tell.
+    /// The reason why the input is not text, as far as its first bytes show.
     pub(super) why_no_text: Option<&'static str>,
 }
 
 impl SavedText {
-    /// Looks at the first bytes of `input`. Of a file that is a good part of it; of a pipe or terminal, what is there once the
-    /// first line has come.
+    /// Examines the first bytes of `input`. From a file, these are at least [`SAMPLE_BYTES`] or the whole file. From a
+    /// pipe or terminal, they are the bytes that have arrived when the first line is complete.
     pub(super) fn open(
         mut input: impl BufRead + Send + 'static,
         encoding: Option<NamedEncoding>,
@@ -80,17 +80,18 @@ fn read_sample(input: &mut impl BufRead, is_file: bool) -> io::Result<Vec<u8>> {
     }
 }
 
-/// The byte that ends lines, and how many lines end in `text`.
+/// The byte that ends lines, and the number of complete lines in `text`.
 fn line_ends(text: &[u8]) -> (u8, u64) {
     let count = |end: u8| memchr::memchr_iter(end, text).count() as u64;
     match count(b'\n') {
-        // A carriage return at the very end may belong to a line feed that has not come yet.
+        // A carriage return at the very end may belong to a line feed that has not arrived yet.
         0 if text.split_last().is_some_and(|(_, before)| before.contains(&b'\r')) => (b'\r', count(b'\r')),
         line_feeds => (b'\n', line_feeds),
     }
 }
 
-/// Files that users take for texts, by how they begin.
+/// The reason why the input is not text. It recognizes files that users often mistake for text, by their first
+/// bytes.
 fn why_no_text(sample: &[u8]) -> Option<&'static str> {
     let kinds: [(&[u8], &str); 5] = [
         (b"PK\x03\x04", "this is a workbook or an archive: save the sheet as CSV, or unpack the file first"),
@@ -102,7 +103,7 @@ fn why_no_text(sample: &[u8]) -> Option<&'static str> {
     kinds.into_iter().find(|(beginning, _)| sample.starts_with(beginning)).map(|(_, reason)| reason)
 }
 
-/// UTF-16 without a byte order mark: two ASCII characters, each with a zero byte on the same side.
+/// Recognizes UTF-16 without a byte order mark: two ASCII characters, each with a zero byte on the same side.
 fn unmarked_utf16(sample: &[u8]) -> Option<&'static Encoding> {
     let is_text = |byte: u8| byte.is_ascii_graphic() || byte == b' ';
     match *sample.first_chunk::<4>()? {

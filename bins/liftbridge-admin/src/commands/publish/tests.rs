@@ -1,4 +1,4 @@
-//! What is read as one message, and what is refused.
+//! Tests for how input is split into messages, and which input is refused.
 
 use std::io::Cursor;
 
@@ -27,14 +27,9 @@ fn check_lines(text: &[u8], expected: &[&[u8]]) {
 #[track_caller]
 fn check_csv(text: impl AsRef<[u8]>, key_column: Option<&str>, expected: &[(Option<&str>, &str)]) {
     let records = CsvRecords::new(lines(text.as_ref()), keyed_by(key_column)).unwrap();
-    let found: Vec<_> = records.map(Result::unwrap).collect();
-    let expected: Vec<_> = expected
-        .iter()
-        .map(|&(key, value)| Entry {
-            key: key.map(|key| Bytes::copy_from_slice(key.as_bytes())),
-            value: Bytes::copy_from_slice(value.as_bytes()),
-        })
-        .collect();
+    let found: Vec<_> = records.map(Result::unwrap).map(|entry| (entry.key, entry.value)).collect();
+    let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
+    let expected: Vec<_> = expected.iter().map(|&(key, value)| (key.map(bytes), bytes(value))).collect();
     assert_eq!(found, expected);
 }
 
@@ -70,6 +65,12 @@ fn csv_records_stand_as_they_are_with_the_key_of_their_column() {
     check_csv("a\n\"\"\nx\n", Some("a"), &[(Some(""), "\"\""), (Some("x"), "x")]);
     let quoted = "origin,note\n\"J,\"\"FK\",\"two\nlines\"\nEWR,x";
     check_csv(quoted, Some("origin"), &[(Some("J,\"FK"), "\"J,\"\"FK\",\"two\nlines\""), (Some("EWR"), "EWR,x")]);
+}
+
+#[test]
+fn csv_records_know_the_line_they_begin_in() {
+    let records = CsvRecords::new(lines(b"id,note\n1,\"two\nlines\"\n\n2,x\n"), keyed_by(None)).unwrap();
+    assert_eq!(records.map(|entry| entry.unwrap().line).collect::<Vec<_>>(), [Some(2), Some(5)]);
 }
 
 #[test]
@@ -118,4 +119,11 @@ fn a_file_called_minus_is_standard_input() {
     };
     assert!(open("-").is_ok());
     assert!(matches!(open("./-"), Err(Failure::ReadFile { .. })), "a file of that name is reached by its path");
+}
+
+#[test]
+fn a_header_that_comes_again_is_not_published() {
+    let records = CsvRecords::new(lines(b"id,name\n1,a\nid,name\n2,b\n"), keyed_by(None)).unwrap();
+    let values: Vec<_> = records.map(|entry| entry.unwrap().value).collect();
+    assert_eq!(values, ["1,a", "2,b"]);
 }

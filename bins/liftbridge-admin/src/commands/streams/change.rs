@@ -21,7 +21,7 @@ pub(crate) struct AlterArguments {
     #[arg(long, value_name = "SETTING", value_delimiter = ',')]
     #[arg(value_parser = PossibleValuesParser::new(StreamSetting::names()).try_map(|name| name.parse::<StreamSetting>()))]
     unset: Vec<StreamSetting>,
-    /// Have so many servers keep each partition. Those that are to keep one less go once the others have everything.
+    /// Set the number of replicas of each partition. Surplus replicas are removed once the others have caught up.
     #[arg(long, value_name = "NUMBER")]
     replication_factor: Option<u32>,
 }

@@ -1,4 +1,4 @@
-//! `streams create`, with every setting the API knows.
+//! `streams create`, with every setting of the API.
 
 use std::time::Duration;
 
@@ -30,42 +30,42 @@ pub(crate) struct CreateArguments {
     settings: SettingArguments,
 }
 
-/// What is not given is up to the server's configuration.
+/// Settings that are not given come from the server's configuration. Limits take -1 for none as well as 0.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Settings of the stream")]
 pub(super) struct SettingArguments {
     /// Most bytes a partition keeps, as in 10GiB; 0 lifts the limit.
-    #[arg(long, value_parser = values::size, value_name = "SIZE")]
+    #[arg(long, value_parser = values::size_limit, allow_hyphen_values = true, value_name = "SIZE")]
     retention_max_bytes: Option<u64>,
     /// Most messages a partition keeps; 0 lifts the limit.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_parser = values::count_limit::<u64>, allow_hyphen_values = true, value_name = "COUNT")]
     retention_max_messages: Option<u64>,
     /// How long messages are kept, as in 7days; 0 lifts the limit.
-    #[arg(long, value_parser = values::duration, value_name = "TIME")]
+    #[arg(long, value_parser = values::time_limit, allow_hyphen_values = true, value_name = "TIME")]
     retention_max_age: Option<Duration>,
     /// How often retention runs, as in 5min; at least 1 s.
-    #[arg(long, value_parser = values::duration, value_name = "TIME")]
+    #[arg(long, value_parser = values::time_limit, allow_hyphen_values = true, value_name = "TIME")]
     cleaner_interval: Option<Duration>,
     /// Size at which a new log file is begun, as in 256MiB.
-    #[arg(long, value_parser = values::size, value_name = "SIZE")]
+    #[arg(long, value_parser = values::size_limit, allow_hyphen_values = true, value_name = "SIZE")]
     segment_max_bytes: Option<u64>,
     /// Age at which a new log file is begun, as in 1day.
-    #[arg(long, value_parser = values::duration, value_name = "TIME")]
+    #[arg(long, value_parser = values::time_limit, allow_hyphen_values = true, value_name = "TIME")]
     segment_max_age: Option<Duration>,
     /// Keep only the newest message of each key.
     #[arg(long, value_name = "BOOL")]
     compact_enabled: Option<bool>,
     /// Workers that compaction may use; a server may go by its own configuration.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_parser = values::count_limit::<u32>, allow_hyphen_values = true, value_name = "COUNT")]
     compact_max_goroutines: Option<u32>,
     /// Pause a partition after so long without a publish, as in 1h; 0 never does.
-    #[arg(long, value_parser = values::duration, value_name = "TIME")]
+    #[arg(long, value_parser = values::time_limit, allow_hyphen_values = true, value_name = "TIME")]
     auto_pause_time: Option<Duration>,
     /// Do not pause a partition by itself while it is being read.
     #[arg(long, value_name = "BOOL")]
     auto_pause_disable_if_subscribers: Option<bool>,
     /// Fewest in-sync replicas that may commit a message.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_parser = values::count_limit::<u32>, allow_hyphen_values = true, value_name = "COUNT")]
     min_isr: Option<u32>,
     /// Refuse publishes that do not name the offset they expect.
     #[arg(long, value_name = "BOOL")]
@@ -73,8 +73,8 @@ pub(super) struct SettingArguments {
     /// Encrypt messages at rest.
     #[arg(long, value_name = "BOOL")]
     encryption: Option<bool>,
-    /// Compress messages at rest and between servers: none, snappy, lz4, gzip or zstd, the last two also with a level, as in
-    /// zstd:1, or producer: as each publisher wants it.
+    /// Compress messages at rest and between servers: none, snappy, lz4, gzip or zstd, the last two also with a
+    /// level, as in zstd:1, or producer: as each publisher wants it.
     #[arg(long, value_name = "CODEC")]
     compression: Option<StreamCompression>,
     /// When messages are forced to disk: commit (before they count as committed), never, or a time such as 100ms.
@@ -131,5 +131,41 @@ impl From<SettingArguments> for SettingOverrides {
             compression: given.compression,
             sync: given.sync,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    struct CommandLine {
+        #[command(flatten)]
+        settings: SettingArguments,
+    }
+
+    #[test]
+    fn minus_one_is_no_limit() {
+        let limits = [
+            "--retention-max-bytes",
+            "--retention-max-messages",
+            "--retention-max-age",
+            "--cleaner-interval",
+            "--segment-max-bytes",
+            "--segment-max-age",
+            "--compact-max-goroutines",
+            "--auto-pause-time",
+            "--min-isr",
+        ];
+        let settings = |value: &str| {
+            let line = limits.iter().flat_map(|limit| [*limit, value]);
+            SettingOverrides::from(CommandLine::try_parse_from(["create"].into_iter().chain(line)).unwrap().settings)
+        };
+        assert_eq!(settings("-1"), settings("0"));
+        assert_eq!(settings("0").retention_max_messages, Some(0));
+        let forgotten = ["create", "--retention-max-age", "--sync", "never"];
+        assert!(CommandLine::try_parse_from(forgotten).is_err());
     }
 }

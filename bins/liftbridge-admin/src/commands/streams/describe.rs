@@ -1,4 +1,4 @@
-//! `streams describe`: one stream with its partitions, as their leaders see them.
+//! `streams describe`: shows a stream with its partitions, as their leaders report them.
 
 use liftbridge_client::{AppliedSetting, Client, ClusterSurvey, EventTimes, PartitionInfo, StreamInfo, TroubledPage};
 use serde::Serialize;
@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::output::{Output, table};
 use crate::values;
 
-/// As many partitions in trouble as a server lists at once.
+/// A server lists at most this many partitions with problems at once.
 const EVERYTHING: TroubledPage = TroubledPage { skipped: 0, max: 1000 };
 
 #[derive(Debug, clap::Args)]
@@ -23,15 +23,19 @@ struct DescriptionView {
     subject: String,
     created: Option<String>,
     partitions: Vec<PartitionView>,
-    /// `None` when the server that was asked does not say.
+    /// `None` if the server does not answer this question.
     settings: Option<Vec<SettingView>>,
 }
 
 #[derive(Debug, Serialize)]
 struct SettingView {
     name: &'static str,
+    /// The exact value, in the form that `streams alter` accepts.
     value: String,
-    /// Whether the stream says so, and not the server's configuration.
+    /// The value for people, which may be rounded.
+    #[serde(skip)]
+    readable: String,
+    /// Whether the stream sets the value itself. If not, it is from the server's configuration.
     own: bool,
 }
 
@@ -43,11 +47,11 @@ struct PartitionView {
     isr: Vec<String>,
     /// Offset after the newest committed message.
     high_watermark: u64,
-    /// Offset the next message gets.
+    /// Offset that the next message gets.
     log_end: u64,
     paused: bool,
     readonly: bool,
-    /// Why nothing can be stored where it is led, if that is so.
+    /// The reason why the leader cannot store messages. `None` if it can.
     offline: Option<String>,
     messages_received: TimesView,
     pause_changes: TimesView,
@@ -67,15 +71,16 @@ pub(super) async fn run(arguments: &DescribeArguments, client: &Client, output: 
         return Err(Failure::NoSuchStream { name: name.to_owned() });
     };
     let stream = from_leaders(stream, client).await;
-    // Whoever may see the stream need not be allowed to see this.
+    // A user who may read the stream may lack the permission for this.
     let survey = client.survey_cluster(EVERYTHING).await.ok();
-    // A server of an earlier version does not know the question.
+    // A server of an older version does not support this request.
     let settings = client.stream_settings(name).await.ok();
     let description = DescriptionView::of(stream, survey.as_ref(), settings);
     output.result(&description, || description.text())
 }
 
-/// The stream with what each partition's leader says of it, where that one can be asked: other brokers' numbers may lag.
+/// The stream with the numbers from each partition's leader, if the leader can be reached. The numbers of other
+/// brokers may be older.
 async fn from_leaders(mut stream: StreamInfo, client: &Client) -> StreamInfo {
     for partition in stream.partitions.iter_mut().filter(|partition| partition.leader.is_some() && !partition.paused) {
         if let Ok(fresh) = client.fetch_partition_metadata(&stream.name, partition.id).await {
@@ -85,7 +90,7 @@ async fn from_leaders(mut stream: StreamInfo, client: &Client) -> StreamInfo {
     stream
 }
 
-/// Why nothing can be stored where a partition is led, if that is so and its leader says it.
+/// The reason why the leader of a partition cannot store messages, if the leader reports one.
 fn offline(survey: &ClusterSurvey, stream: &str, partition: &PartitionInfo) -> Option<String> {
     let leader = survey.servers.iter().find(|server| Some(&server.id) == partition.leader.as_ref())?;
     let troubles = leader.storage.as_ref().ok()?;
@@ -122,12 +127,13 @@ impl DescriptionView {
 
 impl SettingView {
     fn of(applied: AppliedSetting) -> Self {
-        Self { name: applied.setting.name(), value: applied.value, own: applied.is_own }
+        let readable = applied.readable();
+        Self { name: applied.setting.name(), value: applied.value, readable, own: applied.is_own }
     }
 
     fn cells(&self) -> Vec<String> {
         let set_by = if self.own { "stream" } else { "server" };
-        vec![self.name.to_owned(), self.value.clone(), set_by.to_owned()]
+        vec![self.name.to_owned(), self.readable.clone(), set_by.to_owned()]
     }
 }
 
@@ -159,7 +165,7 @@ impl PartitionView {
         }
     }
 
-    /// No id is repeated: those that servers choose for themselves may be long.
+    /// Each id appears only once in a row, because the ids that servers choose for themselves may be long.
     fn cells(&self) -> Vec<String> {
         let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         let followers = self.replicas.iter().filter(|id| Some(*id) != self.leader.as_ref());
@@ -209,7 +215,7 @@ mod tests {
         }
     }
 
-    /// `a` says that partition 1 is offline there.
+    /// Server `a` reports that partition 1 is offline there.
     fn survey() -> ClusterSurvey {
         let storage = ReplicaStorage { offline: Some("sync failed".to_owned()), ..ReplicaStorage::default() };
         let replica = TroubledReplica { stream: "orders".to_owned(), partition: PartitionId::new(1).unwrap(), storage };

@@ -1,4 +1,4 @@
-//! `streams list`.
+//! `streams list`: lists all streams.
 
 use liftbridge_client::{Client, StreamInfo};
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! The name of the stream that a command is about: in its position, or behind `--name`.
+//! The name of the stream for a command, either as its argument or after `--name`.
 
 /// Exactly one of the two.
 #[derive(Debug, clap::Args)]
@@ -15,7 +15,7 @@ pub(crate) struct StreamNameArguments {
 impl StreamNameArguments {
     /// The name.
     pub(super) fn get(&self) -> &str {
-        // The command line has one of them, or the command does not run.
+        // Clap makes sure that exactly one of them is given.
         self.positional.as_deref().or(self.named.as_deref()).unwrap_or_default()
     }
 }

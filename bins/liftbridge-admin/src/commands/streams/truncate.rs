@@ -1,4 +1,4 @@
-//! `streams truncate`: removing the beginning of partitions for good.
+//! `streams truncate`: permanently removes the oldest messages of partitions.
 
 use liftbridge_client::{Client, PartitionId, TrimPoint};
 use liftbridge_types::InvalidTime;
@@ -15,8 +15,8 @@ use crate::values;
 pub(crate) struct TruncateArguments {
     #[command(flatten)]
     name: StreamNameArguments,
-    /// What stays: messages from this offset on, or those stored since a time such as 2026-12-24T10:00:00+01:00, 2026-12-24 (UTC),
-    /// time:1798106400 or -7d.
+    /// What stays: messages from this offset on, or those stored since a time such as 2026-12-24T10:00:00+01:00,
+    /// 2026-12-24 (UTC), time:1798106400 or -7d.
     #[arg(long, value_parser = trim_point, allow_hyphen_values = true, value_name = "OFFSET|TIME")]
     before: TrimPoint,
     /// Only this partition. An offset is always one of a single partition.

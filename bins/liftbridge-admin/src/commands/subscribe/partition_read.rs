@@ -1,5 +1,5 @@
-//! Reading one partition past whatever is damaged in it. Owns when reading goes on and where; never what is done about damage,
-//! nor between which positions there is anything to read.
+//! Reads one partition and continues after damaged messages. The caller reports the damage and chooses the first and
+//! the last position.
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
@@ -8,8 +8,8 @@ use liftbridge_client::{Client, Offset, PartitionId, ReceivedMessage, SubscribeE
 use crate::commands::subscribe::SubscribeArguments;
 use crate::failure::Failure;
 
-/// The messages of a partition between the positions asked for. Damage is told of in its place, and what lies behind it follows; any
-/// other failure is the last item.
+/// The messages of a partition between the requested positions. A damaged range appears as an error in its place,
+/// and the messages after it follow. Any other error is the last item.
 pub(super) fn messages<'a>(
     arguments: &'a SubscribeArguments,
     client: &'a Client,
@@ -23,7 +23,7 @@ struct PartitionRead<'a> {
     arguments: &'a SubscribeArguments,
     client: &'a Client,
     partition: PartitionId,
-    /// Where it went on last behind damage.
+    /// The offset at which reading last continued after damage.
     behind: Option<Offset>,
     phase: Phase,
 }
@@ -53,13 +53,13 @@ impl PartitionRead<'_> {
         }
     }
 
-    /// Goes on behind damage; any other failure is the end.
+    /// Handles an error. Damage makes the reader continue after it; any other error ends the reading.
     fn after(&mut self, failure: Failure) -> Failure {
         let go_on = match &failure {
             Failure::Subscribe(SubscribeError::DataLoss { go_on, .. }) => *go_on,
             _ => None,
         };
-        // A server that sends back to where it sent before would be asked for ever.
+        // A server might return the same offset again and again. Continuing there would never end.
         let next = go_on.filter(|next| match self.behind {
             Some(behind) if self.arguments.reverse => *next < behind,
             Some(behind) => *next > behind,

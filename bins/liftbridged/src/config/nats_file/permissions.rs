@@ -1,4 +1,4 @@
-//! What users may do, as a nats-server configuration says it. Owns its names; never how they are held to.
+//! Reads the permissions of users from a nats-server configuration.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::Result;
 use super::setting::Setting;
 use crate::config::nats_syntax::Value;
 
-/// `{ publish: …, subscribe: … }`. Of what is not named everything is allowed.
+/// Reads `{ publish: …, subscribe: … }`. A missing name allows everything.
 pub(super) fn permissions(setting: &Setting<'_>) -> Result<Arc<Permissions>> {
     let mut permissions = Permissions::default();
     setting.each(&mut |setting| {
@@ -22,7 +22,7 @@ pub(super) fn permissions(setting: &Setting<'_>) -> Result<Arc<Permissions>> {
     Ok(Arc::new(permissions))
 }
 
-/// What is allowed, or `{ allow: …, deny: … }`.
+/// Reads a list of allowed subjects, or `{ allow: …, deny: … }`.
 fn rules(setting: &Setting<'_>) -> Result<SubjectRules> {
     if !matches!(*setting.value()?, Value::Block(_)) {
         return Ok(SubjectRules { allow: Some(setting.subjects()?), deny: Vec::new() });

@@ -1,5 +1,4 @@
-//! One name of a nats-server configuration with its value, read as what it has to be. Owns how values are written; never what a
-//! name means.
+//! Reads the value of one name in a nats-server configuration as the type that the caller needs.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -12,7 +11,7 @@ use crate::config::addresses::{HostPort, bind_address, is_wildcard, reachable_ad
 use crate::config::embedded_nats::PORT_DEFAULT;
 use crate::config::nats_syntax::{Entry, Value, parse_variable};
 
-/// Names that other parts of this server answer to, and what to do about them.
+/// Names for which another part of this server is responsible, with advice for the user.
 const ELSEWHERE: &[(&[&str], &str)] = &[
     (&["jetstream", "store_dir", "storedir"], "streams are kept by this server itself: remove it"),
     (
@@ -36,13 +35,13 @@ const ELSEWHERE: &[(&[&str], &str)] = &[
     ),
 ];
 
-/// What subjects of a permission are.
+/// The expected value for the subjects of a permission.
 const SUBJECTS: &str = "at least one subject, such as `orders.>`, without a queue group";
-/// How long clients have to begin a TLS handshake with `auto`, as in nats-server.
+/// With `auto`, how long clients have to begin a TLS handshake. The same as in nats-server.
 const HANDSHAKE_FIRST_AUTO: Duration = Duration::from_millis(50);
-/// What a hashed password begins with.
+/// The prefixes of hashed passwords.
 const HASHES: [&str; 3] = ["$2a$", "$2b$", "$2y$"];
-/// What may stand behind a number, in lower case, and how much it stands for.
+/// The units that may follow a number, in lower case, with their factors.
 const UNITS: &[(&str, u64)] = &[
     ("kib", 1 << 10),
     ("mib", 1 << 20),
@@ -58,7 +57,8 @@ const UNITS: &[(&str, u64)] = &[
     ("g", 1_000_000_000),
 ];
 
-/// Where a `$NAME` is looked up: among the names of its block, then further out, then in the environment.
+/// The place where a `$NAME` is looked up: first in its own block, then in the surrounding blocks, then in the
+/// environment.
 #[derive(Clone, Copy)]
 pub(super) struct Scope<'a> {
     pub(super) entries: &'a [Entry],
@@ -67,8 +67,9 @@ pub(super) struct Scope<'a> {
 }
 
 impl Scope<'_> {
-    /// Hands on everything but what is there for others to refer to. A name that nothing else is known of is refused last: whoever was to
-    /// refer to it may have misspelt it, and is told of that first.
+    /// Calls `take` for every name in the block. An unknown name is no error if a variable refers to it. Otherwise
+    /// it is reported after all other errors. The user may have misspelt a variable that should refer to it, and the
+    /// error about that variable is more helpful.
     pub(super) fn each(&self, take: &mut dyn FnMut(&Setting<'_>) -> Result<()>) -> Result<()> {
         let mut unknown = None;
         for entry in self.entries {
@@ -96,7 +97,7 @@ impl Scope<'_> {
     fn look_up(&self, name: &str) -> Option<Value> {
         let here = self.entries.iter().rev().find(|entry| entry.name.eq_ignore_ascii_case(name));
         match here.map(|entry| &entry.value) {
-            // One that refers to another, or to itself, is not followed.
+            // If the value is itself a variable, it is not followed. This also prevents endless loops.
             Some(Value::Variable(_)) | None => match self.outer {
                 Some(outer) => outer.look_up(name),
                 None => (self.variable)(name).map(|text| parse_variable(&text)),
@@ -106,7 +107,7 @@ impl Scope<'_> {
     }
 }
 
-/// One name with its value.
+/// A name with its value.
 #[derive(Clone, Copy)]
 pub(super) struct Setting<'a> {
     pub(super) entry: &'a Entry,
@@ -114,7 +115,7 @@ pub(super) struct Setting<'a> {
 }
 
 impl Setting<'_> {
-    /// Why this name is not taken here.
+    /// The error for a name that is not allowed here.
     pub(super) fn refusal(&self) -> NatsFileError {
         let (line, name) = (self.entry.line, self.entry.name.clone());
         match ELSEWHERE.iter().find(|(names, _)| names.contains(&name.as_str())) {
@@ -127,7 +128,7 @@ impl Setting<'_> {
         NatsFileError::Invalid { line: self.entry.line, name: self.entry.name.clone(), kind }
     }
 
-    /// What stands there, or what that refers to.
+    /// The value. If it is a variable, the value of that variable.
     pub(super) fn value(&self) -> Result<Cow<'_, Value>> {
         let Value::Variable(variable) = &self.entry.value else { return Ok(Cow::Borrowed(&self.entry.value)) };
         self.scope.look_up(variable).map(Cow::Owned).ok_or_else(|| {
@@ -143,7 +144,7 @@ impl Setting<'_> {
         }
     }
 
-    /// One subject, or a list of them.
+    /// Reads one subject or a list of subjects.
     pub(super) fn subjects(&self) -> Result<Vec<Subject>> {
         let value = self.value()?;
         let values = match &*value {
@@ -155,7 +156,7 @@ impl Setting<'_> {
             let text = Setting { entry: &entry, scope: self.scope }.text()?;
             Subject::new(&text).ok().filter(Subject::is_reachable).ok_or_else(|| self.invalid(SUBJECTS))
         };
-        // No subject at all means every subject to nats-server, and none to most readers.
+        // An empty list means every subject to nats-server, but most people would read it as none.
         if values.is_empty() { Err(self.invalid(SUBJECTS)) } else { values.iter().map(subject).collect() }
     }
 
@@ -175,7 +176,7 @@ impl Setting<'_> {
         }
     }
 
-    /// A whole number of at least `min`, such as `65536`, `64KB` or `1M`.
+    /// Reads a whole number of at least `min`, such as `65536`, `64KB` or `1M`.
     pub(super) fn whole<T: TryFrom<u64>>(&self, min: u64) -> Result<T> {
         let text = self.text()?.to_lowercase();
         let unit = UNITS.iter().find_map(|(unit, size)| Some((text.strip_suffix(unit)?, *size)));
@@ -187,7 +188,7 @@ impl Setting<'_> {
         })
     }
 
-    /// A duration as Go writes it, or a number of seconds.
+    /// Reads a duration in Go's syntax, or a number of seconds.
     pub(super) fn duration(&self) -> Result<Duration> {
         let text = self.text()?;
         let duration = match text.parse::<f64>() {
@@ -200,7 +201,8 @@ impl Setting<'_> {
         })
     }
 
-    /// Whether TLS comes before anything is said: a truth value, `auto`, or how long a client has to begin with it.
+    /// Reads whether the TLS handshake comes before the first message of the protocol: a truth value, `auto`, or how
+    /// long a client has to begin the handshake.
     pub(super) fn handshake_first(&self) -> Result<HandshakeFirst> {
         match self.text()?.to_lowercase().as_str() {
             "true" | "yes" | "on" => Ok(HandshakeFirst::Yes),
@@ -214,16 +216,16 @@ impl Setting<'_> {
         }
     }
 
-    /// `host:port`, or a port alone, which leaves the host empty.
+    /// Reads `host:port` or a port. With a port alone, the host is empty.
     pub(super) fn address(&self) -> Result<HostPort> {
         let text = self.text()?;
-        // Any port that is free.
+        // nats-server uses -1 for any free port.
         let text = text.strip_suffix(":-1").map(|host| format!("{host}:0")).unwrap_or(text);
         bind_address(&text, HostPort::new("", PORT_DEFAULT))
             .map_err(|_| self.invalid("an address such as `127.0.0.1:4222`"))
     }
 
-    /// Where clients can be sent: a host, with a port or without.
+    /// Reads an address that is sent to clients: a host, with or without a port.
     pub(super) fn destination(&self) -> Result<AdvertisedAddress> {
         let text = self.text()?;
         let address = match read_host(&text) {
@@ -236,12 +238,12 @@ impl Setting<'_> {
         address.ok_or_else(|| self.invalid("where clients can be sent, such as `nats.example` or `nats.example:4222`"))
     }
 
-    /// Hands on everything in a block.
+    /// Calls `take` for every name in a block.
     pub(super) fn each(&self, take: &mut dyn FnMut(&Setting<'_>) -> Result<()>) -> Result<()> {
         self.within(|scope| scope.entries.iter().try_for_each(|entry| take(&Setting { entry, scope })))
     }
 
-    /// Hands on everything in a block like [`Scope::each`].
+    /// Calls `take` for every name in a block, with the rules of [`Scope::each`] for unknown names.
     pub(super) fn each_or_variable(&self, take: &mut dyn FnMut(&Setting<'_>) -> Result<()>) -> Result<()> {
         self.within(|scope| scope.each(take))
     }
@@ -252,7 +254,7 @@ impl Setting<'_> {
         read(&Scope { entries, outer: Some(self.scope), variable: self.scope.variable })
     }
 
-    /// Hands on every block of a list.
+    /// Calls `take` for every name in each block of a list.
     pub(super) fn each_block(&self, take: &mut dyn FnMut(&Setting<'_>) -> Result<()>) -> Result<()> {
         let value = self.value()?;
         let Value::List(values) = &*value else { return Err(self.invalid("a list in `[` and `]`")) };

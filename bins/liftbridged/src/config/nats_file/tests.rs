@@ -83,8 +83,8 @@ fn a_configuration_that_a_program_wrote_is_understood() {
 }
 
 #[test]
-fn who_may_connect_is_said_in_three_ways() {
-    assert_eq!(read("port: 1").unwrap().authorization, Authorization::Anybody);
+fn clients_connect_freely_or_with_a_password_or_with_a_token() {
+    assert_eq!(read("port: 1").unwrap().authorization, Authorization::Open);
     assert_eq!(read("authorization {user: a, pass: b}").unwrap().authorization, users([("a", "b")]));
     let token = Authorization::Token(EndpointSecret::new("t"));
     assert_eq!(read("TOKEN: t\nauthorization {token: $TOKEN}").unwrap().authorization, token);
@@ -118,7 +118,7 @@ fn tls_may_come_before_anything_is_said() {
 }
 
 #[test]
-fn what_would_let_others_in_than_it_seems_is_refused() {
+fn incomplete_users_and_users_named_twice_are_refused() {
     let half = "line 1: a user needs `user` and `password`";
     for text in ["{users: [{}]}", "{users: [{user: a, password: b}, {}]}", "{user: \"\", password: \"\"}"] {
         check_refused(&format!("authorization {text}"), half);
@@ -129,7 +129,7 @@ fn what_would_let_others_in_than_it_seems_is_refused() {
 }
 
 #[test]
-fn users_have_permissions_of_their_own_or_those_of_everybody_else() {
+fn users_have_permissions_of_their_own_or_the_default_ones() {
     let file = read(
         "authorization {
   default_permissions: { publish: \"a.>\", subscribe: [b, \"_INBOX.>\"] }
@@ -160,7 +160,7 @@ fn users_have_permissions_of_their_own_or_those_of_everybody_else() {
     assert!(responses.contains("`allow_responses`: who responds needs a permission"), "{responses}");
     check_refused(
         "authorization {token: t, permissions: {publish: a}}",
-        "line 1: permissions are those of users, and there are none: name them in `users`",
+        "line 1: permissions need users, and none are defined: name them in `users`",
     );
 }
 
@@ -212,13 +212,13 @@ fn a_port_may_stand_alone() {
 }
 
 #[test]
-fn what_is_not_taken_is_named_with_its_line_and_what_to_do() {
+fn unsupported_settings_are_refused_with_their_line_and_advice() {
     check_refused("port: 1\njetstream {}", "line 2: `jetstream`: streams are kept by this server itself: remove it");
     check_refused("\n\nhttp: 8222", "line 3: `http`: health and metrics are served at `http.listen`: remove it");
-    check_refused("mqtt {}", "line 1: `mqtt` is nothing this server knows of a nats-server configuration: remove it");
+    check_refused("mqtt {}", "line 1: `mqtt` is not a supported nats-server setting: remove it");
     check_refused("tls {cert_file: a}", "line 1: `tls` needs `cert_file` and `key_file`");
     check_refused("listen: [1]", "line 1: `listen` must be a single value");
-    check_refused("host: $NOBODY", "line 1: `host` is `$NOBODY`, which is neither set above nor in the environment");
+    check_refused("host: $UNSET", "line 1: `host` is `$UNSET`, which is neither set above nor in the environment");
     let number = "a whole number that is neither too small nor too large, such as `65536`, `64KB` or `1M`";
     for text in ["max_payload: 0", "max_payload: -1", "max_payload: much", "max_payload: 99999999999G"] {
         check_refused(text, &format!("line 1: `max_payload` must be {number}"));

@@ -34,8 +34,8 @@ fn an_unknown_setting_is_refused_with_the_nearest_known_one() {
 fn a_setting_out_of_range_says_what_would_be_in_range() {
     check_refused("port: 70000", "`port` in `lift.yaml` is `70000`, it must be a whole number from 0 to 65535");
     check_refused(
-        "streams.retention.max.bytes: -1",
-        "`streams.retention.max.bytes` in `lift.yaml` is `-1`, it must be a size such as `64MiB`, or a number of bytes",
+        "streams.retention.max.bytes: much",
+        "`streams.retention.max.bytes` in `lift.yaml` is `much`, it must be a size such as `64MiB`, or a number of bytes",
     );
     check_refused(
         "limits.read.bytes: 0",
@@ -66,14 +66,34 @@ fn sizes_and_durations_have_units_in_the_file_and_in_the_environment() {
 
 #[test]
 fn a_duration_of_a_few_nanoseconds_draws_a_warning() {
-    let settings = from_file("streams.retention.max.age: 3600\nbatch.max.time: 5000000\n").unwrap();
-    assert_eq!(settings.duration("streams.retention.max.age"), Duration::from_nanos(3600));
+    let settings = from_file("log.scrub.interval: 3600\nbatch.max.time: 5000000\n").unwrap();
+    assert_eq!(settings.duration("log.scrub.interval"), Duration::from_nanos(3600));
     assert_eq!(
         settings.warnings,
-        [
-            "`streams.retention.max.age` in `lift.yaml` is `3600`, which is so many nanoseconds; for seconds write `3600s`"
-        ]
+        ["`log.scrub.interval` in `lift.yaml` is `3600`, which is read as nanoseconds; for seconds write `3600s`"]
     );
+}
+
+#[test]
+fn a_retention_age_of_a_few_nanoseconds_is_refused_wherever_it_is_given() {
+    let deletes = |place: &str, value: &str| {
+        format!(
+            "{place} is `{value}`, which is read as nanoseconds, and messages would be deleted at once; write \
+             `{value}s` for seconds, or `{value}ms` for milliseconds"
+        )
+    };
+    let in_file = deletes("`streams.retention.max.age` in `lift.yaml`", "604800");
+    check_refused("streams.retention.max.age: 604800", &in_file);
+    let variable = "LIFTBRIDGE_STREAMS_RETENTION_MAX_AGE";
+    let refused = collect(&[(variable, " 604800000 ")], Vec::new()).unwrap_err().to_string();
+    assert_eq!(refused, deletes(&format!("`{variable}` in the environment"), "604800000"));
+    let flag = ("--age", "streams.retention.max.age", Raw::Text("604800".to_owned()));
+    assert_eq!(collect(&[], vec![flag]).unwrap_err().to_string(), deletes("`--age`", "604800"));
+    for (text, age) in [("0", 0), ("-1", 0), ("1000000000", 1000), ("604800000000000", 604_800_000), ("10ms", 10)] {
+        let settings = from_file(&format!("streams.retention.max.age: {text}")).unwrap();
+        assert_eq!(settings.duration("streams.retention.max.age"), Duration::from_millis(age), "{text}");
+        assert_eq!(settings.warnings, [""; 0], "{text}");
+    }
 }
 
 #[test]

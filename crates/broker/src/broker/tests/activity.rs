@@ -1,9 +1,9 @@
 use liftbridge_metadata_raft::{Activity, ActivityEvent};
 
 use super::*;
-use crate::activity::ActivityConfig;
+use crate::config::ActivityConfig;
 
-/// Events as `id what`, where only streams are told apart.
+/// Encodes events as `id what`. Only the streams that events are about are named.
 pub(super) const PUBLISHED: ActivityConfig = ActivityConfig {
     publish_timeout: Duration::from_secs(5),
     ack_policy: AckPolicy::All,
@@ -17,7 +17,7 @@ pub(super) const PUBLISHED: ActivityConfig = ActivityConfig {
     },
 };
 
-/// What is told of streams, each event once as a reader sees them who passes over ids that are not larger than the last.
+/// The events about streams, read as a client should: it skips every id that is not larger than the last.
 pub(super) fn of_streams(values: &[String]) -> Vec<String> {
     let mut last = 0;
     let events = values.iter().map(|value| value.split_once(' ').expect("an id and what happened"));
@@ -30,7 +30,7 @@ pub(super) fn of_streams(values: &[String]) -> Vec<String> {
     fresh.map(|(_, what)| what.to_owned()).filter(|what| what != "other").collect()
 }
 
-/// Waits until so many events of streams are there; which.
+/// Waits until there are this many events about streams, and returns them.
 async fn events(broker: &Broker, count: usize) -> Vec<String> {
     let published = async {
         let mut looks = tokio::time::interval(Duration::from_millis(5));
@@ -51,12 +51,12 @@ async fn start_with(volume: &MemoryVolume, activity: Option<ActivityConfig>) -> 
 }
 
 #[tokio::test]
-async fn what_happens_is_published_in_order_over_restarts() {
+async fn events_are_published_in_order_over_restarts() {
     let volume = MemoryVolume::new();
     let broker = start_with(&volume, Some(PUBLISHED)).await;
     create(&broker, stream("orders")).await;
     assert_eq!(events(&broker, 2).await, ["__activity", "orders"]);
-    // Stopped at once, it may not have got round to what came last.
+    // After a stop at once, the last event may not be published yet.
     delete(&broker, "orders").await.unwrap();
     broker.shutdown(Shutdown::Fast).await;
     let broker = start_with(&volume, Some(PUBLISHED)).await;
@@ -66,15 +66,16 @@ async fn what_happens_is_published_in_order_over_restarts() {
 }
 
 #[tokio::test]
-async fn nothing_is_kept_for_a_stream_that_nobody_writes_any_more() {
+async fn no_events_are_kept_while_the_activity_stream_is_switched_off() {
     let volume = MemoryVolume::new();
     let broker = start_with(&volume, Some(PUBLISHED)).await;
     assert_eq!(events(&broker, 1).await, ["__activity"]);
     stop(broker).await;
     let broker = start_with(&volume, None).await;
     let is_off = async {
-        while broker.node.metadata.state().activity().is_some() {
-            tokio::task::yield_now().await;
+        let mut looks = tokio::time::interval(Duration::from_millis(2));
+        while broker.node.member.metadata.state().activity().is_some() {
+            looks.tick().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(30), is_off).await.expect("it is switched off");

@@ -1,12 +1,11 @@
-//! What people who run a cluster are told, by a server that is one all by itself.
+//! What administrators are told by a server without a cluster.
 
 use std::ops::Range;
 
 use liftbridge_metadata_raft::Rejection;
-use liftbridge_replication::Wait;
 
 use super::*;
-use crate::administration::{
+use crate::admin::{
     MemberState, Obstacle, PartitionCounts, RemoveMember, ReplicaStorage, StorageTroubles, TroubledPage,
     TroubledReplica,
 };
@@ -18,20 +17,13 @@ fn internal() -> Authorized<()> {
     Authorized::internal(())
 }
 
-/// A broker whose streams want more in-sync replicas than it can give them, unless they say otherwise.
-async fn start_wanting() -> Broker {
-    let mut config = BrokerConfig::new(Arc::new(MemoryVolume::new()), BrokerId::new("a").unwrap());
-    config.stream_defaults.min_isr = Some(2);
-    Broker::start(config).await.unwrap()
-}
-
 #[tokio::test]
 async fn a_server_alone_is_a_live_voter_and_the_controller() {
     let broker = start(&MemoryVolume::new()).await;
     create(&broker, CreateStream { partitions: 3, ..stream("orders") }).await;
     pause(&broker, "orders", &[1], false).await.unwrap();
     set_readonly(&broker, "orders", &[2], true).await.unwrap();
-    let described = broker.describe_cluster(&internal(), PAGE);
+    let described = broker.admin().describe_cluster(&internal(), PAGE);
     let id = broker.id().clone();
     assert!(!described.cluster_id.is_empty());
     assert_eq!(
@@ -49,30 +41,10 @@ async fn a_server_alone_is_a_live_voter_and_the_controller() {
 }
 
 #[tokio::test]
-async fn partitions_in_trouble_are_listed_page_by_page() {
-    let broker = start_wanting().await;
-    let overrides = SettingOverrides { min_isr: Some(1), ..SettingOverrides::default() };
-    let fine = CreateStream { overrides, ..stream("fine") };
-    for request in [CreateStream { partitions: 2, ..stream("b") }, fine, stream("a")] {
-        create(&broker, request).await;
-    }
-    let page = |skipped, count_max| {
-        let described = broker.describe_cluster(&internal(), TroubledPage { skipped, count_max });
-        assert_eq!((described.counts.at_minimum, described.counts.partitions), (3, 4));
-        let name = |at: &crate::administration::TroubledPartition| format!("{}/{}", at.stream.as_str(), at.partition);
-        described.troubled.iter().map(name).collect::<Vec<String>>()
-    };
-    assert_eq!(page(0, 2), ["a/0", "b/0"]);
-    assert_eq!(page(2, 2), ["b/1"]);
-    assert_eq!(page(9, 2), [""; 0]);
-    stop(broker).await;
-}
-
-#[tokio::test]
-async fn whoever_runs_is_not_removed_and_neither_is_whoever_is_unknown() {
+async fn a_running_broker_is_not_removed_and_neither_is_an_unknown_one() {
     let broker = start(&MemoryVolume::new()).await;
     let remove = async |id: &str| {
-        broker.remove_member(Authorized::internal(RemoveMember { id: id.to_owned(), forced: true })).await
+        broker.admin().remove_member(Authorized::internal(RemoveMember { id: id.to_owned(), forced: true })).await
     };
     for unknown in ["z", ""] {
         assert_eq!(remove(unknown).await, Err(RemoveMemberError::NotFound { id: unknown.to_owned() }));
@@ -87,7 +59,7 @@ async fn a_partition_with_everything_committed_has_no_obstacles() {
     let broker = start(&MemoryVolume::new()).await;
     create(&broker, stream("orders")).await;
     publish_ok(&broker, "orders", 0, "one").await;
-    let explained = broker.explain_partition(&internal(), "orders", 0, false).await.unwrap();
+    let explained = broker.admin().explain_partition(&internal(), "orders", 0, false).await.unwrap();
     let id = broker.id().clone();
     assert_eq!((explained.leader.as_ref(), &explained.answered_by), (Some(&id), &id));
     assert_eq!((explained.in_sync_min, explained.obstacles), (1, Vec::new()));
@@ -97,43 +69,28 @@ async fn a_partition_with_everything_committed_has_no_obstacles() {
     assert!(replica.is_in_sync && !replica.is_fenced && replica.following.is_none());
     assert_eq!(replica.durable_end, Some(Offset::new(1)));
 
-    let agreed = broker.explain_partition(&internal(), "orders", 0, true).await.unwrap();
+    let agreed = broker.admin().explain_partition(&internal(), "orders", 0, true).await.unwrap();
     assert_eq!((agreed.log, agreed.replicas[0].durable_end, agreed.obstacles), (None, None, Vec::new()));
     stop(broker).await;
 }
 
 #[tokio::test]
-async fn obstacles_are_named() {
-    let broker = start_wanting().await;
-    create(&broker, CreateStream { partitions: 2, ..stream("orders") }).await;
-    let obstacles = async |partition, agreed_only| {
-        broker.explain_partition(&internal(), "orders", partition, agreed_only).await.unwrap().obstacles
-    };
-    let too_few = Obstacle::Leader(Wait::TooFewInSync { in_sync_count: 1, minimum: 2 });
-    assert_eq!(obstacles(0, false).await, std::slice::from_ref(&too_few));
-    assert_eq!(obstacles(0, true).await, std::slice::from_ref(&too_few));
-    pause(&broker, "orders", &[1], false).await.unwrap();
-    assert_eq!(obstacles(1, false).await, [Obstacle::Paused, too_few]);
-    stop(broker).await;
-}
-
-#[tokio::test]
-async fn what_does_not_exist_cannot_be_explained() {
+async fn a_partition_that_does_not_exist_cannot_be_explained() {
     let broker = start(&MemoryVolume::new()).await;
     create(&broker, stream("orders")).await;
     for (stream, partition) in [("orders", 1), ("orders", -1), ("bills", 0)] {
-        let explained = broker.explain_partition(&internal(), stream, partition, false).await;
+        let explained = broker.admin().explain_partition(&internal(), stream, partition, false).await;
         assert_eq!(explained, Err(ExplainError::NotFound), "{stream}/{partition}");
     }
     stop(broker).await;
 }
 
-/// A partition, whether it is offline, and what of it is damaged.
+/// A partition, whether it is offline, and its damaged records.
 type TroubleLine = (String, bool, Vec<Range<Offset>>);
 
-/// What is wrong with the files here, and the partitions in a line each.
+/// The troubles with the files of this broker, with one line for each partition concerned.
 fn storage_troubles(broker: &Broker, page: TroubledPage) -> (StorageTroubles, Vec<TroubleLine>) {
-    let troubles = broker.describe_cluster(&internal(), page).storage;
+    let troubles = broker.admin().describe_cluster(&internal(), page).storage;
     let line = |replica: &TroubledReplica| {
         let ReplicaStorage { offline, damaged, .. } = &replica.storage;
         (format!("{}/{}", replica.stream.as_str(), replica.partition), offline.is_some(), damaged.clone())
@@ -151,7 +108,7 @@ async fn a_partition_whose_files_failed_is_told_of_with_the_reason() {
     volume.fail_syncs(Some(std::io::ErrorKind::Other));
     for partition in [2, 1] {
         publish(&broker, to("orders", partition, "lost?")).await.unwrap_err();
-        // The first may be answered before the partition shows what it has become; this one comes after that.
+        // The first refusal may come before the partition shows that it is offline. The second one comes after.
         let refused = publish(&broker, to("orders", partition, "too late")).await;
         assert!(matches!(refused, Err(PublishError::Offline { .. })), "{refused:?}");
     }
@@ -162,7 +119,7 @@ async fn a_partition_whose_files_failed_is_told_of_with_the_reason() {
     let (troubles, lines) = storage_troubles(&broker, TroubledPage { skipped: 1, count_max: 1 });
     assert_eq!((troubles.offline_count, lines), (2, vec![("orders/2".to_owned(), true, vec![])]), "a page of them");
     for agreed_only in [false, true] {
-        let explained = broker.explain_partition(&internal(), "orders", 1, agreed_only).await.unwrap();
+        let explained = broker.admin().explain_partition(&internal(), "orders", 1, agreed_only).await.unwrap();
         let reason = explained.storage.offline.unwrap();
         let is_told = explained.obstacles.contains(&Obstacle::Offline { reason });
         assert_eq!(is_told, !agreed_only, "{:?}", explained.obstacles);
@@ -194,7 +151,7 @@ async fn a_metadata_log_that_failed_is_told_of() {
     stop(broker).await;
 }
 
-/// Nobody else has the data, and somebody should hear of it all the same.
+/// No other replica has the data, but the damage must be reported all the same.
 #[tokio::test]
 async fn damage_that_a_reader_met_is_remembered_where_there_is_one_replica_over_a_pause_too() {
     let volume = FaultyVolume::new(1);
@@ -211,12 +168,12 @@ async fn damage_that_a_reader_met_is_remembered_where_there_is_one_replica_over_
     let end = subscription.next().await.unwrap_err();
     let SubscriptionEnd::DataLoss { start, last, .. } = end else { panic!("{end}") };
     let expected = [("orders/0".to_owned(), false, vec![start..last.next()])];
-    // Its turn comes after what the reader said.
+    // The partition handles this command after the reader's report of the damage.
     set_readonly(&broker, "orders", &[0], true).await.unwrap();
     let (troubles, lines) = storage_troubles(&broker, PAGE);
     assert_eq!((troubles.offline_count, troubles.damaged_count), (0, 1));
     assert_eq!(lines, expected);
-    let explained = broker.explain_partition(&internal(), "orders", 0, false).await.unwrap();
+    let explained = broker.admin().explain_partition(&internal(), "orders", 0, false).await.unwrap();
     assert_eq!((&explained.storage.damaged, explained.storage.damaged_range_count), (&expected[0].2, 1));
 
     set_readonly(&broker, "orders", &[0], false).await.unwrap();

@@ -1,7 +1,8 @@
-//! Several brokers in one process, over a network that is not there.
+//! Several brokers in one process, connected by a simulated network.
 
 mod activity;
 mod administration;
+mod bursts;
 mod full_disk;
 mod groups;
 mod listeners;
@@ -14,7 +15,8 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use liftbridge_metadata_raft::{Command, FEATURE_LEVEL, SetReadonly};
+use liftbridge_metadata_raft::{Command, FEATURE_LEVEL, Heartbeat, HeartbeatAnswer, SetReadonly};
+use liftbridge_partition::{NoMajority, PartitionLinks, PartitionMessage};
 use liftbridge_types::{GroupId, StreamId, Timestamp};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Notify, mpsc};
@@ -22,24 +24,24 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::cluster_config::ClusterConfig;
-use crate::majority::NoMajority;
 use crate::peers::{
-    Heartbeat, HeartbeatAnswer, Join, JoinAnswer, PartitionExtent, PartitionMessage, PeerCall, PeerError, PeerInbox,
-    Peers, PositionCorrection, ProposeAnswer, StoredPosition, UnreadPartitions,
+    Join, JoinAnswer, PartitionExtent, PeerCall, PeerError, PeerInbox, Peers, PositionCorrection, ProposeAnswer,
+    StoredPosition, UnreadPartitions,
 };
+use crate::read::{CursorError, FetchCursor, FoundCursor, SetCursor};
 
-/// What every server can reach at once. An address is a server's id.
+/// The network that connects all servers. The address of a server is its id.
 #[derive(Default)]
 struct Network {
     inboxes: Mutex<BTreeMap<BrokerId, Arc<dyn PeerInbox>>>,
-    /// Told when somebody asks to be let in by a server that is not there.
+    /// Notified when a server asks to join through a server that cannot be reached.
     asked_in_vain: Notify,
-    /// Who is cut off from everybody.
+    /// The servers that are cut off from all others.
     gone: Mutex<BTreeSet<BrokerId>>,
-    /// Who gets no further with what was agreed on once it is told of another server.
+    /// The server that stops applying the metadata as soon as it learns of a new server.
     stuck: Mutex<Option<BrokerId>>,
     unstuck: Condvar,
-    /// Whether what partitions say to each other is lost.
+    /// Whether messages between partitions are lost.
     loses_partitions: AtomicBool,
 }
 
@@ -71,11 +73,11 @@ impl Network {
     }
 }
 
-/// One server's way to the others.
+/// The connection of one server to the others.
 struct Wire {
     network: Arc<Network>,
     me: OnceLock<BrokerId>,
-    /// What goes to each broker, in its order.
+    /// Forwarded publishes for each broker, in their order.
     forwarded: Mutex<BTreeMap<BrokerId, mpsc::UnboundedSender<Forwarded>>>,
 }
 
@@ -91,6 +93,20 @@ impl Wire {
     fn to(&self, to: &BrokerId) -> Result<Arc<dyn PeerInbox>, PeerError> {
         let inbox = self.me.get().and_then(|me| self.network.inbox(me, to));
         inbox.ok_or_else(|| PeerError::NotSent { peer: to.as_str().to_owned(), reason: "cut off".to_owned() })
+    }
+}
+
+impl PartitionLinks for Wire {
+    fn send(&self, to: &BrokerId, message: PartitionMessage) {
+        if let Ok(inbox) = self.to(to)
+            && !self.network.loses_partitions.load(Ordering::SeqCst)
+        {
+            inbox.on_partition_message(self.me.get().unwrap(), message);
+        }
+    }
+
+    fn is_linked(&self, to: &BrokerId) -> bool {
+        self.to(to).is_ok()
     }
 }
 
@@ -120,18 +136,6 @@ impl Peers for Wire {
         if let Ok(inbox) = self.to(to) {
             inbox.on_metadata_message(self.me.get().unwrap(), message);
         }
-    }
-
-    fn send(&self, to: &BrokerId, message: PartitionMessage) {
-        if let Ok(inbox) = self.to(to)
-            && !self.network.loses_partitions.load(Ordering::SeqCst)
-        {
-            inbox.on_partition_message(self.me.get().unwrap(), message);
-        }
-    }
-
-    fn is_linked(&self, to: &BrokerId) -> bool {
-        self.to(to).is_ok()
     }
 
     fn propose(&self, to: &BrokerId, command: Command, patience: Duration) -> PeerCall<'_, ProposeAnswer> {
@@ -168,6 +172,28 @@ impl Peers for Wire {
     fn correct_position(&self, to: &BrokerId, correction: PositionCorrection) -> PeerCall<'_, StoredPosition> {
         let inbox = self.to(to);
         Box::pin(async move { Ok(inbox?.correct_position(correction).await) })
+    }
+
+    fn set_cursor(
+        &self,
+        to: &BrokerId,
+        set: SetCursor,
+        known: Option<StreamId>,
+        _patience: Duration,
+    ) -> PeerCall<'_, Result<(), CursorError>> {
+        let inbox = self.to(to);
+        Box::pin(async move { Ok(inbox?.set_cursor(set, known).await) })
+    }
+
+    fn fetch_cursor(
+        &self,
+        to: &BrokerId,
+        fetch: FetchCursor,
+        known: Option<StreamId>,
+        _patience: Duration,
+    ) -> PeerCall<'_, Result<FoundCursor, CursorError>> {
+        let inbox = self.to(to);
+        Box::pin(async move { Ok(inbox?.fetch_cursor(fetch, known).await) })
     }
 
     fn tell_unread(&self, to: &BrokerId, unread: UnreadPartitions) -> PeerCall<'_, ()> {
@@ -214,7 +240,7 @@ impl Cluster {
             cluster.brokers.push(broker);
         }
         cluster
-            .until("everybody serves", |broker| broker.describe_brokers(&Authorized::internal(())).len() == count)
+            .until("all servers serve", |broker| broker.describe_brokers(&Authorized::internal(())).len() == count)
             .await;
         cluster
     }
@@ -251,7 +277,7 @@ impl Cluster {
         BrokerConfig { cluster, ..config }
     }
 
-    /// Waits until it is so on every broker that is not cut off.
+    /// Waits until `is_so` holds on every broker that is not cut off.
     async fn until(&self, what: &str, is_so: impl Fn(&Broker) -> bool) {
         let everywhere = async {
             let mut looks = tokio::time::interval(Duration::from_millis(10));
@@ -293,7 +319,7 @@ fn in_sync(seen_by: &Broker, name: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_broker_takes_what_another_one_leads() {
+async fn any_broker_takes_publishes_for_a_partition_that_another_one_leads() {
     let cluster = Cluster::of(3).await;
     cluster.create_on_all("orders").await;
     for (offset, broker) in cluster.brokers.iter().enumerate() {
@@ -340,7 +366,8 @@ async fn a_message_keeps_the_subject_it_came_by_wherever_it_is_stored() {
     publish_to_subject(&cluster.brokers[0], "w.x", "x").await.unwrap();
     let mut leaders = BTreeSet::new();
     for name in names {
-        // The first outcome is answered before the others are stored: one more puts everything before it in order.
+        // The publisher is answered before all partitions have stored the message. One more message to each waits
+        // for the earlier one.
         publish_ok(&cluster.brokers[0], name, 0, "end").await;
         let led_by = leader(&cluster.brokers[0], name).unwrap();
         let broker = cluster.brokers.iter().find(|broker| *broker.id() == led_by).unwrap();
@@ -351,7 +378,7 @@ async fn a_message_keeps_the_subject_it_came_by_wherever_it_is_stored() {
         assert_eq!(kept.as_deref(), Some(&b"w.x"[..]), "{name}, led by {led_by}");
         leaders.insert(led_by);
     }
-    assert!(leaders.len() > 1, "it was handed over to somebody");
+    assert!(leaders.len() > 1, "it was handed over to another leader");
     cluster.stop().await;
 }
 
@@ -361,7 +388,7 @@ async fn a_broker_that_has_started_is_one_that_new_streams_are_given_to() {
     for at in 0..2 {
         let volume = FaultyVolume::new(at as u64);
         cluster.brokers.push(cluster.try_start(at, &volume).await.unwrap());
-        // The others hear of it at the same time, give or take a moment.
+        // The other brokers learn of the new one a moment earlier or later.
         cluster
             .until("it is heard of", |broker| broker.describe_brokers(&Authorized::internal(())).len() == at + 1)
             .await;
@@ -370,7 +397,7 @@ async fn a_broker_that_has_started_is_one_that_new_streams_are_given_to() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_in_sync_replica_serves_whoever_asks_for_one() {
+async fn an_in_sync_replica_serves_a_subscriber_that_asks_for_one() {
     let cluster = Cluster::of(3).await;
     cluster.create_on_all("orders").await;
     publish_ok(&cluster.brokers[0], "orders", 0, "x").await;
@@ -388,7 +415,7 @@ async fn an_in_sync_replica_serves_whoever_asks_for_one() {
     cluster.stop().await;
 }
 
-/// As while it opens tens of thousands of partitions and the others decide about as many.
+/// This is like a broker that opens tens of thousands of partitions, while the others commit as many changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_broker_that_is_far_behind_with_carrying_out_still_has_a_vote() {
     let cluster = Cluster::of(2).await;
@@ -410,7 +437,7 @@ async fn a_broker_that_is_far_behind_with_carrying_out_still_has_a_vote() {
         let (broker, readonly) = (cluster.brokers[0].clone(), number % 2 == 0);
         let (name, at) = (StreamName::new("orders").unwrap(), Timestamp::from_nanos(number));
         let command = Command::SetReadonly(SetReadonly { name, partitions: Vec::new(), readonly, at });
-        async move { broker.node.agreement.agree(command).await.map(drop) }
+        async move { broker.node.member.agreement.agree(command).await.map(drop) }
     });
     let decided: tokio::task::JoinSet<_> = decisions.collect();
     let outcomes = tokio::time::timeout(Duration::from_secs(30), decided.join_all()).await;
@@ -448,9 +475,10 @@ async fn a_broker_that_is_cut_off_is_led_without_and_comes_back_in_sync() {
     cluster.stop().await;
 }
 
-/// R16: whoever is configured with a longer session than the controller still takes publishes while nobody else leads.
+/// Rule R16 in `docs/replication.md`. A broker whose session timeout is longer than the controller's goes on taking
+/// publishes for that long. No other broker may lead its partitions in that time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_leads_what_a_broker_leads_that_trusts_its_session_for_longer() {
+async fn no_other_broker_leads_while_a_cut_off_leader_still_trusts_its_longer_session() {
     const LONG: Duration = Duration::from_secs(5);
     let mut cluster = Cluster { network: Arc::default(), volumes: Vec::new(), brokers: Vec::new() };
     for at in 0..3 {
@@ -471,12 +499,13 @@ async fn nobody_leads_what_a_broker_leads_that_trusts_its_session_for_longer() {
     let cut_off_at = Instant::now();
     let is_led_elsewhere = |broker: &Broker| leader(broker, led).is_some_and(|leader| leader != *patient.id());
     cluster.until("another one leads", is_led_elsewhere).await;
-    // The last sign of life that was heard may be a pause old. A busy machine makes it later, never earlier.
+    // The last heartbeat may have come one interval before the cut. A busy machine delays the change of leader, and
+    // never makes it earlier.
     let waited = cut_off_at.elapsed();
     assert!(waited >= LONG - Duration::from_millis(500), "it trusted its session still, after {waited:?}");
     let has_lapsed = async {
         let mut looks = tokio::time::interval(Duration::from_millis(10));
-        while !patient.node.host.is_session_lapsed() {
+        while !patient.node.replicas.host.is_session_lapsed() {
             looks.tick().await;
         }
     };
@@ -491,7 +520,7 @@ async fn a_broker_that_stops_hands_over_first_and_finds_its_place_again() {
     publish_ok(&cluster.brokers[0], "orders", 0, "before").await;
     let first = cluster.brokers.remove(0);
     first.shutdown(Shutdown::Graceful(Duration::from_secs(10))).await;
-    // Nobody has to notice anything: it is agreed on already.
+    // The other brokers do not have to detect a failure: the change of leader is committed already.
     for broker in &cluster.brokers {
         assert_ne!(leader(broker, "orders"), Some(id(0)));
     }
@@ -503,7 +532,8 @@ async fn a_broker_that_stops_hands_over_first_and_finds_its_place_again() {
     cluster.stop().await;
 }
 
-/// Publishes one message after the other, without waiting for answers; what was acknowledged has to be there once, in order.
+/// Publishes messages one after the other without waiting for answers. Each acknowledged message must be stored
+/// once, in order.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_publish_fails_while_a_broker_stops() {
     let mut cluster = Cluster::of(3).await;
@@ -511,7 +541,8 @@ async fn no_publish_fails_while_a_broker_stops() {
     let stopping = leader(&cluster.brokers[0], "orders").unwrap();
     let at = cluster.brokers.iter().position(|broker| *broker.id() == stopping).unwrap();
     let stopping = cluster.brokers.remove(at);
-    // Through the broker that stops, and through one that stays, until some time after it has handed over.
+    // One client publishes through the broker that stops, and one through a broker that stays. Both go on for a
+    // while after the handover.
     let is_over = Arc::new(AtomicBool::new(false));
     let publishers = [stopping.clone(), cluster.brokers[0].clone()].map(|broker| {
         let is_over = Arc::clone(&is_over);
@@ -530,7 +561,7 @@ async fn no_publish_fails_while_a_broker_stops() {
             offsets
         })
     });
-    stopping.hand_over().await;
+    stopping.transfer_leaderships().await;
     is_over.store(true, Ordering::SeqCst);
     let mut count = 0;
     for publisher in publishers {
@@ -556,7 +587,7 @@ async fn a_founder_that_lost_its_disk_founds_no_second_cluster_where_it_can_ask(
         cluster.brokers.push(cluster.try_start(at, &cluster.volumes[at - 1]).await.unwrap());
     }
     founder.shutdown(Shutdown::Fast).await;
-    // The others are there only after it has asked them for the first time.
+    // The other servers cannot be reached until the founder has asked them for the first time.
     let mut away = std::mem::take(&mut *cluster.network.inboxes.lock());
     away.remove(&id(0));
     let return_of_the_others = async {

@@ -2,8 +2,9 @@ use liftbridge_types::{ConsumerId, GroupId, PartitionId, StreamId};
 
 use super::groups::{join, leave, put_out, subscribe_as};
 use super::*;
-use crate::cursors::{CameOn, CursorError, CursorName, CursorsConfig, FetchCursor, FoundCursor, SetCursor};
-use crate::directories;
+use crate::config::CursorsConfig;
+use crate::read::{ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, SetCursor};
+use crate::start::directories;
 
 pub(super) const KEPT: CursorsConfig = CursorsConfig { partitions: 2, replicas: 3 };
 
@@ -19,13 +20,14 @@ fn name(cursor: &str, partition: i32) -> CursorName {
 pub(super) async fn set(broker: &Broker, cursor: &str, partition: i32, position: i64) -> Result<(), CursorError> {
     let name = name(cursor, partition);
     broker
+        .cursors()
         .set_cursor(Authorized::internal(SetCursor {
             name,
             position,
             stream: None,
             reset: false,
             member: None,
-            came_on: None,
+            connection_id: None,
         }))
         .await
 }
@@ -34,13 +36,14 @@ pub(super) async fn set(broker: &Broker, cursor: &str, partition: i32, position:
 async fn reset(broker: &Broker, position: i64) -> Result<(), CursorError> {
     let name = name("__group:g", 0);
     broker
+        .cursors()
         .set_cursor(Authorized::internal(SetCursor {
             name,
             position,
             stream: None,
             reset: true,
             member: None,
-            came_on: None,
+            connection_id: None,
         }))
         .await
 }
@@ -51,11 +54,16 @@ pub(super) async fn fetch(broker: &Broker, cursor: &str, partition: i32) -> Resu
 
 async fn find(broker: &Broker, cursor: &str, partition: i32) -> Result<FoundCursor, CursorError> {
     broker
-        .fetch_cursor(Authorized::internal(FetchCursor { name: name(cursor, partition), reader: None, came_on: None }))
+        .cursors()
+        .fetch_cursor(Authorized::internal(FetchCursor {
+            name: name(cursor, partition),
+            reader: None,
+            connection_id: None,
+        }))
         .await
 }
 
-/// Stores a position of group `g` in `orders` as it was before messages were lost.
+/// Stores a position of group `g` in `orders` that is beyond the end, as if messages had been lost since.
 pub(super) async fn plant(broker: &Broker, partition: i32, stream: StreamId, position: u8) {
     let key = format!("__group:g,orders,{partition}");
     let value = [&[1, position, 0, 0, 0, 0, 0, 0, 0], &stream.get().to_le_bytes()[..]].concat();
@@ -64,7 +72,7 @@ pub(super) async fn plant(broker: &Broker, partition: i32, stream: StreamId, pos
     broker.publish_own("__cursors", kept_in, message, AckPolicy::All).await.unwrap();
 }
 
-/// A stream of ten messages that group `g` reads.
+/// Creates a stream of ten messages for group `g` to read.
 async fn create_read(broker: &Broker) {
     create(broker, stream("orders")).await;
     for _ in 0..10 {
@@ -119,7 +127,7 @@ async fn a_group_goes_back_only_when_it_is_moved_which_it_is_without_members() {
     stop(broker).await;
 }
 
-/// Existing clients do not say who commits.
+/// Existing clients do not say which member commits.
 #[tokio::test]
 async fn a_group_that_was_moved_goes_on_from_there_whatever_a_frozen_consumer_commits() {
     let broker = start_keeping_cursors(&MemoryVolume::new()).await;
@@ -144,9 +152,9 @@ async fn a_group_that_was_moved_goes_on_from_there_whatever_a_frozen_consumer_co
     stop(broker).await;
 }
 
-/// Its subscription was open all the time, and it was given what it commits.
+/// The frozen member's subscription stayed open, and the member was given the message that it commits.
 #[tokio::test]
-async fn who_was_put_out_does_not_undo_a_move() {
+async fn a_member_that_was_put_out_does_not_undo_a_move() {
     let broker = start_keeping_cursors(&MemoryVolume::new()).await;
     create_read(&broker).await;
     let epoch = join(&broker, "frozen", &["orders"]).await.unwrap().epoch;
@@ -160,21 +168,21 @@ async fn who_was_put_out_does_not_undo_a_move() {
     stop(broker).await;
 }
 
-/// Both were given what the frozen one commits.
+/// Both members were given the message that the frozen one commits.
 #[tokio::test]
-async fn who_wakes_up_while_another_one_replays_does_not_skip_the_rest_for_it() {
+async fn a_member_that_wakes_up_while_another_one_replays_does_not_skip_the_rest_for_it() {
     let broker = start_keeping_cursors(&MemoryVolume::new()).await;
     create_read(&broker).await;
     let (name, open) = (name("__group:g", 0), Arc::new(()));
     let ask = async |connection| {
-        let came_on = Some(CameOn::new(connection, &open));
-        let fetch = FetchCursor { name: name.clone(), reader: None, came_on };
-        broker.fetch_cursor(Authorized::internal(fetch)).await.unwrap().position
+        let connection_id = Some(ConnectionId::new(connection, &open));
+        let fetch = FetchCursor { name: name.clone(), reader: None, connection_id };
+        broker.cursors().fetch_cursor(Authorized::internal(fetch)).await.unwrap().position
     };
     let set = async |connection, position, reset| {
-        let came_on = Some(CameOn::new(connection, &open));
-        let set = SetCursor { name: name.clone(), position, stream: None, reset, member: None, came_on };
-        broker.set_cursor(Authorized::internal(set)).await
+        let connection_id = Some(ConnectionId::new(connection, &open));
+        let set = SetCursor { name: name.clone(), position, stream: None, reset, member: None, connection_id };
+        broker.cursors().set_cursor(Authorized::internal(set)).await
     };
     assert_eq!(ask(1).await, -1);
     let epoch = join(&broker, "frozen", &["orders"]).await.unwrap().epoch;
@@ -187,11 +195,15 @@ async fn who_wakes_up_while_another_one_replays_does_not_skip_the_rest_for_it() 
     replaying.next().await.unwrap();
     let late = Err(CursorError::FromBeforeMove { group: "g".to_owned() });
     assert_eq!(set(1, 8, false).await, late);
+    let passed_on =
+        SetCursor { name: name.clone(), position: 8, stream: None, reset: false, member: None, connection_id: None };
+    let asks_here = broker.cursors().set_cursor_for_another(passed_on, None).await;
+    assert!(matches!(asks_here, Err(CursorError::NotLeader { .. })), "its connection is not known: {asks_here:?}");
     set(3, 4, false).await.unwrap();
     assert_eq!(ask(4).await, 4, "a monitor looks at its lag");
     assert_eq!(set(5, 8, false).await, late, "its connection is a new one");
     leave(&broker, "b").await.unwrap();
-    assert_eq!(set(1, 8, false).await, late, "nobody reads");
+    assert_eq!(set(1, 8, false).await, late, "no member reads the partition now");
     set(3, 5, false).await.expect("it commits as it leaves");
     join(&broker, "frozen", &["orders"]).await.unwrap();
     assert_eq!(set(1, 8, false).await, late, "it is let in again and has not asked yet");
@@ -200,9 +212,9 @@ async fn who_wakes_up_while_another_one_replays_does_not_skip_the_rest_for_it() 
     stop(broker).await;
 }
 
-/// Existing clients commit after seconds only, and do not know where they have begun.
+/// Existing clients commit only after some seconds, and do not remember where they began.
 #[tokio::test]
-async fn who_takes_over_before_the_first_commit_begins_where_the_one_before_did() {
+async fn a_member_that_takes_over_before_the_first_commit_begins_where_the_former_one_did() {
     let broker = start_keeping_cursors(&MemoryVolume::new()).await;
     create_read(&broker).await;
     let read_new = async |id: &str| {
@@ -234,8 +246,8 @@ async fn a_position_in_a_deleted_stream_is_none_in_the_next_of_that_name() {
     create_read(&broker).await;
     assert_eq!(fetch(&broker, "__group:g", 0).await, Ok(-1));
     set(&broker, "__group:g", 0, 1).await.unwrap();
-    assert_eq!(fetch(&broker, "__group:g", 0).await, Ok(-1), "nobody has begun to read it: that was in the one before");
-    let epoch = broker.describe_group(&Authorized::internal(()), "g").unwrap().epoch;
+    assert_eq!(fetch(&broker, "__group:g", 0).await, Ok(-1), "no member reads the new stream: this is for the old one");
+    let epoch = broker.groups().describe_group(&Authorized::internal(()), "g").unwrap().epoch;
     subscribe_as("a", epoch, &broker, 0).await.unwrap().next().await.unwrap();
     set(&broker, "__group:g", 0, 1).await.unwrap();
     assert_eq!(fetch(&broker, "__group:g", 0).await, Ok(1));
@@ -243,7 +255,7 @@ async fn a_position_in_a_deleted_stream_is_none_in_the_next_of_that_name() {
 }
 
 #[tokio::test]
-async fn what_is_committed_late_says_nothing_of_the_next_stream_of_that_name() {
+async fn a_late_commit_does_not_count_in_the_next_stream_of_that_name() {
     let broker = start_keeping_cursors(&MemoryVolume::new()).await;
     create_read(&broker).await;
     join(&broker, "a", &["orders"]).await.unwrap();
@@ -251,13 +263,14 @@ async fn what_is_committed_late_says_nothing_of_the_next_stream_of_that_name() {
     let commit = async |position, stream| {
         let name = name("__group:g", 0);
         broker
+            .cursors()
             .set_cursor(Authorized::internal(SetCursor {
                 name,
                 position,
                 stream,
                 reset: false,
                 member: None,
-                came_on: None,
+                connection_id: None,
             }))
             .await
             .unwrap();
@@ -265,17 +278,17 @@ async fn what_is_committed_late_says_nothing_of_the_next_stream_of_that_name() {
     };
     assert_eq!(commit(3, read).await, Ok(3));
     delete(&broker, "orders").await.unwrap();
-    assert_eq!(commit(4, read).await, Ok(3), "nobody reads it any more");
+    assert_eq!(commit(4, read).await, Ok(3), "the stream is deleted, so no member reads it");
     assert_eq!(commit(4, None).await, Ok(3), "there is nothing to have read");
     create(&broker, stream("orders")).await;
     assert_eq!(commit(5, read).await, Ok(-1));
-    assert_eq!(commit(6, None).await, Ok(-1), "nobody can have come so far");
+    assert_eq!(commit(6, None).await, Ok(-1), "the new stream is empty, so no member can have read so far");
     publish_ok(&broker, "orders", 0, "x").await;
     assert_eq!(commit(5, read).await, Ok(-1));
     stop(broker).await;
 }
 
-/// The position is stored, and the files of the partition are gone.
+/// The group's position is stored, but the files of the partition are gone.
 #[tokio::test]
 async fn a_group_that_was_further_than_the_partition_goes_begins_with_what_is_really_there() {
     let volume = MemoryVolume::new();
@@ -283,7 +296,7 @@ async fn a_group_that_was_further_than_the_partition_goes_begins_with_what_is_re
     create_read(&broker).await;
     set(&broker, "__group:g", 0, 9).await.unwrap();
     let directory = directories::of_partition(
-        broker.node.streams.get("orders").unwrap().id,
+        broker.node.replicas.streams.get("orders").unwrap().id,
         &StreamName::new("orders").unwrap(),
         PartitionId::default(),
     );
@@ -299,20 +312,20 @@ async fn a_group_that_was_further_than_the_partition_goes_begins_with_what_is_re
     let mut reader = subscribe_as("a", epoch, &broker, position + 1).await.unwrap();
     assert_eq!(reader.moved_to(), Some(Offset::ZERO));
     assert_eq!(reader.next().await.unwrap()[0].value, "new 0");
-    assert_eq!(fetch(&broker, "__group:g", 0).await, Ok(-2), "whoever comes next begins there, too");
+    assert_eq!(fetch(&broker, "__group:g", 0).await, Ok(-2), "the next member begins there, too");
     set(&broker, "__group:g", 0, 1).await.unwrap();
     assert_eq!(fetch(&broker, "__group:g", 0).await, Ok(1), "what is committed now counts");
-    // Whoever has read everything begins at the end, which is no reason to correct anything.
+    // A member that has read everything begins at the end. Its position is not corrected.
     let caught_up = subscribe_as("a", epoch, &broker, 3).await.unwrap();
     assert_eq!((caught_up.moved_to(), fetch(&broker, "__group:g", 0).await), (None, Ok(1)));
     stop(broker).await;
-    // What was there before the present leadership is what the group knows.
+    // The group begins where the present leadership began: it has read the messages before that.
     let broker = start_keeping_cursors(&volume).await;
     publish_ok(&broker, "orders", 0, "new 3").await;
-    plant(&broker, 0, broker.node.streams.get("orders").unwrap().id, 8).await;
+    plant(&broker, 0, broker.node.replicas.streams.get("orders").unwrap().id, 8).await;
     let lost = subscribe_as("a", epoch, &broker, 9).await.unwrap();
     assert_eq!((lost.moved_to(), fetch(&broker, "__group:g", 0).await), (Some(Offset::new(3)), Ok(2)));
-    // Only the reader had gone astray.
+    // Only the offset that the reader asked for is wrong. The stored position is right and stays.
     let astray = subscribe_as("a", epoch, &broker, i64::MAX).await.unwrap();
     assert_eq!((astray.moved_to(), fetch(&broker, "__group:g", 0).await), (Some(Offset::new(3)), Ok(2)));
     stop(broker).await;
@@ -330,7 +343,7 @@ async fn cursors_are_read_however_many_subscriptions_there_are() {
     stop(broker).await;
 }
 
-/// A server alone: nobody else has what is damaged there.
+/// The server is alone, so no other replica has the damaged records.
 #[tokio::test]
 async fn damage_costs_the_cursors_that_stood_there_and_no_others() {
     let volume = FaultyVolume::new(1);
@@ -343,7 +356,7 @@ async fn damage_costs_the_cursors_that_stood_there_and_no_others() {
     for (cursor, position) in [("a", 1), ("b", 1), ("a", 2), ("b", 2)] {
         set(&broker, cursor, 0, position).await.unwrap();
     }
-    let id = broker.node.streams.get("__cursors").unwrap().id;
+    let id = broker.node.replicas.streams.get("__cursors").unwrap().id;
     stop(broker).await;
     let directory = directories::of_partition(id, &StreamName::new("__cursors").unwrap(), PartitionId::default());
     let segment = "00000000000000000000.log";
@@ -383,7 +396,7 @@ async fn a_server_that_keeps_no_cursors_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_who_set_and_look_up_at_once_get_in_nobodys_way() {
+async fn clients_that_set_and_look_up_cursors_at_once_do_not_disturb_each_other() {
     let broker = start_keeping_cursors(&MemoryVolume::new()).await;
     let consumers = (0..50).map(|partition| {
         let broker = broker.clone();
@@ -401,11 +414,11 @@ async fn many_who_set_and_look_up_at_once_get_in_nobodys_way() {
 }
 
 #[tokio::test]
-async fn nobody_writes_cursors_by_publishing_on_their_subject() {
+async fn clients_cannot_write_cursors_by_publishing_on_their_subject() {
     let broker = start_keeping_cursors(&MemoryVolume::new()).await;
-    let cursors = broker.node.streams.get("__cursors").unwrap();
+    let cursors = broker.node.replicas.streams.get("__cursors").unwrap();
     for partition in &cursors.partitions {
-        assert!(broker.node.subjects.route(partition.subject(), |_| true).is_empty());
+        assert!(broker.node.replicas.subjects.route(partition.subject(), |_| true).is_empty());
     }
     assert!(broker.listeners().of(cursors.id).is_empty());
     stop(broker).await;

@@ -2,12 +2,13 @@ use liftbridge_metadata_raft as metadata;
 use liftbridge_types::{ConsumerId, GroupEpoch, GroupId};
 
 use super::*;
-use crate::groups::{
-    FetchAssignments, FetchAssignmentsError, GroupDescription, GroupTimeouts, JoinGroup, JoinGroupError, LeaveGroup,
-    LeaveGroupError, ReportCoordinator, ReportCoordinatorError,
+use crate::config::GroupTimeouts;
+use crate::read::{
+    FetchAssignments, FetchAssignmentsError, GroupDescription, JoinGroup, JoinGroupError, LeaveGroup, LeaveGroupError,
+    ReportCoordinator, ReportCoordinatorError,
 };
 
-/// Long enough that nobody who asks all the time falls silent on a busy machine.
+/// Long enough that a member that asks all the time does not fall silent on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 fn group() -> GroupId {
@@ -21,23 +22,24 @@ fn consumer(id: &str) -> ConsumerId {
 pub(super) async fn join(broker: &Broker, id: &str, streams: &[&str]) -> Result<GroupDescription, JoinGroupError> {
     let streams = streams.iter().map(|name| (*name).to_owned()).collect();
     let join = JoinGroup { group: group(), consumer: consumer(id), streams, replaces: false };
-    broker.join_group(Authorized::internal(join)).await
+    broker.groups().join_group(Authorized::internal(join)).await
 }
 
 pub(super) async fn leave(broker: &Broker, id: &str) -> Result<(), LeaveGroupError> {
     broker
+        .groups()
         .leave_group(Authorized::internal(LeaveGroup { group: group(), consumer: consumer(id), joined_at: None }))
         .await
 }
 
-/// Has the group go on without a member, as when that was silent for too long.
+/// Removes a member from the group, as if it had been silent for too long.
 pub(super) async fn put_out(broker: &Broker, id: &str) {
     let silent_at = known(broker).map(|group| group.epoch);
     let leave = metadata::LeaveGroup { group: group(), consumer: consumer(id), silent_at, joined_at: None };
-    broker.node.agreement.reach(metadata::Command::LeaveGroup(leave)).await.unwrap();
+    broker.node.member.agreement.reach(metadata::Command::LeaveGroup(leave)).await.unwrap();
 }
 
-/// Has a member read partition 0 of `orders` from an offset.
+/// Makes a member read partition 0 of `orders` from an offset.
 pub(super) async fn subscribe_as(
     id: &str,
     epoch: GroupEpoch,
@@ -49,17 +51,17 @@ pub(super) async fn subscribe_as(
     broker.subscribe(Authorized::internal(Subscribe { start, stop, group, ..reading("orders", 0) })).await
 }
 
-/// What a member reads, as `orders0 orders1`.
+/// The partitions assigned to a member, as `orders0 orders1`.
 pub(super) async fn assigned(broker: &Broker, id: &str, epoch: GroupEpoch) -> Result<String, FetchAssignmentsError> {
     let fetch = FetchAssignments { group: group(), consumer: consumer(id), epoch, joined_at: None };
-    let assigned = broker.fetch_assignments(Authorized::internal(fetch)).await?;
+    let assigned = broker.groups().fetch_assignments(Authorized::internal(fetch)).await?;
     let partitions =
         assigned.partitions.iter().flat_map(|(stream, ids)| ids.iter().map(move |id| format!("{stream}{id}")));
     Ok(partitions.collect::<Vec<_>>().join(" "))
 }
 
 fn known(broker: &Broker) -> Option<GroupDescription> {
-    broker.describe_group(&Authorized::internal(()), "g")
+    broker.groups().describe_group(&Authorized::internal(()), "g")
 }
 
 async fn start_with_orders(timeouts: GroupTimeouts) -> Broker {
@@ -69,27 +71,27 @@ async fn start_with_orders(timeouts: GroupTimeouts) -> Broker {
     broker
 }
 
-/// A client that has lost the answer joins again, and so does one that has crashed.
+/// A client joins again if it has lost the answer or has crashed.
 #[tokio::test]
 async fn a_member_takes_its_own_place_if_it_says_so() {
     let broker = start_with_orders(GroupTimeouts::default()).await;
     let before = join(&broker, "a", &["orders"]).await.unwrap();
     let again =
         JoinGroup { group: group(), consumer: consumer("a"), streams: vec!["orders".to_owned()], replaces: true };
-    let after = broker.join_group(Authorized::internal(again)).await.unwrap();
+    let after = broker.groups().join_group(Authorized::internal(again)).await.unwrap();
     assert!(after.epoch > before.epoch);
     assert_eq!(assigned(&broker, "a", after.epoch).await.unwrap(), "orders0 orders1 orders2 orders3");
     assert!(subscribe_as("a", before.epoch, &broker, 0).await.is_err(), "the one before reads nothing more");
     for (joined_at, is_member) in [(before.epoch, false), (after.epoch, true)] {
         let (group, consumer, joined_at) = (group(), consumer("a"), Some(joined_at));
         let fetch = FetchAssignments { group, consumer, epoch: after.epoch, joined_at };
-        assert_eq!(broker.fetch_assignments(Authorized::internal(fetch)).await.is_ok(), is_member);
+        assert_eq!(broker.groups().fetch_assignments(Authorized::internal(fetch)).await.is_ok(), is_member);
     }
     stop(broker).await;
 }
 
 #[tokio::test]
-async fn members_share_what_they_read_and_hear_of_changes_by_the_epoch() {
+async fn members_share_the_partitions_and_hear_of_changes_by_the_epoch() {
     let broker = start_with_orders(GroupTimeouts::default()).await;
     assert_eq!(join(&broker, "c1", &["bills"]).await, Err(JoinGroupError::StreamNotFound));
     let alone = join(&broker, "c1", &["orders"]).await.unwrap();
@@ -111,17 +113,18 @@ async fn members_share_what_they_read_and_hear_of_changes_by_the_epoch() {
 }
 
 #[tokio::test]
-async fn who_is_silent_for_too_long_leaves_what_it_read_to_the_others() {
+async fn a_member_that_is_silent_for_too_long_leaves_its_partitions_to_the_others() {
     let broker = start_with_orders(GroupTimeouts { consumer: TIMEOUT, ..GroupTimeouts::default() }).await;
     join(&broker, "silent", &["orders"]).await.unwrap();
     let both = join(&broker, "lively", &["orders"]).await.unwrap();
     let begun = Instant::now();
     let has_all = async {
         let mut epoch = both.epoch;
+        let mut looks = tokio::time::interval(Duration::from_millis(2));
         loop {
             match assigned(&broker, "lively", epoch).await {
                 Ok(all) if all == "orders0 orders1 orders2 orders3" => return,
-                Ok(_) => tokio::task::yield_now().await,
+                Ok(_) => _ = looks.tick().await,
                 Err(FetchAssignmentsError::OtherEpoch) => epoch = known(&broker).unwrap().epoch,
                 Err(error) => panic!("{error}"),
             }
@@ -132,15 +135,15 @@ async fn who_is_silent_for_too_long_leaves_what_it_read_to_the_others() {
     stop(broker).await;
 }
 
-/// Existing clients do not join again.
+/// Existing clients do not join again by themselves.
 #[tokio::test]
-async fn who_was_put_out_is_a_member_again_when_it_asks_what_to_read() {
+async fn an_existing_client_that_was_put_out_is_a_member_again_when_it_asks_what_to_read() {
     let broker = start_with_orders(GroupTimeouts::default()).await;
     let before = join(&broker, "a", &["orders"]).await.unwrap().epoch;
     put_out(&broker, "a").await;
     assert_eq!(known(&broker), None);
     let fetch = FetchAssignments { group: group(), consumer: consumer("a"), epoch: before, joined_at: Some(before) };
-    let told = broker.fetch_assignments(Authorized::internal(fetch)).await;
+    let told = broker.groups().fetch_assignments(Authorized::internal(fetch)).await;
     assert_eq!(told, Err(FetchAssignmentsError::GroupNotFound), "it joins again by itself");
     assert_eq!(assigned(&broker, "a", before).await, Err(FetchAssignmentsError::OtherEpoch));
     let epoch = known(&broker).unwrap().epoch;
@@ -151,30 +154,31 @@ async fn who_was_put_out_is_a_member_again_when_it_asks_what_to_read() {
     stop(broker).await;
 }
 
-/// A frozen one does not know it, and another one may come late, or never.
+/// A frozen member does not know that it was put out, and another member may come late or never.
 #[tokio::test]
-async fn who_was_put_out_reads_nothing_more() {
+async fn a_member_that_was_put_out_reads_nothing_more() {
     let broker = start_with_orders(GroupTimeouts::default()).await;
     let epoch = join(&broker, "a", &["orders"]).await.unwrap().epoch;
     let mut reader = subscribe_as("a", epoch, &broker, 0).await.unwrap();
     let waiting = tokio::spawn(async move { reader.next().await });
     put_out(&broker, "a").await;
     assert_eq!(waiting.await.unwrap().unwrap_err(), SubscriptionEnd::NotAssigned);
-    // Clients that have lost their server come again by what they knew before.
+    // Clients that have lost their server subscribe again with the epoch that they knew before.
     assert_eq!(assigned(&broker, "a", epoch).await, Err(FetchAssignmentsError::OtherEpoch));
     assert_eq!(subscribe_as("a", epoch, &broker, 0).await.unwrap_err(), SubscribeError::NotAssigned);
     stop(broker).await;
 }
 
 #[tokio::test]
-async fn who_asks_by_an_old_epoch_is_not_silent() {
+async fn a_member_that_asks_by_an_old_epoch_is_not_silent() {
     let broker = start_with_orders(GroupTimeouts { consumer: TIMEOUT, ..GroupTimeouts::default() }).await;
     let old = join(&broker, "behind", &["orders"]).await.unwrap().epoch;
     join(&broker, "silent", &["orders"]).await.unwrap();
     let put_out = async {
+        let mut looks = tokio::time::interval(Duration::from_millis(2));
         while known(&broker).is_some_and(|group| group.member_count == 2) {
             assert_eq!(assigned(&broker, "behind", old).await, Err(FetchAssignmentsError::OtherEpoch));
-            tokio::task::yield_now().await;
+            looks.tick().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(60), put_out).await.expect("the silent one is put out");
@@ -182,23 +186,25 @@ async fn who_asks_by_an_old_epoch_is_not_silent() {
     stop(broker).await;
 }
 
-/// Existing clients do not begin again what has ended under them, until it is assigned to them anew.
+/// Existing clients do not subscribe again after their subscription has ended, until the partition is assigned to
+/// them anew.
 #[tokio::test]
-async fn a_partition_that_nobody_reads_is_taken_from_its_member_and_given_back() {
+async fn a_partition_that_its_member_does_not_read_is_taken_from_it_and_given_back() {
     let broker = start_with_orders(GroupTimeouts { consumer: TIMEOUT, ..GroupTimeouts::default() }).await;
     let epoch = join(&broker, "a", &["orders"]).await.unwrap().epoch;
     let _reader = subscribe_as("a", epoch, &broker, 0).await.unwrap();
     let all = "orders0 orders1 orders2 orders3";
     let taken = async {
+        let mut looks = tokio::time::interval(Duration::from_millis(2));
         loop {
             let assigned = assigned(&broker, "a", epoch).await.unwrap();
             if assigned != all {
                 return assigned;
             }
-            tokio::task::yield_now().await;
+            looks.tick().await;
         }
     };
-    let left = tokio::time::timeout(Duration::from_secs(60), taken).await.expect("nobody reads three of them");
+    let left = tokio::time::timeout(Duration::from_secs(60), taken).await.expect("the member reads only one of them");
     assert_eq!(left, "orders0");
     assert_eq!(assigned(&broker, "a", epoch).await.unwrap(), all);
     stop(broker).await;
@@ -211,7 +217,7 @@ async fn the_only_broker_is_reported_in_vain() {
     let report = |coordinator: &str, epoch| {
         let coordinator = BrokerId::new(coordinator).unwrap();
         let report = ReportCoordinator { group: group(), consumer: consumer("c1"), coordinator, epoch };
-        broker.report_coordinator(Authorized::internal(report))
+        broker.groups().report_coordinator(Authorized::internal(report))
     };
     assert_eq!(report("a", joined.epoch).await, Err(ReportCoordinatorError::NoCoordinator));
     let mismatch = report("b", GroupEpoch::new(1)).await.unwrap_err().to_string();
@@ -231,11 +237,11 @@ async fn a_partition_is_read_by_the_member_that_it_is_assigned_to() {
     let refused = async |id: &str, epoch: GroupEpoch| {
         assert_eq!(subscribe_as(id, epoch, &broker, 0).await.unwrap_err(), SubscribeError::NotAssigned);
     };
-    refused("nobody", alone).await;
+    refused("absent", alone).await;
     refused("b", GroupEpoch::new(u64::MAX)).await;
     publish_ok(&broker, "orders", 0, "x").await;
-    assert_eq!(first.next().await.unwrap()[0].value, "x", "nobody has taken it over");
-    // Partitions 0 and 1 stay where they are; then they go to the one who is left.
+    assert_eq!(first.next().await.unwrap()[0].value, "x", "no other member has taken it over");
+    // Partitions 0 and 1 stay with `b` when `a` joins. They go to `a` when `b` leaves.
     let both = join(&broker, "a", &["orders"]).await.unwrap().epoch;
     refused("a", both).await;
     leave(&broker, "b").await.unwrap();
@@ -244,14 +250,15 @@ async fn a_partition_is_read_by_the_member_that_it_is_assigned_to() {
     assert_eq!(first.next().await.unwrap_err(), SubscriptionEnd::NotAssigned);
     let mut second = subscribe_as("a", epoch, &broker, 0).await.unwrap();
     assert_eq!(second.next().await.unwrap()[0].value, "x");
-    // One that waits for the next message ends as well when it comes again itself.
+    // A subscription that waits for the next message also ends when the same member subscribes again.
     let waiting = tokio::spawn(async move { second.next().await });
     let _third = subscribe_as("a", epoch, &broker, 0).await.unwrap();
     assert_eq!(waiting.await.unwrap().unwrap_err(), SubscriptionEnd::Superseded);
     stop(broker).await;
 }
 
-/// Existing clients do not ask for a paused partition to be resumed, and do not come again when one is paused under them.
+/// Existing clients do not ask to resume a paused partition, and do not subscribe again when a pause has ended
+/// their subscription.
 #[tokio::test]
 async fn a_partition_that_has_paused_itself_is_woken_by_a_group_and_sends_it_back_when_it_does_so_again() {
     let broker = start(&MemoryVolume::new()).await;
@@ -260,9 +267,9 @@ async fn a_partition_that_has_paused_itself_is_woken_by_a_group_and_sends_it_bac
     publish_ok(&broker, "orders", 0, "x").await;
     let epoch = join(&broker, "a", &["orders"]).await.unwrap().epoch;
     let pause_itself = async || {
-        let (name, at) = (StreamName::new("orders").unwrap(), broker.node.clock.now());
+        let (name, at) = (StreamName::new("orders").unwrap(), broker.node.replicas.clock.now());
         let pause = metadata::PauseStream { name, partitions: Vec::new(), resume_all: None, at };
-        broker.node.agreement.reach(metadata::Command::PauseStream(pause)).await.unwrap();
+        broker.node.member.agreement.reach(metadata::Command::PauseStream(pause)).await.unwrap();
     };
     for _ in 0..2 {
         pause_itself().await;
@@ -271,7 +278,7 @@ async fn a_partition_that_has_paused_itself_is_woken_by_a_group_and_sends_it_bac
         pause_itself().await;
         assert_eq!(reader.next().await.unwrap_err(), SubscriptionEnd::PausedItself);
     }
-    // Whoever pauses it wants that, also when it had paused itself before.
+    // An operator's pause counts for the group, even if the partition had paused automatically before.
     pause(&broker, "orders", &[], false).await.unwrap();
     assert_eq!(subscribe_as("a", epoch, &broker, 0).await.unwrap_err(), SubscribeError::Paused);
     publish_ok(&broker, "orders", 0, "y").await;

@@ -1,6 +1,7 @@
-//! Pausing, and what resumes a partition.
+//! Pausing partitions, and what resumes them.
 
 use super::*;
+use crate::requests::{TrimPartition, TrimPoint};
 
 #[tokio::test]
 async fn publishing_resumes_one_partition_or_all_of_them() {
@@ -60,6 +61,28 @@ async fn subscribing_resumes_when_it_is_asked_to() {
 }
 
 #[tokio::test]
+async fn removing_messages_older_than_a_time_resumes_the_partition() {
+    let volume = MemoryVolume::new();
+    let broker = start(&volume).await;
+    create(&broker, stream("orders")).await;
+    publish_ok(&broker, "orders", 0, "one").await;
+    publish_ok(&broker, "orders", 0, "two").await;
+    pause(&broker, "orders", &[0], false).await.unwrap();
+    stop(broker).await;
+    let broker = start(&volume).await;
+    let trim = async |before: TrimPoint| {
+        let request = TrimPartition { stream: "orders".to_owned(), partition: 0, before };
+        broker.admin().trim_partition(Authorized::internal(request)).await
+    };
+    assert_eq!(trim(TrimPoint::Offset(Offset::new(1))).await, Ok(Offset::new(1)));
+    assert_eq!(paused(&broker, "orders"), [true], "an offset is known without the files");
+    assert_eq!(trim(TrimPoint::Time(broker.node.replicas.clock.now())).await, Ok(Offset::new(2)));
+    assert_eq!(paused(&broker, "orders"), [false]);
+    assert_eq!(publish_ok(&broker, "orders", 0, "three").await, 2);
+    stop(broker).await;
+}
+
+#[tokio::test]
 async fn a_paused_partition_is_described_as_before_after_a_restart() {
     let volume = MemoryVolume::new();
     let broker = start(&volume).await;
@@ -77,7 +100,7 @@ async fn a_paused_partition_is_described_as_before_after_a_restart() {
     stop(broker).await;
     let broker = start(&volume).await;
     assert_eq!(ends(&broker), before);
-    assert_eq!(paused(&broker, "orders"), [true, true], "nobody has resumed them");
+    assert_eq!(paused(&broker, "orders"), [true, true], "no client has resumed them");
     stop(broker).await;
 }
 
@@ -96,8 +119,9 @@ async fn many_publishers_resume_a_partition_once() {
     offsets.sort_unstable();
     assert_eq!(offsets, (0..50).collect::<Vec<u64>>());
     create(&broker, stream("after")).await;
-    // A stream's id is its place in the metadata log: one command stands between the two.
-    let id = |name| broker.node.streams.get(name).unwrap().id.get();
+    // The id of a stream is the index of its creation in the metadata log. So there was one command between the
+    // two.
+    let id = |name| broker.node.replicas.streams.get(name).unwrap().id.get();
     assert_eq!(id("after") - id("before"), 2);
     stop(broker).await;
 }
@@ -122,10 +146,9 @@ async fn a_readonly_partition_refuses_publishes_through_pause_and_restart() {
     stop(broker).await;
 }
 
-/// Drives a publish to the point where it has found its partition and waits to be admitted, pauses the partition, and lets
-/// it go on.
+/// Lets a publish find its partition and wait for admission. Then pauses the partition, and lets the publish go on.
 async fn pause_before_handover(broker: &Broker, publishing: impl Future<Output = ()>) {
-    let everything = broker.node.host.admission().acquire(usize::MAX).await;
+    let everything = broker.node.replicas.host.admission().acquire(usize::MAX).await;
     let mut publishing = std::pin::pin!(publishing);
     assert!(tokio::time::timeout(Duration::ZERO, &mut publishing).await.is_err(), "nothing more is admitted");
     pause(broker, "orders", &[], false).await.unwrap();
@@ -155,7 +178,7 @@ async fn a_publish_that_a_pause_overtakes_resumes_the_partition() {
 async fn a_publish_that_a_pause_overtook_is_stored_even_if_its_publisher_leaves() {
     let broker = start(&MemoryVolume::new()).await;
     create(&broker, stream("orders")).await;
-    let everything = broker.node.host.admission().acquire(usize::MAX).await;
+    let everything = broker.node.replicas.host.admission().acquire(usize::MAX).await;
     let (reply, outcome) = PublishReply::one();
     let mut publishing = Box::pin(broker.publish(Authorized::internal(to("orders", 0, "one")), reply));
     assert!(tokio::time::timeout(Duration::ZERO, &mut publishing).await.is_err(), "nothing more is admitted");
@@ -174,16 +197,16 @@ async fn a_publish_that_a_pause_overtook_is_stored_even_if_its_publisher_leaves(
 async fn a_publish_that_a_pause_overtook_is_refused_when_nothing_can_resume_the_partition() {
     let broker = start(&MemoryVolume::new()).await;
     create(&broker, stream("orders")).await;
-    let stream = broker.node.streams.get("orders").unwrap();
+    let stream = broker.node.replicas.streams.get("orders").unwrap();
     let replica = stream.replicas().next().unwrap();
-    let everything = broker.node.host.admission().acquire(usize::MAX).await;
+    let everything = broker.node.replicas.host.admission().acquire(usize::MAX).await;
     let (reply, outcome) = SubjectReply::one();
     let request = PublishToSubject { subject: "orders".to_owned(), message: message("x"), ack_policy: AckPolicy::All };
     let mut publishing = Box::pin(broker.publish_to_subject(Authorized::internal(request), reply, None));
     assert!(tokio::time::timeout(Duration::ZERO, &mut publishing).await.is_err(), "nothing more is admitted");
     replica.pause().await;
-    // As a deletion begins, whose command has not reached the partition yet.
-    broker.node.forget(&stream);
+    // This is how a deletion begins: the stream is gone from the table, but the partition does not know it yet.
+    broker.node.replicas.forget(&stream);
     drop(everything);
     publishing.await;
     let refused = outcome.await.unwrap().unwrap_err().error;

@@ -1,14 +1,15 @@
-//! Publishes of one client in a row: what is stored is what came, in its order, whatever it has to wait for.
+//! Many publishes of one client in a row: all messages are stored in their order, whatever the publisher has to
+//! wait for.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
 
-use super::*;
-use crate::admission::AdmissionPermit;
-use crate::publisher::{Publisher, Waiting};
-use crate::reply_queue::{QueuedOutcome, ReplyQueue};
+use liftbridge_partition::{AdmissionPermit, QueuedOutcome, ReplyQueue};
 
-/// A client with its publisher, and what it was told.
+use super::*;
+use crate::publish::{Publisher, Waiting};
+
+/// A client with its publisher, and the outcomes it got.
 struct Client {
     publisher: Publisher,
     replies: ReplyQueue,
@@ -26,7 +27,7 @@ impl Client {
         self.publisher.publish(Authorized::internal(to("orders", partition, value)), reply)
     }
 
-    /// Takes messages in that need nothing to be waited for.
+    /// Publishes messages for which the publisher does not have to wait.
     #[track_caller]
     fn take_in(&mut self, values: &[&'static str]) {
         for value in values {
@@ -34,7 +35,7 @@ impl Client {
         }
     }
 
-    /// Everything it is told, once it was told of everything; by ticket.
+    /// Waits for the outcomes of all messages, and returns them in the order of the messages.
     async fn outcomes(&self) -> Vec<Option<PublishOutcome>> {
         let mut outcomes: Vec<Option<PublishOutcome>> = (0..self.sent).map(|_| None).collect();
         let mut taken = VecDeque::new();
@@ -47,7 +48,7 @@ impl Client {
         outcomes
     }
 
-    /// The offsets of all its messages, none of which was refused.
+    /// The offsets of all messages. None may be refused.
     async fn offsets(&self) -> Vec<u64> {
         self.outcomes().await.into_iter().map(|outcome| outcome.unwrap().unwrap().offset.get()).collect()
     }
@@ -60,9 +61,9 @@ async fn broker_with_orders() -> Broker {
     broker
 }
 
-/// All the room for waiting messages.
+/// Takes all the room that admission has.
 async fn everything(broker: &Broker) -> AdmissionPermit {
-    broker.node.host.admission().acquire(usize::MAX).await
+    broker.node.replicas.host.admission().acquire(usize::MAX).await
 }
 
 #[tokio::test]

@@ -39,7 +39,8 @@ async fn a_message_on_a_subject_reaches_every_partition_that_listens_there() {
     publish_to_subject(&broker, "orders", "m1").await.unwrap();
     publish_to_subject(&broker, "orders", "m2").await.unwrap();
     publish_to_subject(&broker, "orders.1", "m3").await.unwrap();
-    // The first outcome is answered before the others are stored: one more to each place puts everything before it in order.
+    // The publisher is answered before all partitions have stored the message. One more message to each waits for
+    // the earlier ones.
     for (name, partition) in [("orders", 0), ("copy", 0), ("orders", 1), ("wild", 0), ("shared1", 0), ("shared2", 0)] {
         publish_ok(&broker, name, partition, "end").await;
     }
@@ -66,7 +67,8 @@ async fn a_subject_without_listeners_is_not_answered_until_patience_ends() {
     pause(&broker, "orders", &[], false).await.unwrap();
     assert_eq!(refused("orders").await, PublishError::Closed, "it resumes nothing");
     let (reply, outcome) = SubjectReply::one();
-    let waits = broker.publish_to_subject(Authorized::internal(to_nobody()), reply, Some(Duration::from_secs(3600)));
+    let waits =
+        broker.publish_to_subject(Authorized::internal(to_unused_subject()), reply, Some(Duration::from_secs(3600)));
     tokio::join!(waits, stop(broker.clone()));
     assert!(
         matches!(outcome.await, Ok(Err(SubjectRefusal { error: PublishError::ShuttingDown, .. }))),
@@ -79,20 +81,20 @@ async fn a_publisher_that_leaves_a_subject_without_listeners_leaves_nothing_behi
     let broker = start(&MemoryVolume::new()).await;
     let (reply, outcome) = SubjectReply::one();
     let year = Some(Duration::from_hours(24 * 365));
-    let waits = broker.publish_to_subject(Authorized::internal(to_nobody()), reply, year);
+    let waits = broker.publish_to_subject(Authorized::internal(to_unused_subject()), reply, year);
     assert!(tokio::time::timeout(Duration::ZERO, waits).await.is_err(), "the wait is the publisher's own");
     assert!(matches!(outcome.await, Ok(Err(SubjectRefusal { error: PublishError::Closed, .. }))));
     stop(broker).await;
 }
 
 #[tokio::test]
-async fn nobody_is_kept_waiting_for_longer_than_an_hour() {
+async fn a_publisher_is_not_kept_waiting_for_longer_than_an_hour() {
     let broker = start(&MemoryVolume::new()).await;
     tokio::time::pause();
     let begun = tokio::time::Instant::now();
     let year = Some(Duration::from_hours(24 * 365));
     let (reply, outcome) = SubjectReply::one();
-    broker.publish_to_subject(Authorized::internal(to_nobody()), reply, year).await;
+    broker.publish_to_subject(Authorized::internal(to_unused_subject()), reply, year).await;
     assert!(matches!(outcome.await, Ok(Err(SubjectRefusal { error: PublishError::Closed, .. }))));
     let waited = begun.elapsed();
     tokio::time::resume();

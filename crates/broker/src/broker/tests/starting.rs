@@ -1,14 +1,14 @@
-//! What a start finds: after a stop, after a crash, after a deletion that was interrupted.
+//! Starting after a stop, after a crash, and after a deletion that was interrupted.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use liftbridge_commitlog::DiskVolume;
+use liftbridge_partition::{Missing, clean_stop};
 use liftbridge_types::{StreamSettings, SyncPolicy};
 
 use super::*;
-use crate::clean_stop::{self, Missing};
 
 #[tokio::test]
 async fn what_was_published_is_read_before_and_after_a_restart() {
@@ -54,7 +54,7 @@ async fn the_stored_id_wins_over_the_configured_one() {
     assert!(volume.directory("").open("server-id").is_err(), "a start that is refused changes nothing");
 }
 
-/// Every file and directory below `root`, with what is in the files.
+/// Every file and directory below `root`, with the contents of the files.
 fn contents(root: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(root).unwrap() {
@@ -81,7 +81,7 @@ async fn the_directory_of_a_go_server_is_refused_and_stays_as_it_is() {
     assert_eq!(contents(directory.path()), before);
 }
 
-/// Puts a file in the place of a directory: unlike missing permissions, that stops the superuser, too.
+/// Puts a file in the place of a directory. Unlike missing permissions, this also stops the superuser.
 fn spoil(directory: &Path) {
     fs::rename(directory, directory.with_extension("aside")).unwrap();
     fs::write(directory, "").unwrap();
@@ -150,7 +150,7 @@ async fn streams_without_metadata_are_not_taken_for_an_empty_server() {
 
 #[tokio::test]
 async fn a_deletion_that_a_crash_interrupts_is_finished_by_the_next_start() {
-    // Where the power goes in the middle of it depends on the operation that fails.
+    // The number of the operation that fails decides at which point of the deletion the power is lost.
     for after in 0..40 {
         let volume = FaultyVolume::new(after);
         let broker = start(&volume).await;
@@ -162,7 +162,7 @@ async fn a_deletion_that_a_crash_interrupts_is_finished_by_the_next_start() {
         volume.fail_operation(after, std::io::ErrorKind::Other);
         let deleted = delete(&broker, "orders").await;
         while volume.operation_count() <= failing {
-            // The deletion takes fewer operations: the fault is used up here and not by the next start.
+            // The deletion needed fewer operations. Use the fault up here, or the next start gets it.
             let _ = volume.directory("").list();
         }
         volume.crash();
@@ -172,14 +172,15 @@ async fn a_deletion_that_a_crash_interrupts_is_finished_by_the_next_start() {
         let exists = broker.describe_stream(&Authorized::internal(()), "orders").is_some();
         assert!(!(exists && deleted.is_ok()), "operation {after}: a deletion that was answered is undone");
         stop(broker).await;
-        // A removal that failed is tried again by the start after.
+        // The next start repeats a removal that has failed.
         stop(start(&volume).await).await;
         let directories = volume.list_directories("streams").unwrap();
         assert_eq!(directories.len(), 1 + usize::from(exists), "operation {after}: {directories:?}");
     }
 }
 
-/// What it would vouch for are logs it has never opened, of which another life may have lost the end.
+/// A clean stop would vouch for logs that this start has never opened. An earlier incarnation may have lost their
+/// end.
 #[tokio::test]
 async fn a_start_that_is_given_up_is_no_clean_stop() {
     let volume = MemoryVolume::new();
@@ -220,7 +221,7 @@ async fn ten_thousand_streams_are_created_and_restarted() {
     println!("10,000 streams restarted in {took:?}");
     assert_eq!(broker.describe_all_streams(&Authorized::internal(())).len(), 10_000);
     assert_eq!(values(&broker, "stream-7-7", 0).await, ["x"]);
-    // The target of an optimised build; even an unoptimised one keeps it.
+    // This is the target for an optimised build. Even an unoptimised one meets it.
     assert!(took < Duration::from_secs(5), "{took:?}");
     stop(broker).await;
 }

@@ -1,10 +1,15 @@
-//! How a node stops, also when its storage does not answer.
+//! Stopping a broker, even if its storage does not answer.
+
+use liftbridge_partition::RunState;
 
 use super::*;
-use crate::partition::RunState;
-use crate::partition::testing::GatedVolume;
+use gated_volume::GatedVolume;
 
-/// A broker whose partitions are idle and whose metadata is stuck in the storage.
+#[expect(dead_code, reason = "the tests of partitions use more of it")]
+#[path = "../../../../partition/src/testing/gated_volume.rs"]
+mod gated_volume;
+
+/// A broker with idle partitions. Its metadata waits for a sync that does not end.
 async fn with_stuck_metadata(volume: &GatedVolume) -> Broker {
     let broker = start(volume).await;
     create(&broker, stream("orders")).await;
@@ -16,7 +21,7 @@ async fn with_stuck_metadata(volume: &GatedVolume) -> Broker {
     broker
 }
 
-/// Longer than any of these stops may take, shorter than anybody waits for a test.
+/// Longer than any of these stops may take, but short enough to wait for in a test.
 const STOPS_WITHIN: Duration = Duration::from_secs(20);
 
 #[tokio::test]
@@ -35,9 +40,10 @@ async fn a_fast_stop_cuts_a_graceful_one_short_even_if_the_metadata_is_stuck() {
     let broker = with_stuck_metadata(&volume).await;
     let graceful = broker.clone();
     let graceful = tokio::spawn(async move { graceful.shutdown(Shutdown::Graceful(Duration::from_hours(1))).await });
-    let replica = Arc::clone(broker.node.streams.get("orders").unwrap().replicas().next().unwrap());
+    let replica = Arc::clone(broker.node.replicas.streams.get("orders").unwrap().replicas().next().unwrap());
+    let mut looks = tokio::time::interval(Duration::from_millis(2));
     while replica.status().state != RunState::Stopped {
-        tokio::task::yield_now().await;
+        looks.tick().await;
     }
     let stopped = tokio::time::timeout(STOPS_WITHIN, broker.shutdown(Shutdown::Fast)).await;
     volume.open_gate();

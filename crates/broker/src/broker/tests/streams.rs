@@ -3,6 +3,7 @@
 use liftbridge_commitlog::InvalidMasterKey;
 
 use super::*;
+use crate::admin::TroubledPage;
 use crate::errors::MinimumAboveReplicas;
 use crate::requests::AlterStream;
 
@@ -66,15 +67,16 @@ async fn streams_that_cannot_be_are_refused_in_the_order_of_the_api() {
 }
 
 #[tokio::test]
-async fn a_stream_may_need_more_replicas_for_all_than_it_has() {
+async fn a_minimum_above_the_number_of_replicas_counts_as_that_number() {
     let broker = start(&MemoryVolume::new()).await;
     let overrides = SettingOverrides { min_isr: Some(2), ..SettingOverrides::default() };
     create(&broker, CreateStream { overrides: overrides.clone(), ..stream("orders") }).await;
-    let refused = publish(&broker, to("orders", 0, "all")).await.unwrap_err();
-    assert_eq!(refused, PublishError::TooFewInSync { in_sync_count: 1, minimum: 2 });
-    let under_leader = Publish { ack_policy: AckPolicy::Leader, ..to("orders", 0, "leader") };
-    publish(&broker, under_leader).await.unwrap();
-    assert_eq!(values(&broker, "orders", 0).await, ["leader"]);
+    publish_ok(&broker, "orders", 0, "all").await;
+    let described =
+        broker.admin().describe_cluster(&Authorized::internal(()), TroubledPage { skipped: 0, count_max: 1 });
+    assert_eq!(described.troubled, Vec::new());
+    let explained = broker.admin().explain_partition(&Authorized::internal(()), "orders", 0, false).await.unwrap();
+    assert_eq!((explained.in_sync_min, explained.obstacles), (1, Vec::new()));
     let alter = async |min_isr| {
         let changes = SettingOverrides { min_isr: Some(min_isr), compact_enabled: Some(true), ..overrides.clone() };
         let alter = AlterStream { name: "orders".to_owned(), changes, unset: Vec::new() };
@@ -82,13 +84,13 @@ async fn a_stream_may_need_more_replicas_for_all_than_it_has() {
     };
     assert_eq!(alter(3).await, Err(MinimumAboveReplicas { minimum: 3, replicas: 1 }.into()));
     alter(2).await.expect("the minimum stays as it is");
+    publish_ok(&broker, "orders", 0, "altered").await;
     alter(1).await.unwrap();
-    publish_ok(&broker, "orders", 0, "all").await;
     stop(broker).await;
 }
 
 #[tokio::test]
-async fn changes_to_what_does_not_exist_say_what_is_missing() {
+async fn changes_to_a_missing_stream_or_partition_say_which_of_them_is_missing() {
     let broker = start(&MemoryVolume::new()).await;
     create(&broker, stream("orders")).await;
     assert_eq!(delete(&broker, "bills").await, Err(ChangeStreamError::StreamNotFound));

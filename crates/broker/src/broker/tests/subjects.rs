@@ -1,17 +1,17 @@
-//! Messages that come by their subject, from one connection or through subscriptions, and who else hears what the API publishes.
+//! Messages that come by their subject, from one connection or through subscriptions. Also which other subscribers
+//! get the messages that clients publish through the API.
 
 use std::pin::Pin;
 use std::sync::Mutex;
 
+use liftbridge_partition::PartitionRoute;
 use liftbridge_types::StreamId;
 
 use super::*;
-use crate::ack_inbox::AckInbox;
-use crate::audience::{Announced, Audience};
-use crate::listeners::{Listener, ListenerPublisher, Listeners};
-use crate::publisher::{Publisher, Waiting};
-use crate::requests::{PartitionRoute, SubjectMessage};
-use crate::subject_publisher::SubjectPublisher;
+use crate::publish::{
+    AckInbox, Announced, Audience, Listener, ListenerPublisher, Listeners, Publisher, SubjectPublisher, Waiting,
+};
+use crate::requests::SubjectMessage;
 
 async fn create_on(broker: &Broker, name: &str, subject: &str, group: Option<&str>) {
     let (subject, group) = (Subject::new(subject).unwrap(), group.map(str::to_owned));
@@ -24,7 +24,7 @@ pub(super) fn on<'a>(subject: &'a str, value: &'static str) -> Authorized<Subjec
     Authorized::internal(message)
 }
 
-/// One connection, and what it was told.
+/// A connection with its publisher, and the outcomes it got.
 struct Connection {
     publisher: SubjectPublisher,
     outcomes: Vec<tokio::sync::oneshot::Receiver<PublishOutcome>>,
@@ -44,7 +44,7 @@ impl Connection {
         })
     }
 
-    /// Which partitions have stored something since the last time, as `stream@offset`.
+    /// The partitions that have stored a message since the last call, as `stream@offset`.
     async fn stored(&mut self) -> Vec<String> {
         if let Some(waiting) = self.publisher.hand_over() {
             waiting.await;
@@ -72,9 +72,9 @@ async fn a_message_on_a_subject_is_stored_once_in_every_partition_that_listens_t
         let stored = connection.stored().await;
         assert!(stored.len() == 3 && stored.contains(&worker.to_owned()), "{stored:?}");
     }
-    assert!(connection.publish("nobody", "x").is_none() && connection.publish("w.*", "x").is_none());
+    assert!(connection.publish("absent", "x").is_none() && connection.publish("w.*", "x").is_none());
     assert!(connection.stored().await.is_empty());
-    assert!(connection.publisher.reaches("w.a") && !connection.publisher.reaches("nobody"));
+    assert!(connection.publisher.reaches("w.a") && !connection.publisher.reaches("absent"));
 
     let mut subscription = broker.subscribe(Authorized::internal(reading("wild", 0))).await.unwrap();
     let first = subscription.next().await.unwrap().remove(0);
@@ -103,11 +103,11 @@ async fn a_connection_hears_of_new_and_deleted_streams_and_keeps_the_order_of_ea
 }
 
 #[tokio::test]
-async fn messages_on_subjects_wait_for_room_and_neither_resume_nor_reach_what_is_paused() {
+async fn messages_on_subjects_wait_for_room_and_neither_resume_nor_reach_a_paused_partition() {
     let broker = start(&MemoryVolume::new()).await;
     create_on(&broker, "orders", "orders", None).await;
     let mut connection = Connection::new(&broker);
-    let everything = broker.node.host.admission().acquire(usize::MAX).await;
+    let everything = broker.node.replicas.host.admission().acquire(usize::MAX).await;
     assert!(connection.publish("orders", "one").is_none());
     let waiting = connection.publisher.hand_over().expect("there is no room");
     drop(everything);
@@ -121,7 +121,7 @@ async fn messages_on_subjects_wait_for_room_and_neither_resume_nor_reach_what_is
     stop(broker).await;
 }
 
-/// Which partitions listen after something has changed, and of which streams that was news.
+/// Waits for a change. Returns the streams that may have changed, and their partitions that listen now.
 async fn listening(listeners: &Listeners) -> (Vec<StreamId>, Vec<Listener>) {
     let changed: Vec<StreamId> = listeners.changed().await.into_iter().collect();
     let listening = changed.iter().flat_map(|stream| listeners.of(*stream)).collect();
@@ -129,7 +129,7 @@ async fn listening(listeners: &Listeners) -> (Vec<StreamId>, Vec<Listener>) {
 }
 
 #[tokio::test]
-async fn whoever_follows_hears_which_partitions_begin_and_cease_to_listen() {
+async fn an_observer_of_the_listeners_hears_which_partitions_begin_and_cease_to_listen() {
     let broker = start(&MemoryVolume::new()).await;
     create_on(&broker, "first", "first", None).await;
     let listeners = broker.listeners();
@@ -158,7 +158,7 @@ async fn whoever_follows_hears_which_partitions_begin_and_cease_to_listen() {
     stop(broker).await;
 }
 
-/// Subscribers of every subject but `unheard`, and what they were told.
+/// An audience that listens on every subject but `unheard`, and the messages that it got.
 #[derive(Debug, Default)]
 struct Heard(Mutex<Vec<String>>);
 
@@ -213,14 +213,15 @@ async fn with_an_audience_a_message_for_one_partition_is_heard_by_all_on_its_sub
     publish_ok(&broker, "three", 0, "of the group").await;
     publish_to_subject(&broker, "w.b", "on the subject").await.unwrap();
     assert_eq!(heard.take(), ["w.a: together", "w.a: of the group", "w.b: on the subject"]);
-    // Those who share a subject store without being waited for.
+    // The other partitions on the subject store the message, but the publisher does not wait for them.
     let expected = [
         ("one", vec!["alone", "together", "of the group"]),
         ("two", vec!["together", "of the group", "on the subject"]),
     ];
     for (name, expected) in expected {
+        let mut looks = tokio::time::interval(Duration::from_millis(2));
         while values(&broker, name, 0).await != expected {
-            tokio::task::yield_now().await;
+            looks.tick().await;
         }
     }
     let group = [values(&broker, "three", 0).await, values(&broker, "four", 0).await].concat();
@@ -228,11 +229,12 @@ async fn with_an_audience_a_message_for_one_partition_is_heard_by_all_on_its_sub
     stop(broker).await;
 }
 
-/// The next three things that were heard, in the order of the alphabet.
+/// Waits for the next three messages that the audience gets, and returns them in alphabetical order.
 async fn told(heard: &Heard) -> Vec<String> {
     let mut told = heard.take();
+    let mut looks = tokio::time::interval(Duration::from_millis(2));
     while told.len() < 3 {
-        tokio::task::yield_now().await;
+        looks.tick().await;
         told.extend(heard.take());
     }
     told.sort();
@@ -246,7 +248,7 @@ async fn an_inbox_is_told_what_each_partition_has_answered() {
     create_on(&broker, "two", "w.*", None).await;
     let inbox =
         |ack_policy| AckInbox { inbox: "acks".to_owned(), correlation_id: String::new(), subject: None, ack_policy };
-    assert!(broker.acks_to(inbox(AckPolicy::All)).is_none(), "nobody has inboxes yet");
+    assert!(broker.acks_to(inbox(AckPolicy::All)).is_none(), "no audience with inboxes is attached yet");
     let heard = Arc::new(Heard::default());
     broker.attach(heard.clone());
 
@@ -287,8 +289,9 @@ async fn a_pipelining_publisher_is_heard_like_any_other() {
         outcome.await.unwrap().unwrap();
     }
     assert_eq!(heard.take(), ["alone: 1", "alone: 2", "shared: 4", "shared: 5"]);
+    let mut looks = tokio::time::interval(Duration::from_millis(2));
     while values(&broker, "beside", 0).await != ["4", "5"] {
-        tokio::task::yield_now().await;
+        looks.tick().await;
     }
     assert_eq!(values(&broker, "shared", 0).await, ["4", "5"]);
     stop(broker).await;

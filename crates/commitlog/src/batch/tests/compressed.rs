@@ -1,4 +1,4 @@
-//! Batches whose records are compressed: they are read, cut and condensed like others.
+//! Tests that batches with compressed records can be read, split and condensed like others.
 
 use liftbridge_types::{Codec, Compression};
 
@@ -7,7 +7,8 @@ use crate::batch::condenser::{Condenser, Fate};
 use crate::batch::remains::offset_count;
 use crate::record::RecordParts;
 
-/// The records of [`GOLDEN`], compressed by other programs than the libraries used here; Snappy's by hand.
+/// The records of [`GOLDEN`], compressed by other programs than the libraries of this crate. The Snappy version was
+/// made by hand.
 const GOLDEN_COMPRESSED: [(Codec, &[u8]); 4] = [
     (Codec::Gzip, include_bytes!("../../../tests/fixtures/batch-v1-gzip.bin")),
     (Codec::Snappy, include_bytes!("../../../tests/fixtures/batch-v1-snappy.bin")),
@@ -19,7 +20,7 @@ fn all(batch: &Batch) -> Vec<Record> {
     batch.records().map(Result::unwrap).collect()
 }
 
-/// So many records at the offsets from 100 on, compressed, and the same as they were.
+/// A compressed and an uncompressed batch with the same `count` records, at the offsets from 100 on.
 fn batches(codec: Codec, count: usize) -> (Batch, Batch) {
     let mut builder = BatchBuilder::new();
     for number in 0..count {
@@ -68,7 +69,7 @@ fn a_part_of_a_compressed_batch_holds_the_same_records() {
 }
 
 #[test]
-fn what_is_left_of_a_compressed_batch_is_compressed_and_an_untouched_one_stays_byte_for_byte() {
+fn a_condensed_batch_stays_compressed_and_an_untouched_one_stays_byte_for_byte() {
     for (codec, _) in GOLDEN_COMPRESSED {
         let (packed, _) = batches(codec, 100);
         let condense = |gone: &[u8]| {
@@ -115,7 +116,7 @@ fn records_that_were_never_compressed_like_that_are_refused() {
 }
 
 proptest! {
-    /// With the checksums made right, only the codec and the structure stand between hostile bytes and a reader.
+    /// If the checksums match, only the codec and the check of the structure protect readers from hostile bytes.
     #[test]
     fn hostile_compressed_records_yield_no_error_once_they_were_checked(
         which in 0..GOLDEN_COMPRESSED.len(),

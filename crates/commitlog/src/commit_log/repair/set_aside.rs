@@ -1,19 +1,19 @@
-//! Giving up what nobody has any more. Owns that the damaged bytes are kept, and that the offsets stay spanned; never whether anybody
-//! else has what was there.
+//! Gives up damaged records that no replica has. The damaged bytes are kept in a separate file, and the offsets stay
+//! covered.
 //!
-//! What is damaged is copied to a file of its own. Then a batch without records takes its place, as if compaction had removed all of
-//! them: readers pass, and no offset is given twice.
+//! The damaged bytes are copied to their own file. Then a batch without records takes their place, as if compaction
+//! had removed all of them. So readers continue after it, and no offset is assigned twice.
 //!
-//! Whoever gives something up cannot always tell whether another log has it. So `set-aside` says what it was, until whoever can tell has
-//! decided: where others have the same log it is missing, which is damage like any other and can be repaired; where nobody has it, it is
-//! given up for good.
+//! The program that sets records aside cannot always tell whether another log has them. So the file `set-aside` lists
+//! their offsets until this is decided. If other replicas exist, the records are missing here, which is damage that
+//! can be repaired. If no replica has them, they are given up for good.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use liftbridge_types::{Codec, Damage, LeaderEpoch, Offset, Timestamp};
 
-use super::{Gap, Place};
+use super::{Gap, OffsetState};
 use crate::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::commit_log::CommitLog;
 use crate::error::{AppendError, LogError, ReadError};
@@ -26,17 +26,19 @@ use crate::small_file;
 /// Damage that was set aside.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetAside {
-    /// The offsets that hold nothing from now on.
+    /// The offsets that hold no records from now on.
     pub offsets: Range<Offset>,
-    /// The file beside the log's that has the damaged bytes; `None` when there were none.
+    /// The file in the log directory with the damaged bytes. `None` if there were none.
     pub file: Option<String>,
 }
 
 impl CommitLog {
-    /// Gives up the damaged stretch that `offset` is in: nobody has what was there. `None` when it can be read, or lies before the log.
+    /// Gives up the damaged records around `offset`. Use it when no replica has them. `None` if the offset is
+    /// readable or before the log start.
     ///
     /// # Errors
-    /// When the storage fails; then the log is read-only until it is opened again, and the damage is as it was or set aside.
+    /// When the storage fails. The log is then read-only until it is opened again, and the records are either still
+    /// damaged or set aside.
     pub fn set_aside(&mut self, offset: Offset) -> Result<Option<SetAside>, AppendError> {
         self.check_usable()?;
         self.sync()?;
@@ -45,7 +47,7 @@ impl CommitLog {
         let Some((index, segment)) = index.and_then(|index| Some((index, segments.get(index)?))) else {
             return Ok(None);
         };
-        let Place::Damaged(gap) = self.look_at(index, offset)? else { return Ok(None) };
+        let OffsetState::Damaged(gap) = self.look_at(index, offset)? else { return Ok(None) };
         let result = self.save(segment, &gap).and_then(|file| {
             let hole = self.hole(&gap);
             let offsets = hole.header().base_offset..hole.header().end_offset();
@@ -64,21 +66,23 @@ impl CommitLog {
         })
     }
 
-    /// What was set aside, by anybody, and is neither repaired nor given up for good.
+    /// The offsets that were set aside by any program, and that are neither repaired nor given up for good.
     pub fn what_is_set_aside(&self) -> &Damage {
         &self.set_aside
     }
 
-    /// Another log may have what was set aside: from now on that cannot be read here, until it is repaired.
+    /// Treats the offsets that were set aside as damaged from now on, until they are repaired. Use it when another
+    /// log may have the records.
     pub fn miss_set_aside(&mut self) {
         self.misses_set_aside = true;
         self.mark_missing();
     }
 
-    /// Nobody has what was set aside: readers pass it, and nothing remembers it.
+    /// Gives up the offsets that were set aside for good: readers skip them, and the list is deleted. Use it when no
+    /// other log has the records.
     ///
     /// # Errors
-    /// When the storage fails. Then it is as it was.
+    /// When the storage fails. Nothing has changed then.
     pub fn forget_set_aside(&mut self) -> Result<(), LogError> {
         let given_up = self.set_aside.clone();
         self.note_set_aside(Damage::default())?;
@@ -91,7 +95,7 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Has segments know what is missing in them. Whenever one takes the place of another it has to be told again.
+    /// Marks the missing offsets as damaged in their segments. This must be repeated whenever a segment is replaced.
     pub(in crate::commit_log) fn mark_missing(&self) {
         if !self.misses_set_aside || self.set_aside.is_empty() {
             return;
@@ -107,7 +111,7 @@ impl CommitLog {
         }
     }
 
-    /// These offsets hold something again, or nothing that was ever there.
+    /// Removes `offsets` from the list, because they were repaired or truncated.
     pub(in crate::commit_log) fn settle_set_aside(&mut self, offsets: &Range<Offset>) -> Result<(), LogError> {
         let mut left = self.set_aside.clone();
         left.remove(offsets);
@@ -122,7 +126,7 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Copies the bytes of a gap, durably; to which file.
+    /// Durably copies the bytes of a gap to a new file and returns its name.
     fn save(&self, segment: &Segment, gap: &Gap) -> Result<Option<String>, AppendError> {
         if gap.bytes.is_empty() {
             return Ok(None);
@@ -137,7 +141,7 @@ impl CommitLog {
         Ok(Some(name))
     }
 
-    /// A batch without records for the offsets of a gap.
+    /// Creates a batch without records for the offsets of a gap.
     fn hole(&self, gap: &Gap) -> Batch {
         let epoch_before = self.epochs.entries().iter().rev().find(|(_, start)| *start <= gap.start);
         let epoch = epoch_before.or_else(|| self.epochs.entries().first()).map(|(epoch, _)| *epoch);
@@ -161,7 +165,8 @@ impl CommitLog {
         Batch::from_sealed(header, Bytes::from(bytes))
     }
 
-    /// A time that fits between the records around the gap: they are apart by a nanosecond for each offset at least.
+    /// A time between those of the records around the gap. There is enough room, because times grow by at least one
+    /// nanosecond per offset.
     fn time_for(&self, gap: &Gap, last_offset_delta: u32) -> Timestamp {
         let mut reader = self.view().reverse_reader(gap.start);
         loop {
@@ -203,7 +208,7 @@ mod tests {
         volume
     }
 
-    /// Rots the batch that begins in this place, and returns its bytes.
+    /// Flips a bit at this place of a log file.
     fn rot(volume: &FaultyVolume, name: &str, at: u64) {
         volume.flip_bit(&format!("log/{name}"), at, 2).unwrap();
     }
@@ -248,7 +253,7 @@ mod tests {
         assert_eq!(survey(&log), (good, vec![]));
     }
 
-    /// A closed log of which some offsets were set aside, and the good batches of another one.
+    /// A closed log with some offsets set aside, and the intact batches for them.
     fn with_hole(seed: u64) -> (FaultyVolume, Vec<u64>, Vec<Bytes>) {
         let volume = filled(seed);
         let whole = open(&volume).view().reader(Offset::ZERO).read(Offset::new(1), 1).unwrap();
@@ -261,12 +266,12 @@ mod tests {
     }
 
     #[test]
-    fn what_was_set_aside_and_another_log_may_have_is_damaged_until_it_is_repaired() {
+    fn records_set_aside_that_another_log_may_have_are_damaged_until_they_are_repaired() {
         let (volume, bad, whole) = with_hole(1);
-        assert_eq!(LogEnds::of_parked(&*volume.directory("log")).unwrap(), None, "who looks has to decide first");
+        assert_eq!(LogEnds::of_parked(&*volume.directory("log")).unwrap(), None, "it has to be opened to find out");
         for _ in 0..2 {
             let mut log = open(&volume);
-            assert_eq!(survey(&log).1, [], "nobody has said that there is another one");
+            assert_eq!(survey(&log).1, [], "the log was not told that there is another one");
             log.miss_set_aside();
             assert_eq!(survey(&log).1, bad);
             log.view().reverse_reader(Offset::new(1)).read(1).unwrap_err();
@@ -283,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_has_is_passed_from_then_on() {
+    fn offsets_that_no_replica_has_are_passed_over_from_then_on() {
         let (volume, _, _) = with_hole(2);
         let mut log = open(&volume);
         log.miss_set_aside();
@@ -296,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_or_stands_in_a_file_written_anew_is_missed_as_before() {
+    fn offsets_that_were_set_aside_are_missed_until_a_truncation_removes_them() {
         let (volume, bad, _) = with_hole(3);
         let mut log = open(&volume);
         log.miss_set_aside();

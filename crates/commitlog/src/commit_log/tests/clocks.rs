@@ -1,4 +1,4 @@
-//! What becomes of a log that was written while a clock was wrong.
+//! Tests of logs that were written while a clock was wrong.
 
 use super::*;
 use crate::error::TimeLookupError;
@@ -6,7 +6,7 @@ use crate::options::{CompactionOptions, RetentionLimits};
 
 const YEAR: u64 = 365 * 24 * 3600;
 
-/// So many seconds after some day in 2025.
+/// A time `secs` seconds after a certain day in 2025.
 const fn at(secs: u64) -> Timestamp {
     Timestamp::from_nanos((56 * YEAR + secs).cast_signed() * 1_000_000_000)
 }
@@ -27,7 +27,7 @@ fn kept_for(secs: u64) -> LogOptions {
     LogOptions { segment_age_max: age, retention, ..LogOptions::default() }
 }
 
-/// Cleans as a server does, and says where the log begins then.
+/// Cleans the log as a server does, and returns the new log start.
 fn clean(log: &mut CommitLog, now: Timestamp) -> u64 {
     let end = log.log_end();
     log.clean(now, end).unwrap();
@@ -55,7 +55,7 @@ fn clocks_that_differ_a_little_set_nothing_back() {
 }
 
 #[test]
-fn what_was_stored_ahead_of_the_clock_is_let_go_of_in_time() {
+fn a_record_stored_ahead_of_the_clock_is_removed_in_time() {
     let storage = memory();
     let mut log = open(&storage, kept_for(100));
     append(&mut log, at(10 * YEAR), "ahead");
@@ -96,11 +96,12 @@ fn messages_of_a_clock_that_was_behind_stay_as_long_as_the_next_one() {
     assert_eq!(clean(&mut log, at(YEAR + 111)), 3);
 }
 
-/// Clocks that are behind: not set since the start, with local time taken for UTC, and with a time that may be right.
+/// Clocks that are behind: one that was not set after the start, one that shows local time as UTC, and one whose time
+/// looks plausible.
 const BEHIND: [Timestamp; 3] = [Timestamp::EPOCH, at(YEAR - 5 * 3600), at(0)];
 
 #[test]
-fn what_a_clock_stamps_that_is_behind_does_not_go_when_it_is_set() {
+fn records_stamped_by_a_clock_that_is_behind_do_not_go_when_the_clock_is_set() {
     for behind in BEHIND {
         let storage = memory();
         let mut log = open(&storage, kept_for(100));
@@ -143,7 +144,7 @@ fn times_to_live_do_not_end_when_a_clock_is_set_that_was_behind() {
     }
 }
 
-/// Records at these times; what each time leads to.
+/// Appends records with these times and checks the offset found for each time.
 #[test]
 fn readers_by_time_find_what_a_clock_stamped_that_was_behind() {
     let mut log = open(&memory(), LogOptions::default());
@@ -185,7 +186,7 @@ fn a_follower_stores_times_that_go_back() {
     assert_eq!(clean(&mut follower, at(107)), 4);
 }
 
-/// Records at seconds 0, 10; in ten years; at 20, 30.
+/// Records at seconds 0 and 10, then one with a time ten years ahead, then at seconds 20 and 30.
 #[test]
 fn readers_by_time_pass_over_times_ahead_of_the_clock() {
     let storage = memory();
@@ -205,7 +206,7 @@ fn readers_by_time_pass_over_times_ahead_of_the_clock() {
     };
     check(0, Some(0), 0);
     check(5, Some(1), 0);
-    // The one that is ahead was stored before second 20.
+    // The record with the time ahead was stored before second 20.
     check(11, Some(2), 1);
     check(20, Some(2), 3);
     check(21, Some(4), 3);

@@ -1,4 +1,4 @@
-//! What only a file system can do to a log.
+//! Tests of cases that occur only on a file system.
 
 use super::*;
 use crate::storage::DiskVolume;

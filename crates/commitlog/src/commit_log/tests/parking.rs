@@ -1,4 +1,4 @@
-//! What parking and checkpoints spare the next open, and what they leave to go on with.
+//! Tests of parking and checkpoints: how little the next opening has to scan, and how the log continues.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What retention lets go of, and what readers see of that.
+//! Tests of what retention removes and what readers see afterwards.
 
 use super::*;
 use crate::options::RetentionLimits;
@@ -6,7 +6,7 @@ use crate::options::RetentionLimits;
 #[track_caller]
 fn check_retention(limits: RetentionLimits, now: i64, high_watermark: u64, oldest: u64) {
     let storage = memory();
-    // One record to a segment.
+    // One record per segment.
     let mut log = open(&storage, LogOptions { segment_bytes_max: 1, retention: limits, ..small() });
     fill(&mut log, 10, 1);
     log.clean(Timestamp::from_nanos(now), Offset::new(high_watermark)).unwrap();
@@ -20,7 +20,8 @@ fn check_retention(limits: RetentionLimits, now: i64, high_watermark: u64, oldes
     assert_eq!(open(&storage, small()).log_start(), Offset::new(oldest));
 }
 
-/// The cases of TestStreamRetentionBytes, -Messages and -Age (behaviour spec, 13.2), and what must never go.
+/// The cases of the tests TestStreamRetentionBytes, -Messages and -Age of the Go server, and records that must never
+/// be removed.
 #[test]
 fn retention_lets_whole_old_segments_go() {
     let none = RetentionLimits::default();

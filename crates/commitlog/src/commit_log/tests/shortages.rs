@@ -1,4 +1,4 @@
-//! A full disk and no more descriptors: what goes on meanwhile, and what afterwards.
+//! Tests of a full disk and of missing file descriptors: what still works meanwhile, and what works afterwards.
 
 use super::*;
 use crate::error::Shortage;
@@ -22,7 +22,7 @@ fn retention_makes_room_on_a_full_disk() {
     assert_eq!(open(&storage, small()).log_start(), log_start);
 }
 
-/// Whoever is told of a full disk goes on when there is space again.
+/// After an append fails because of a full disk, the log works again when there is space.
 #[test]
 fn a_log_that_answers_that_the_disk_is_full_can_be_appended_to() {
     let mut full = 0;
@@ -42,7 +42,7 @@ fn a_log_that_answers_that_the_disk_is_full_can_be_appended_to() {
         if matches!(&synced, Err(AppendError::Storage(error)) if error.is_disk_full()) {
             full += 1;
             volume.limit_free_bytes(None);
-            // The planned failure is not to strike what follows.
+            // Uses up the planned failure, so that it does not affect the following operations.
             (0..operation).for_each(|_| drop(storage.list()));
             fill(&mut log, 20, 1);
             assert_eq!(log.sync().unwrap(), Offset::new(20), "operation {operation}: {kind}");
@@ -51,7 +51,7 @@ fn a_log_that_answers_that_the_disk_is_full_can_be_appended_to() {
     assert!(full > 0);
 }
 
-/// Wherever they run out: at an append, a roll, a cleaning, a checkpoint.
+/// The file descriptors can run out during an append, a new segment, a cleaning or a checkpoint.
 #[test]
 fn a_log_goes_on_when_there_are_descriptors_again() {
     let retention = RetentionLimits { messages: Some(8), ..RetentionLimits::default() };

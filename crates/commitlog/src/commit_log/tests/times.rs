@@ -1,4 +1,4 @@
-//! Which offsets times lead to.
+//! Tests of the look-up of offsets by time.
 
 use super::*;
 use crate::error::TimeLookupError;
@@ -18,7 +18,7 @@ fn check_times(log: &CommitLog, time: i64, first: Option<u64>, last: Result<u64,
     assert_eq!(found, last, "last at or before {time}");
 }
 
-/// The expectations of the behaviour spec, section 9.7: records at 0, 10, ... 90, in one segment or one each.
+/// Records at the times 0, 10, ... 90, in one segment or in one segment each.
 #[test]
 fn times_are_found_without_the_reference_bugs() {
     for segment_bytes_max in [1, 200, 1 << 20] {
@@ -57,8 +57,8 @@ fn times_beyond_the_end_asked_for_are_not_found() {
     assert_eq!(last, Offset::new(4)..Offset::new(5));
 }
 
-/// A log of 20 records in batches of 5, of which that at `base` is damaged on the medium; opened again without
-/// its indexes when `reopened`.
+/// A log of 20 records in batches of 5. The batch at `base` is damaged on the medium. If `reopened`, the log is
+/// opened again without its indexes.
 fn damaged_at(base: u64, segment_bytes_max: u64, reopened: bool) -> CommitLog {
     let volume = FaultyVolume::new(1);
     let storage = volume.directory("log");
@@ -83,7 +83,7 @@ fn damaged_at(base: u64, segment_bytes_max: u64, reopened: bool) -> CommitLog {
     log
 }
 
-/// Records 0, 1, ... have times 0, 1, ... 4, 50, 51, ... 54, 100, ...
+/// The records 0, 1, ... have the times 0, 1, ... 4, 50, 51, ... 54, 100, ...
 #[test]
 fn a_time_that_damage_may_hold_leads_to_the_damage() {
     for segment_bytes_max in [1, 1 << 20] {

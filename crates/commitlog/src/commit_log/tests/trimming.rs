@@ -1,8 +1,8 @@
-//! What a log is after its beginning was let go of, wherever that ends.
+//! Tests of a log after its beginning was removed, at any offset.
 
 use super::*;
 
-/// What readers get at once is what they get after an open, clean or not.
+/// Checks that readers find the same records at once and after reopening the log, with or without a clean close.
 #[track_caller]
 fn check_begins(log: &CommitLog, start: u64, end: u64) {
     let start_of_log = Offset::new(start);

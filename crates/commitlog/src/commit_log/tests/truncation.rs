@@ -1,4 +1,4 @@
-//! What a log is after its end was cut off.
+//! Tests of a log after its end was truncated.
 
 use super::*;
 use crate::options::RetentionLimits;

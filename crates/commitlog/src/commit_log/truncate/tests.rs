@@ -1,4 +1,4 @@
-//! What a cut keeps when bytes before it are damaged, and when it fails half-way.
+//! Tests of truncation when earlier bytes are damaged, and when it fails halfway.
 
 use std::io;
 
@@ -25,11 +25,11 @@ fn append_batch(log: &mut CommitLog) {
     log.sync().unwrap();
 }
 
-/// Flips a bit of some batches of a log of one segment and cuts it at `end`: every other record before that stays, and
-/// what is appended from there on is found, now and after a crash.
+/// Flips a bit in some batches of a log with one segment and truncates the log at `end`. All other records before
+/// `end` must stay. Records appended afterwards must be readable, also after a crash.
 #[track_caller]
 fn check_cut(rotten: &[u64], end: u64) {
-    // In the header, so that the next batch has to be searched for, and in the records.
+    // Flips a bit in the header, so that the next batch must be searched for, or in the records.
     for (byte, index_interval_bytes) in [(12, 1 << 20), (12, 200), (100, 1 << 20), (100, 200)] {
         let volume = FaultyVolume::new(end);
         let options = LogOptions { segment_bytes_max: 1 << 20, index_interval_bytes, ..options() };
@@ -61,7 +61,7 @@ fn append_and_count(log: &mut CommitLog) -> std::ops::Range<u64> {
 }
 
 #[test]
-fn what_is_good_behind_damage_is_not_cut_with_it() {
+fn good_records_behind_damage_are_not_cut_with_it() {
     for end in 15..=24 {
         check_cut(&[2], end);
         check_cut(&[0, 3], end);
@@ -78,8 +78,8 @@ fn damage_that_the_end_lies_in_or_beside_stays_damage() {
     check_cut(&[7], 24);
 }
 
-/// A failed sync leaves removals that show and that a crash undoes; what is appended after the next open must not end
-/// up below segments that come back.
+/// A failed sync leaves removals that are visible but that a crash undoes. Records appended after the next opening
+/// must not end up below segments that come back.
 #[test]
 fn segments_that_a_failed_cut_removed_do_not_come_back_over_newer_records() {
     for (seed, after) in (0..8).flat_map(|seed| (0..30).map(move |after| (seed, after))) {
@@ -92,7 +92,7 @@ fn segments_that_a_failed_cut_removed_do_not_come_back_over_newer_records() {
         let failed = log.truncate(Offset::new(5)).is_err();
         drop(log);
         if failed {
-            // Larger segments, so that a sealed one that became the newest is appended to.
+            // Larger segments, so that appends go to a sealed segment that became the newest one.
             let options = LogOptions { segment_bytes_max: 1 << 20, ..options() };
             let mut log = open(options);
             append(&mut log, 2);

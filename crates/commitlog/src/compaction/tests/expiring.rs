@@ -1,8 +1,8 @@
-//! Records that are good for a while.
+//! Tests of records with a time to live.
 
 use super::*;
 
-/// Appends one record that is good for this many seconds.
+/// Appends one record with a time to live of `seconds`.
 fn append_expiring(log: &mut CommitLog, key: Option<&str>, seconds: &'static str) {
     let value = format!("{} {}", log.log_end(), key.unwrap_or_default());
     let header = Header { name: TIME_TO_LIVE_HEADER.into(), value: seconds.into() };
@@ -12,7 +12,7 @@ fn append_expiring(log: &mut CommitLog, key: Option<&str>, seconds: &'static str
 }
 
 #[test]
-fn what_has_outlived_its_time_goes_and_what_it_replaced_does_not_come_back() {
+fn an_expired_record_goes_and_the_record_that_it_replaced_does_not_come_back() {
     let volume = FaultyVolume::new(1);
     let (mut log, _) = open(&volume, one_by_one());
     append(&mut log, Some("a"), 1);
@@ -31,7 +31,7 @@ fn what_has_outlived_its_time_goes_and_what_it_replaced_does_not_come_back() {
 }
 
 #[test]
-fn what_has_outlived_its_time_stays_whole_while_what_it_replaced_cannot_be_removed() {
+fn an_expired_record_stays_whole_while_the_record_that_it_replaced_cannot_be_removed() {
     let volume = FaultyVolume::new(1);
     let mut log = filled(&volume, one_by_one(), "a");
     append_expiring(&mut log, Some("a"), "60");
@@ -51,7 +51,7 @@ fn what_has_outlived_its_time_stays_whole_while_what_it_replaced_cannot_be_remov
     assert_eq!(log.view().compared_end(), Offset::ZERO, "another life of the log knows that, too");
 }
 
-/// Which records there are, and how long their values are: those of a log that has expired ones too.
+/// The offsets of all records with the lengths of their values, including expired records.
 fn value_lengths(log: &CommitLog) -> Vec<(u64, usize)> {
     let mut reader = log.view().reader(Offset::ZERO);
     let mut found = Vec::new();
@@ -63,7 +63,8 @@ fn value_lengths(log: &CommitLog) -> Vec<(u64, usize)> {
     found
 }
 
-/// Example: both have `a` at 0, one goes away, `a` at 1 expires and is compacted. Were nothing left of it, who comes back would keep 0 for good.
+/// Example: both replicas have `a` at offset 0. The follower goes offline. `a` at offset 1 expires and is compacted.
+/// If nothing of it remained, the returning follower would keep offset 0 forever.
 #[test]
 fn a_replica_that_was_away_while_a_record_expired_does_not_keep_what_that_replaced() {
     for codec in [Codec::None, Codec::Zstd] {
@@ -86,7 +87,7 @@ fn a_replica_that_was_away_while_a_record_expired_does_not_keep_what_that_replac
         let remains = remains.records().next().unwrap().unwrap();
         assert!(remains.is_remains() && remains.is_expired(later) && remains.key.unwrap() == "a");
 
-        // They are not written again, and go with the next record of their key.
+        // The remains are not rewritten. They are removed when their key gets a newer record.
         append(&mut leader, Some("a"), 1);
         append(&mut leader, None, 1);
         leader.sync().unwrap();

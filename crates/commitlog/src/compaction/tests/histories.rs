@@ -1,4 +1,5 @@
-//! Seeded histories of appends, compactions, failures and crashes, each checked against a model.
+//! Random histories of appends, compactions, failures and crashes, repeatable by seed. Each is checked against a
+//! model.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +7,11 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// What a log must hold: every record that no newer committed one has replaced.
+/// The records that a log must hold: all that no newer committed record has replaced.
 #[derive(Default)]
 struct Model {
     records: BTreeMap<u64, Kept>,
-    /// What failed appends may have left behind all the same.
+    /// Records of failed appends, which may still be in the log.
     maybe: Vec<(u64, Kept)>,
     durable_end: u64,
     committed_end: u64,
@@ -25,9 +26,9 @@ struct Kept {
 struct World {
     volume: FaultyVolume,
     options: LogOptions,
-    /// `None` only while it is being opened.
+    /// `None` only while the log is being opened.
     log: Option<CommitLog>,
-    /// A pass under way, run or not.
+    /// The current pass, before or after a run.
     compaction: Option<Compaction>,
     model: Model,
     epoch: u64,
@@ -61,7 +62,7 @@ impl World {
     fn open(&mut self) {
         self.log = None;
         loop {
-            // A planned fault may hit the opening itself; the next try finds the medium as that left it.
+            // A planned fault may affect the opening itself. The next attempt sees the medium in the resulting state.
             if let Ok((log, report)) = CommitLog::open(self.volume.directory("log"), self.options) {
                 assert_eq!(report.damaged, [], "nothing durable is ever lost");
                 self.log = Some(log);
@@ -117,7 +118,7 @@ impl World {
         }
     }
 
-    /// One step of a pass: it begins, runs, or is taken, with anything in between.
+    /// One step of a pass: begin it, run it, or put its result in place. Other operations can happen in between.
     fn compact(&mut self, amount: u8) {
         let committed = Offset::new(self.model.committed_end);
         let Some(mut compaction) = self.compaction.take() else {
@@ -155,7 +156,8 @@ impl World {
         self.check();
     }
 
-    /// Offsets ascend, records are those appended, and one is missing only where a newer one of its key is committed.
+    /// Checks that offsets ascend and that all records were appended. A record may be missing only if a newer one of
+    /// its key is committed.
     fn check(&mut self) {
         let Self { log: Some(log), model, .. } = self else { return };
         let end = log.log_end().get();
@@ -164,7 +166,7 @@ impl World {
         let mut reader = log.view().reader(Offset::ZERO);
         while reader.next_offset() < log.log_end() {
             let batches = match reader.read(Offset::MAX, 500) {
-                // A planned fault hit this read; a reader that is asked again goes on where it was.
+                // A planned fault affected this read. The reader continues at the same place when it is called again.
                 Err(ReadError::Storage(_)) => continue,
                 other => other.unwrap(),
             };
@@ -206,7 +208,7 @@ proptest! {
     }
 }
 
-/// The power goes at every operation of a pass.
+/// Cuts the power at every operation of a pass.
 #[test]
 fn a_power_cut_at_any_operation_leaves_a_log_that_is_compacted_or_not_or_in_part() {
     for merges in [false, true] {
@@ -241,7 +243,7 @@ fn a_power_cut_at_any_operation_leaves_a_log_that_is_compacted_or_not_or_in_part
     }
 }
 
-/// There is no descriptor left at some operation while a merged segment takes the place of the old ones.
+/// File descriptors run out at every operation that puts a merged segment in place.
 #[test]
 fn old_files_that_could_not_be_removed_are_before_anything_else_is_merged() {
     let options = LogOptions { segment_bytes_max: 10_000, ..one_by_one() };

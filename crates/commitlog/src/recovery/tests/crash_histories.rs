@@ -1,4 +1,4 @@
-//! Seeded histories of appends, failures and crashes, each checked against a model.
+//! Random histories of appends, failures and crashes, repeatable by seed. Each is checked against a model.
 
 use std::collections::BTreeMap;
 
@@ -8,17 +8,17 @@ use proptest::prelude::*;
 use super::*;
 use crate::error::ReadError;
 
-/// What a log must still hold after a crash: every record by offset, and how far it was durable.
+/// The records that a log must hold after a crash, by offset, and its durable end.
 #[derive(Default)]
 struct Model {
     records: BTreeMap<u64, Vec<u8>>,
-    /// What failed appends may have left behind all the same: nobody was told that it is there.
+    /// Records of failed appends, which may still be in the log. They were never acknowledged.
     maybe: Vec<(u64, Vec<u8>)>,
     durable_end: u64,
     log_start: u64,
 }
 
-/// Runs `steps` operations against a log on a volume that crashes and fails, checking it against a model.
+/// Runs `steps` on a log whose volume fails and crashes, and checks the log against a model.
 fn run(seed: u64, steps: &[(u8, u8)]) {
     let volume = FaultyVolume::new(seed);
     let mut model = Model::default();
@@ -56,11 +56,11 @@ fn run(seed: u64, steps: &[(u8, u8)]) {
 
 fn reopen(volume: &FaultyVolume) -> CommitLog {
     let retention = crate::options::RetentionLimits { messages: Some(30), ..Default::default() };
-    // Small batches stay as they are, so there are some of both kinds.
+    // Small batches are not compressed, so the log has batches of both kinds.
     let compression = Compression::of(Codec::Lz4);
     let options = LogOptions { segment_bytes_max: 700, retention, compression: compression.into(), ..options() };
     loop {
-        // A planned fault may hit the opening itself; the next try finds the medium as that left it.
+        // A planned fault may affect the opening itself. The next attempt sees the medium in the resulting state.
         if let Ok((log, report)) = CommitLog::open(volume.directory("log"), options) {
             assert_eq!(report.damaged, [], "nothing durable is ever lost");
             return log;
@@ -68,7 +68,7 @@ fn reopen(volume: &FaultyVolume) -> CommitLog {
     }
 }
 
-/// Appends what another log made and synced one by one, without a sync between.
+/// Appends batches from another log, which synced after each of them, without a sync in between.
 fn copy_modelled(log: &mut CommitLog, model: &mut Model, amount: u8) {
     let base = log.log_end();
     let (mut source, _) = CommitLog::open(MemoryVolume::default().directory("source"), options()).unwrap();
@@ -103,7 +103,7 @@ fn append_modelled(log: &mut CommitLog, model: &mut Model, serial: usize, amount
     } else {
         model.records.retain(|offset, _| *offset < base);
         model.records.extend((base..).zip(values));
-        // Rolling synced what was before it.
+        // Beginning a new segment synced the one before.
         model.durable_end = model.durable_end.max(log.durable_end().get());
     }
 }
@@ -120,7 +120,7 @@ fn truncate_modelled(log: &mut CommitLog, model: &mut Model, amount: u8) {
 
 fn clean_modelled(log: &mut CommitLog, model: &mut Model) {
     if log.clean(Timestamp::EPOCH, Offset::new(model.durable_end)).is_err() {
-        // What it had announced before it failed goes with the next open.
+        // The next opening may remove the segments that this call announced before it failed.
         model.log_start = model.durable_end;
     }
     model.log_start = model.log_start.max(log.log_start().get());
@@ -128,7 +128,8 @@ fn clean_modelled(log: &mut CommitLog, model: &mut Model) {
     model.durable_end = model.durable_end.max(log.durable_end().get());
 }
 
-/// Everything durable is there, in place, once and unchanged; what else is there is what was appended.
+/// Checks that every durable record exists once, unchanged and in its place, and that all other records were
+/// appended.
 fn check_against(log: &CommitLog, model: &mut Model) {
     assert!(
         log.log_end().get() >= model.durable_end,
@@ -141,7 +142,7 @@ fn check_against(log: &CommitLog, model: &mut Model) {
     let mut expected = log.log_start().get();
     loop {
         let batches = match reader.read(Offset::MAX, 500) {
-            // A planned fault hit this read; a reader that is asked again goes on where it was.
+            // A planned fault affected this read. The reader continues at the same place when it is called again.
             Err(ReadError::Storage(_)) => continue,
             other => other.unwrap(),
         };

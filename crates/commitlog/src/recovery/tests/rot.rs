@@ -1,8 +1,8 @@
-//! Case `A5`: what was durable and does not verify any more is kept, reported and served around.
+//! Case `A5`: records that were durable and no longer verify are kept and reported, and readers skip them.
 
 use super::*;
 
-/// A log of so many synced records, one batch and one sync each, in one segment.
+/// A log with `synced` records in one segment. Each record has its own batch and sync.
 fn one_segment(synced: u64) -> (Arc<dyn Storage>, CommitLog) {
     let storage = MemoryVolume::default().directory("log");
     let options = LogOptions { segment_bytes_max: 1 << 20, ..options() };
@@ -11,8 +11,8 @@ fn one_segment(synced: u64) -> (Arc<dyn Storage>, CommitLog) {
     (storage, log)
 }
 
-/// Flips every bit of one batch in turn, in a sealed and in the newest segment: only that batch is lost, it stays in
-/// place, and everything else serves.
+/// Flips every bit of one batch in turn, in a sealed segment and in the newest one. Only that batch is lost. It stays
+/// in place, and all other records are readable.
 #[test]
 fn a5_rot_is_kept_reported_and_served_around() {
     for name in [file_names::log(Offset::ZERO), newest_log(&crashed())] {
@@ -50,7 +50,7 @@ fn a5_rot_of_the_last_batch_is_told_from_a_torn_write_by_the_checkpoint() {
     assert_eq!(survey(&log), ((0..39).chain(40..42).collect(), vec![39]));
 }
 
-/// Batches of another log, where each was synced before the next, and which were not synced here.
+/// The batches come from a log that synced after each of them. This log did not sync them.
 #[test]
 fn a3_a_tear_is_no_rot_because_a_copied_batch_claims_so() {
     let (_, mut source) = one_segment(0);
@@ -94,7 +94,7 @@ fn a3_a_tear_is_no_rot_because_a_copied_batch_claims_so() {
     assert_eq!(torn_and_opened(true, true), rotten);
 }
 
-/// The good batch between the rot and the tear is all the proof there is that what rotted was durable.
+/// The valid batch between the rot and the torn write is the only proof that the rotten batch was durable.
 #[test]
 fn a5_rot_two_batches_before_a_torn_tail_is_not_cut_with_it() {
     let (storage, mut log) = one_segment(10);
@@ -111,8 +111,8 @@ fn a5_rot_two_batches_before_a_torn_tail_is_not_cut_with_it() {
     assert_eq!(survey(&log), ((0..8).chain(9..10).collect(), vec![8]));
 }
 
-/// Where the next batch begins is known though the damaged header does not verify, and that the batch is followed by
-/// nothing good does not matter then.
+/// The damaged header still shows where the next batch begins. So that batch is found even though no valid batch
+/// follows it.
 #[test]
 fn a5_a_good_batch_between_rot_and_a_tear_is_served() {
     let (storage, mut log) = one_segment(10);
@@ -128,7 +128,8 @@ fn a5_a_good_batch_between_rot_and_a_tear_is_served() {
     assert_eq!(survey(&log), ((0..8).chain(9..10).collect(), vec![8]));
 }
 
-/// The checkpoint tells where what had been durable ends, so the rot before it does not make rot of the tear behind it.
+/// The checkpoint shows where the durable part ends. So the rot before this point does not make the torn write after
+/// it count as rot.
 #[test]
 fn a5_a_tear_right_behind_rot_is_cut_though_a_good_batch_follows() {
     let (storage, mut log) = one_segment(10);
@@ -149,7 +150,8 @@ fn a5_a_tear_right_behind_rot_is_cut_though_a_good_batch_follows() {
     assert_eq!(survey(&open(&storage).0), ((0..9).chain(10..12).collect(), vec![9]));
 }
 
-/// A value that is itself the bytes of a later batch must not be taken for one when the batch around it is damaged.
+/// A value may contain the bytes of a later batch. They must not count as a batch if the surrounding batch is
+/// damaged.
 #[test]
 fn a5_a_batch_inside_a_value_is_not_mistaken_for_the_next_one() {
     let donor = crashed();
@@ -166,7 +168,7 @@ fn a5_a_batch_inside_a_value_is_not_mistaken_for_the_next_one() {
         view.reader(Offset::ZERO).read(Offset::new(2), 1 << 20).unwrap().iter().map(|b| b.bytes().len()).sum();
     assert!(outer > inner.len());
     drop(log);
-    // Its header does not verify, so the next batch has to be searched for.
+    // The header does not verify, so the next batch must be searched for.
     change(&storage, &file_names::log(Offset::ZERO), |bytes| bytes[before + 10] ^= 1);
     let (log, _) = open(&storage);
     assert_eq!(survey(&log), (vec![0, 1, 3, 4, 5, 6], vec![2]));

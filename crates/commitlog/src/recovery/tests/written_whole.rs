@@ -1,5 +1,5 @@
-//! Case `A6` and its border with `A3`: what was written whole is kept though nothing vouches for it, and what was torn is
-//! cut, wherever the sectors lie.
+//! Case `A6` and its border with `A3`. Batches that were written completely are kept, even if nothing shows that they
+//! were durable. Torn batches are cut off. Both must hold for every position of the sectors.
 
 use super::*;
 
@@ -13,7 +13,8 @@ fn log_name() -> String {
     file_names::log(Offset::ZERO)
 }
 
-/// Bytes of a log file with batches of values of these lengths, and where each begins, and the end. Records are `per_batch` a batch.
+/// The bytes of a log file with one batch for each value length, and the positions of the batches and of the end.
+/// Each batch has `per_batch` records.
 fn file_of(lengths: &[usize], per_batch: u64) -> (Vec<u8>, Vec<usize>) {
     let storage = MemoryVolume::default().directory("log");
     let mut log = CommitLog::open(storage.clone(), no_limit()).unwrap().0;
@@ -27,7 +28,7 @@ fn file_of(lengths: &[usize], per_batch: u64) -> (Vec<u8>, Vec<usize>) {
     (bytes_of(&storage, &log_name()), begins)
 }
 
-/// Opens a log of this one file, of which nothing else is known.
+/// Opens a log that has only this file.
 fn open_bytes(bytes: &[u8]) -> (Arc<dyn Storage>, CommitLog, RecoveryReport) {
     let storage = MemoryVolume::default().directory("log");
     overwrite(&storage, &log_name(), bytes);
@@ -35,7 +36,7 @@ fn open_bytes(bytes: &[u8]) -> (Arc<dyn Storage>, CommitLog, RecoveryReport) {
     (storage, log, report)
 }
 
-/// Offsets that can be read, and those reported as damaged.
+/// The readable offsets and the damaged ones.
 fn offsets(log: &CommitLog) -> (Vec<u64>, Vec<u64>) {
     let (mut good, mut bad) = (Vec::new(), Vec::new());
     let mut reader = log.view().reader(Offset::ZERO);
@@ -55,7 +56,8 @@ fn offsets(log: &CommitLog) -> (Vec<u64>, Vec<u64>) {
     }
 }
 
-/// A log of these bytes has `bad` damaged at its end, and stays like that whatever is appended.
+/// Checks that a log with these bytes has `bad` as damage at its end, and that this does not change with later
+/// appends.
 #[track_caller]
 fn check_kept(bytes: &[u8], bad: std::ops::Range<u64>, case: &str) {
     let (storage, mut log, report) = open_bytes(bytes);
@@ -70,7 +72,7 @@ fn check_kept(bytes: &[u8], bad: std::ops::Range<u64>, case: &str) {
     assert_eq!(offsets(&CommitLog::open(storage, no_limit()).unwrap().0), expected, "opened again: {case}");
 }
 
-/// A log of these bytes ends at `end`, and all of it is good.
+/// Checks that a log with these bytes ends at `end` and that all its records are intact.
 #[track_caller]
 fn check_cut(bytes: &[u8], end: u64, case: &str) {
     let (_, log, report) = open_bytes(bytes);
@@ -78,7 +80,7 @@ fn check_cut(bytes: &[u8], end: u64, case: &str) {
     assert_eq!(offsets(&log), ((0..end).collect(), vec![]), "{case}");
 }
 
-/// Flips bits of the newest of three batches: all of its headers and some of its records.
+/// Flips bits of the newest of three batches: all bits of its header and some of its records.
 #[track_caller]
 fn check_flips(before: usize, newest: usize, per_batch: u64) {
     let (bytes, begins) = file_of(&[before, 40, newest], per_batch);
@@ -102,7 +104,8 @@ fn a6_any_flipped_bit_of_the_newest_batch_is_damage() {
     }
 }
 
-/// Wherever the edges of sectors fall: also where the last one holds nothing of the batch but that it has no headers.
+/// Tests all positions of the sector borders. The last sector may hold only the last byte of a record, the header
+/// count of 0.
 #[test]
 fn a6_any_flipped_bit_is_damage_wherever_sectors_end() {
     for before in 0..SECTOR_BYTES {
@@ -116,7 +119,7 @@ fn a6_any_flipped_bit_is_damage_wherever_sectors_end() {
     }
 }
 
-/// Of which sectors of a write arrived, any subset.
+/// The file for every subset of the written sectors that can be lost.
 fn lose_sectors(bytes: &[u8], written: std::ops::Range<usize>, unit_bytes: usize) -> Vec<(usize, Vec<u8>)> {
     let units: Vec<usize> = (written.start / unit_bytes..written.end.div_ceil(unit_bytes)).collect();
     let lose = |lost: usize| {
@@ -154,7 +157,7 @@ fn a3_a_write_is_cut_wherever_the_file_ends_amid_it() {
     }
 }
 
-/// A failed sync forgets a batch, and what is appended behind it comes into the same sector.
+/// A failed sync loses a batch, and the next append writes to the same sector.
 #[test]
 fn a3_a_batch_that_was_forgotten_is_cut_with_what_came_into_its_sector() {
     for before in 0..SECTOR_BYTES {
@@ -174,7 +177,7 @@ fn a3_a_batch_that_was_forgotten_is_cut_with_what_came_into_its_sector() {
     }
 }
 
-/// The newest durable batch rots, and the one behind it was being written when the power failed.
+/// The newest durable batch rots. The batch after it was being written when the power failed.
 #[test]
 fn a6_rot_right_before_a_tear_is_kept_and_the_tear_is_cut() {
     let (bytes, begins) = file_of(&[100, 40, 500, 1200], 1);
@@ -192,7 +195,7 @@ fn a6_rot_right_before_a_tear_is_kept_and_the_tear_is_cut() {
     }
 }
 
-/// What is good behind what rotted follows nothing that was torn.
+/// No torn write lies between the rot and the valid batches after it.
 #[test]
 fn a6_what_is_good_behind_what_was_written_whole_is_kept() {
     let (bytes, begins) = file_of(&[100, 40, 500, 300], 1);
@@ -204,8 +207,8 @@ fn a6_what_is_good_behind_what_was_written_whole_is_kept() {
     }
 }
 
-/// A header of which nothing can be told does not say where its batch ends, so a tear behind it takes it along; until its
-/// end is kept in mind by a segment's name.
+/// If a header is completely unreadable, the end of its batch is unknown. A torn write after it would then remove
+/// this batch, too. This changes once the name of a new segment stores where the damage ends.
 #[test]
 fn a6_damage_at_the_end_of_the_log_outlives_what_is_torn_behind_it() {
     let (mut bytes, begins) = file_of(&[100, 40, 500], 2);
@@ -220,7 +223,7 @@ fn a6_damage_at_the_end_of_the_log_outlives_what_is_torn_behind_it() {
     assert_eq!(offsets(&log), ((0..4).collect(), vec![4, 5]));
 }
 
-/// What does not begin as a batch does was never one: bytes that a file system put there are no message that got lost.
+/// Bytes that do not begin like a batch were never one. A file system may have put them there, and no record is lost.
 #[test]
 fn a3_garbage_behind_the_last_batch_is_cut() {
     let (mut bytes, _) = file_of(&[100, 40, 500], 1);
@@ -229,7 +232,7 @@ fn a3_garbage_behind_the_last_batch_is_cut() {
     assert_eq!((offsets(&log), report.bytes_cut), (((0..3).collect(), vec![]), 1000));
 }
 
-/// A batch that a later version wrote, with a feature that is not known here, is not cut off as if it were torn.
+/// A batch from a later version with an unknown feature must not be cut off like a torn one.
 #[test]
 fn a6_a_whole_batch_with_an_unknown_feature_is_kept() {
     let (mut bytes, begins) = file_of(&[100, 40, 500], 1);
@@ -240,7 +243,8 @@ fn a6_a_whole_batch_with_an_unknown_feature_is_kept() {
     check_kept(&bytes, 2..3, "a later codec");
 }
 
-/// What cannot be told: a message of zeros that rots looks as if its sectors had not arrived. Where only the header rots it can.
+/// If the records of a message of zeros rot, this looks like sectors that were never written. If only its header
+/// rots, the two cases can be distinguished.
 #[test]
 fn a6_a_value_of_zeros_is_told_from_a_tear_while_its_records_are_whole() {
     let storage = MemoryVolume::default().directory("log");
@@ -260,10 +264,10 @@ fn a6_a_value_of_zeros_is_told_from_a_tear_while_its_records_are_whole() {
     }
 }
 
-/// A failed sync cuts the file, and nothing makes that cut durable before the log is opened and appended to again. Bytes that a
-/// crash brings back must not come to stand between those of what was appended.
+/// After a failed sync, the file is truncated, but the truncation is not durable when the log is opened again and
+/// appended to. Bytes that a crash brings back must not appear between the new records.
 #[test]
-fn what_shows_as_cut_is_cut_before_anything_is_appended() {
+fn a_truncation_that_opening_sees_is_made_durable_before_anything_is_appended() {
     for seed in 0..2000 {
         let volume = FaultyVolume::new(seed);
         let open = || CommitLog::open(volume.directory("log"), no_limit()).unwrap();

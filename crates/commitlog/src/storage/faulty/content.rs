@@ -1,23 +1,24 @@
-//! What one file holds, twice: as the process sees it, and as the medium would have it after a power cut.
+//! The content of one file in two versions: as the process sees it, and as the medium would have it after a power
+//! cut.
 
 use std::ops::Range;
 
 use crate::storage::faulty::random::Random;
 use crate::storage::memory::write_at;
 
-/// What a medium writes whole or not at all, wherever the power goes.
+/// The medium writes each unit of this size completely or not at all, even if the power fails.
 const SECTOR_BYTES: usize = 512;
-/// What an operating system most often writes at once.
+/// The size that an operating system most often writes at once.
 const PAGE_BYTES: usize = 4096;
 
-/// Something done to a file that no sync has covered yet.
+/// A change to a file since its last sync.
 #[derive(Clone, Debug)]
 enum Change {
     Write { position: usize, bytes: Vec<u8> },
     Truncate { bytes: usize },
 }
 
-/// A file's bytes and how much of them would survive.
+/// The bytes of a file, and the part of them that would survive.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Content {
     current: Vec<u8>,
@@ -30,7 +31,7 @@ impl Content {
         &self.current
     }
 
-    /// What the medium has.
+    /// The bytes on the medium.
     pub(super) fn synced(&self) -> &[u8] {
         &self.stable
     }
@@ -45,20 +46,21 @@ impl Content {
         self.unsynced.push(Change::Truncate { bytes });
     }
 
-    /// Everything so far will survive.
+    /// Makes all changes durable.
     pub(super) fn sync(&mut self) {
         for change in std::mem::take(&mut self.unsynced) {
             apply(&mut self.stable, change);
         }
     }
 
-    /// A sync that fails writes some of it, and forgets that the rest was ever to be written: the process goes on seeing bytes
-    /// which no later sync will bring to the medium.
+    /// Simulates a failed sync. It writes some of the changes and drops the others. The process still sees the
+    /// dropped bytes, but no later sync writes them.
     pub(super) fn fail_sync(&mut self, random: &mut Random) {
         self.settle(false, random);
     }
 
-    /// The process sees what the medium has and what is waiting to be written, and nothing else any more.
+    /// Simulates dropping the cache. The process then sees only the bytes on the medium and the changes that wait to
+    /// be written.
     pub(super) fn drop_cache(&mut self) {
         self.current.clone_from(&self.stable);
         for change in &self.unsynced {
@@ -66,13 +68,13 @@ impl Content {
         }
     }
 
-    /// After a power cut the process, too, sees what the medium has.
+    /// Simulates a power cut. Afterwards the process sees the bytes on the medium.
     pub(super) fn crash(&mut self, random: &mut Random) {
         self.settle(true, random);
         self.current.clone_from(&self.stable);
     }
 
-    /// Damages the medium and what is cached of it. `false` when the file is not that long.
+    /// Flips a bit on the medium and in the cache. Returns false if the file is not that long.
     pub(super) fn flip_bit(&mut self, position: usize, bit: u8) -> bool {
         let mask = 1_u8 << (bit % 8);
         let flip = |bytes: &mut Vec<u8>| bytes.get_mut(position).map(|byte| *byte ^= mask).is_some();
@@ -80,7 +82,8 @@ impl Content {
         flip(&mut self.current)
     }
 
-    /// Decides the fate of every unsynced change. Now and then all have the same, which chance alone would make too rare.
+    /// Decides which unsynced changes survive. Sometimes all of them do or none, which would happen too rarely by
+    /// chance alone.
     fn settle(&mut self, is_crash: bool, random: &mut Random) {
         let changes = std::mem::take(&mut self.unsynced);
         match random.up_to(3) {
@@ -102,9 +105,9 @@ impl Content {
         }
     }
 
-    /// Every sector is as it was at some moment between these writes, or before or after them, and so is the file's length;
-    /// which may be that of a moment amid a write, too, if nothing that came later can make the file longer again. What never
-    /// arrived reads as zeros.
+    /// Gives every sector its content of some moment before, between or after these writes. The same holds for the
+    /// length of the file. The length may also end inside a write if no later change can make the file longer again.
+    /// Places that no write reached are zeros.
     fn tear_writes(&mut self, writes: &[Change], are_last: bool, random: &mut Random) {
         let ends: Vec<usize> = writes.iter().map(Change::end).collect();
         let length_before = self.stable.len();
@@ -141,7 +144,7 @@ impl Change {
         }
     }
 
-    /// How long it makes a file that is not longer.
+    /// The length of the file after this change, unless the file is already longer.
     fn end(&self) -> usize {
         match self {
             Self::Write { position, bytes } => position.saturating_add(bytes.len()),
@@ -149,7 +152,7 @@ impl Change {
         }
     }
 
-    /// Does what of it falls within `bounds`.
+    /// Applies the part of the change that lies within `bounds`.
     fn apply_within(&self, bounds: &Range<usize>, target: &mut Vec<u8>) {
         let Self::Write { position, bytes } = self else { return };
         let (from, to) = (bounds.start.max(*position), bounds.end.min(self.end()));

@@ -1,4 +1,4 @@
-//! Which operations fail. Owns the schedule; never what a failed operation leaves behind.
+//! The schedule of the operations that fail.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -6,16 +6,16 @@ use std::{io, mem};
 
 use rustix::io::Errno;
 
-/// The faults planned, and the count of operations they go by.
+/// The planned faults, and the number of operations so far.
 #[derive(Debug, Default)]
 pub(super) struct Faults {
     operation_count: u64,
-    /// Error by the number of the operation it hits.
+    /// The errors by the number of the operation that they affect.
     operations: BTreeMap<u64, io::ErrorKind>,
     syncs: Option<io::ErrorKind>,
-    /// The number of the operation from which on no file and no directory can be opened.
+    /// From the operation with this number on, no file or directory can be opened.
     files_exhausted: Option<u64>,
-    /// The number of the operation from which on none happens any more.
+    /// From the operation with this number on, the power is off.
     power_off: Option<u64>,
     free_bytes: Option<u64>,
     /// Unreadable ranges by the path of the file.
@@ -35,28 +35,28 @@ impl Faults {
         self.syncs = kind;
     }
 
-    /// Lets so many more operations happen and has no descriptors from then on; `None` = there are some.
+    /// After `after` more operations, no file can be opened. `None` = files can be opened.
     pub(super) fn plan_exhaustion(&mut self, after: Option<u64>) {
         self.files_exhausted = after.map(|after| self.operation_count.saturating_add(after));
     }
 
-    /// Exchanges the plan for when there are no descriptors any more, by the number of the operation.
+    /// Replaces the number of the operation from which on no file can be opened. Returns the old value.
     pub(super) fn put_exhaustion(&mut self, first: Option<u64>) -> Option<u64> {
         mem::replace(&mut self.files_exhausted, first)
     }
 
-    /// The newest operation takes a descriptor, if there is one.
+    /// Returns an error if the current operation can get no file descriptor.
     pub(super) fn on_open(&self) -> io::Result<()> {
         let is_exhausted = self.files_exhausted.is_some_and(|first| first < self.operation_count);
         if is_exhausted { Err(Errno::MFILE.into()) } else { Ok(()) }
     }
 
-    /// Lets so many more operations happen and then none; `None` = no end of them.
+    /// Cuts the power after `after` more operations. `None` = the power stays on.
     pub(super) fn plan_power_cut(&mut self, after: Option<u64>) {
         self.power_off = after.map(|after| self.operation_count.saturating_add(after));
     }
 
-    /// Whether the newest operation came too late.
+    /// Whether the power was cut before the current operation.
     pub(super) fn is_power_off(&self) -> bool {
         self.power_off.is_some_and(|first| first < self.operation_count)
     }
@@ -76,7 +76,7 @@ impl Faults {
         self.free_bytes
     }
 
-    /// Counts one operation.
+    /// Counts one operation. Returns the error planned for it.
     pub(super) fn on_operation(&mut self) -> io::Result<()> {
         let number = self.operation_count;
         self.operation_count += 1;
@@ -95,7 +95,7 @@ impl Faults {
         Ok(())
     }
 
-    /// Takes room for `bytes` more, or for as many as there is room for.
+    /// Takes room for `bytes` bytes, or as much as there is. Returns how much.
     pub(super) fn take_room(&mut self, bytes: u64) -> u64 {
         let Some(free) = &mut self.free_bytes else { return bytes };
         let taken = bytes.min(*free);

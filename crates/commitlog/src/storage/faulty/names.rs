@@ -1,4 +1,5 @@
-//! What one directory lists, twice: as the process sees it, and as the medium would have it after a power cut.
+//! The entries of one directory in two versions: as the process sees them, and as the medium would have them after a
+//! power cut.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,14 +10,14 @@ use parking_lot::Mutex;
 use crate::storage::faulty::content::Content;
 use crate::storage::faulty::random::Random;
 
-/// A file apart from its name. The number orders files when a crash decides over them.
+/// A file without its name. After a crash, files are processed in the order of their numbers.
 #[derive(Debug)]
 pub(super) struct Inode {
     pub(super) number: u64,
     pub(super) content: Mutex<Content>,
 }
 
-/// Something done to a directory that no sync has covered yet.
+/// A change to a directory since its last sync.
 #[derive(Clone, Debug)]
 enum Change {
     Create { name: String, inode: Arc<Inode> },
@@ -24,7 +25,7 @@ enum Change {
     Remove { name: String, inode: Arc<Inode> },
 }
 
-/// A directory's entries and which of them would survive.
+/// The entries of a directory, and those that would survive.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Names {
     current: BTreeMap<String, Arc<Inode>>,
@@ -41,7 +42,7 @@ impl Names {
         self.current.iter()
     }
 
-    /// The entries that the medium has.
+    /// The entries on the medium.
     pub(super) fn synced(&self) -> impl Iterator<Item = (&String, &Arc<Inode>)> {
         self.stable.iter()
     }
@@ -71,7 +72,8 @@ impl Names {
         self.unsynced.clear();
     }
 
-    /// Any of the unsynced changes happened, whatever became of those before them. A rename happened whole or not at all.
+    /// Simulates a power cut. Each unsynced change survives or not, independently of the earlier ones. A rename
+    /// happens completely or not at all.
     pub(super) fn crash(&mut self, random: &mut Random) {
         for change in std::mem::take(&mut self.unsynced) {
             if random.coin() {
@@ -102,7 +104,8 @@ impl Change {
     }
 }
 
-/// Removes the entry `name` unless, the change that made it so being lost, it names another file.
+/// Removes the entry `name`, but only if it still refers to this file. It can refer to another one if an earlier
+/// change was lost.
 fn remove_entry(entries: &mut BTreeMap<String, Arc<Inode>>, name: &str, inode: &Arc<Inode>) {
     if entries.get(name).is_some_and(|named| Arc::ptr_eq(named, inode)) {
         entries.remove(name);

@@ -1,4 +1,5 @@
-//! A small seeded generator (SplitMix64): the same seed gives the same faults on every machine and in every version.
+//! A small random generator with a seed (SplitMix64). The same seed gives the same faults on every machine and in
+//! every version.
 
 /// The state of the generator.
 #[derive(Clone, Debug)]
@@ -19,7 +20,7 @@ impl Random {
 
     /// A number in `0..=max`.
     pub(super) fn up_to(&mut self, max: usize) -> usize {
-        // The remainder is less than a `usize`, and slightly uneven, which faults do not mind.
+        // The remainder always fits a `usize`. It is slightly uneven, which does not matter for faults.
         usize::try_from(self.next() % (max as u64).saturating_add(1)).unwrap_or(max)
     }
 

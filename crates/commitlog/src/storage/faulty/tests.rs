@@ -1,4 +1,4 @@
-//! The faults themselves: that each kind happens, that none breaks the contract, and that a seed repeats them.
+//! Tests of the faults themselves: each kind occurs, none breaks the contract, and a seed repeats them.
 
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
@@ -30,7 +30,7 @@ fn with_file(seed: u64, bytes: &[u8]) -> (FaultyVolume, Arc<dyn Storage>, Arc<dy
     (volume, storage, file)
 }
 
-/// What `a/f` can hold after a crash, over all seeds; `None` = there is no such file.
+/// All possible contents of `a/f` after a crash, over many seeds. `None` = the file does not exist.
 fn outcomes(work: impl Fn(&FaultyVolume, &dyn Storage, &dyn StorageFile)) -> BTreeSet<Option<Vec<u8>>> {
     let outcome = |seed| {
         let (volume, storage, file) = with_file(seed, b"12");
@@ -41,7 +41,7 @@ fn outcomes(work: impl Fn(&FaultyVolume, &dyn Storage, &dyn StorageFile)) -> BTr
     SEEDS.map(outcome).collect()
 }
 
-/// What two bytes that were written behind `12` can leave.
+/// The possible contents after a crash, if two unsynced bytes were appended to `12`.
 const TORN: &[&[u8]] = &[b"12", b"1234", b"123", b"12\0\0", b"12\0"];
 
 fn set(contents: &[&[u8]]) -> BTreeSet<Option<Vec<u8>>> {
@@ -49,7 +49,7 @@ fn set(contents: &[&[u8]]) -> BTreeSet<Option<Vec<u8>>> {
 }
 
 #[test]
-fn what_the_medium_has_can_be_told_from_what_the_process_sees() {
+fn the_content_of_the_medium_can_be_told_from_what_the_process_sees() {
     let (volume, storage, file) = with_file(1, b"12");
     append(&*file, b"34").unwrap();
     storage.create("g").unwrap();
@@ -62,7 +62,7 @@ fn what_the_medium_has_can_be_told_from_what_the_process_sees() {
 }
 
 #[test]
-fn what_was_synced_survives() {
+fn synced_bytes_survive() {
     let synced = outcomes(|_, _, file| {
         append(file, b"34").unwrap();
         file.truncate(3).unwrap();
@@ -77,7 +77,7 @@ fn an_unsynced_write_is_lost_or_whole_or_torn_or_zeros() {
     assert_eq!(unsynced, set(TORN));
 }
 
-/// Each of three sectors, the first of which holds a durable beginning, has either arrived or not.
+/// Each of three sectors is either written or not. The first one already holds durable bytes.
 #[test]
 fn a_write_is_torn_between_sectors() {
     let unsynced = outcomes(|_, _, file| append(file, &[b'x'; 1534]).unwrap());
@@ -110,7 +110,7 @@ fn a_later_write_may_survive_an_earlier_one() {
     assert_eq!(earlier, BTreeSet::from([false, true]));
 }
 
-/// A sector is written as a whole: what came into it earlier is there when what came later is.
+/// A sector is written as a whole. If it has the later write, it also has the earlier one.
 #[test]
 fn of_two_writes_into_one_sector_the_later_one_does_not_survive_alone() {
     let unsynced = outcomes(|_, _, file| {
@@ -289,5 +289,5 @@ fn nothing_happens_between_a_power_cut_and_the_crash_it_is() {
     directory.sync_directory().unwrap_err();
     volume.crash();
     let file = volume.directory("log").open("a").unwrap();
-    assert_eq!(file.bytes().unwrap(), 4, "what was synced before is all there, and nothing else");
+    assert_eq!(file.bytes().unwrap(), 4, "the bytes synced before are all there, and nothing else");
 }

@@ -104,10 +104,10 @@ fn a_broker_that_lost_its_log_is_in_sync_with_nothing_and_never_elected_by_itsel
 }
 
 #[test]
-fn who_left_when_nothing_could_be_committed_without_it_any_more_is_eligible_and_nobody_else() {
+fn only_a_broker_that_left_when_the_others_could_no_longer_commit_is_eligible() {
     let mut cluster = Cluster::of(3);
     cluster.create("s", 1, 3);
-    // All three lose their power and are back one after another; the last one is not heard of again.
+    // All three lose power. Brokers 1 and 2 come back one after the other, and broker 3 does not.
     for (number, expected) in [(1, "2: 1 2 3 / 2 3"), (2, "3: 1 2 3 / 3 + 2")] {
         cluster.done(start(number));
         cluster.check("s", expected);
@@ -164,7 +164,7 @@ fn the_minimum_of_the_leader_decides_where_the_stream_says_nothing() {
 }
 
 #[test]
-fn a_broker_that_is_removed_leaves_the_partition_to_who_is_eligible() {
+fn a_broker_that_is_removed_leaves_the_partition_to_an_eligible_replica() {
     let mut cluster = Cluster::of(3);
     cluster.create("s", 1, 3);
     cluster.fence("1");
@@ -193,7 +193,7 @@ fn a_removed_broker_is_replaced_by_one_that_keeps_least() {
 }
 
 #[test]
-fn a_removed_broker_nobody_can_replace_is_replaced_by_the_next_that_comes() {
+fn a_removed_broker_that_no_other_can_replace_is_replaced_by_the_next_that_comes() {
     let mut cluster = Cluster::of(3);
     cluster.create("s", 1, 3);
     cluster.fence("3");

@@ -7,7 +7,8 @@ use crate::apply::testing::Cluster;
 use crate::command::Command;
 use crate::test_commands::*;
 
-/// The group as `coordinator at epoch: what each member reads`, like `2 at 7: a s0 s1 t0, b`.
+/// Checks the group, written as `coordinator at epoch: partitions of each member`, for example `2 at 7: a s0 s1 t0,
+/// b`.
 #[track_caller]
 fn check(cluster: &Cluster, expected: &str) {
     let Some(group) = cluster.state.groups.get("g") else { return assert_eq!("no group", expected) };
@@ -22,7 +23,8 @@ fn check(cluster: &Cluster, expected: &str) {
     assert_eq!(format!("{coordinator} at {}: {}", group.epoch, members.join(", ")), expected);
 }
 
-/// Three servers, a stream `s` of two partitions and a group of `a`, who reads it. The last index is 10.
+/// Three servers, a stream `s` with two partitions, and a group with one member `a` that reads it. The last index is
+/// 10.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::of(3);
     cluster.create("s", 2, 1);
@@ -51,7 +53,7 @@ fn a_group_lives_from_its_first_member_to_its_last() {
 }
 
 #[test]
-fn who_cannot_join_or_leave_hears_why() {
+fn a_consumer_that_cannot_join_or_leave_hears_why() {
     let mut cluster = cluster();
     check_rejected(&mut cluster, join("g", "a", &["s"]), Rejection::AlreadyInGroup);
     check_rejected(&mut cluster, join("g", "b", &["s", "t"]), Rejection::StreamNotFound);
@@ -60,9 +62,9 @@ fn who_cannot_join_or_leave_hears_why() {
     check_rejected(&mut cluster, leave("h", "a", None), Rejection::GroupNotFound);
 }
 
-/// As clients do that were started anew, or have lost the answer.
+/// Clients do this when they restart, or when the answer to their first request was lost.
 #[test]
-fn who_takes_the_place_of_a_member_reads_what_that_has_read_and_is_not_sent_away_by_it() {
+fn a_consumer_that_replaces_a_member_reads_its_partitions_and_is_not_sent_away_by_it() {
     let mut cluster = cluster();
     cluster.done(join("g", "b", &["s"]));
     cluster.done(join("g", "c", &["s"]));
@@ -93,7 +95,7 @@ fn a_group_has_an_end() {
 }
 
 #[test]
-fn who_was_silent_is_only_put_out_if_it_has_not_come_back_and_is_still_heard_by_the_same_broker() {
+fn a_silent_member_is_put_out_only_if_it_has_not_rejoined_and_has_the_same_coordinator() {
     let mut cluster = cluster();
     cluster.done(join("g", "b", &["s"]));
     check_rejected(&mut cluster, leave("g", "b", Some(10)), Rejection::Stale);
@@ -107,7 +109,7 @@ fn who_was_silent_is_only_put_out_if_it_has_not_come_back_and_is_still_heard_by_
 }
 
 #[test]
-fn who_was_put_out_is_remembered_until_it_joins_again_or_leaves() {
+fn a_member_that_was_put_out_is_remembered_until_it_joins_again_or_leaves() {
     let mut cluster = cluster();
     let is_remembered = |cluster: &Cluster, consumer: &str| {
         let (group, consumer) = (GroupId::new("g").unwrap(), ConsumerId::new(consumer).unwrap());
@@ -129,7 +131,7 @@ fn who_was_put_out_is_remembered_until_it_joins_again_or_leaves() {
 }
 
 #[test]
-fn of_too_many_who_were_put_out_the_first_are_forgotten() {
+fn of_too_many_members_that_were_put_out_the_first_are_forgotten() {
     let mut groups = crate::state::Groups::default();
     let streams: BTreeSet<StreamName> = (0..4_999).map(|number| name(&number.to_string())).collect();
     let remembered = |groups: &crate::state::Groups| -> String {
@@ -149,11 +151,11 @@ fn of_too_many_who_were_put_out_the_first_are_forgotten() {
 }
 
 #[test]
-fn streams_that_come_and_go_are_shared_by_who_reads_them() {
+fn streams_that_come_and_go_are_shared_by_the_members_that_read_them() {
     let mut cluster = cluster();
     cluster.done(join("g", "b", &["s"]));
     let created = cluster.done(create("t", 2, crate::ReplicaCount::Exactly(1)));
-    assert_eq!(created.len(), 1, "nobody reads it: {created:?}");
+    assert_eq!(created.len(), 1, "no member reads it: {created:?}");
     let deleted = cluster.done(delete("s"));
     assert!(matches!(&deleted[..], [ClusterEvent::StreamDeleted(_), ClusterEvent::GroupChanged(_)]), "{deleted:?}");
     check(&cluster, "1 at 13: a, b");
@@ -162,7 +164,7 @@ fn streams_that_come_and_go_are_shared_by_who_reads_them() {
 }
 
 #[test]
-fn groups_go_to_who_looks_after_the_fewest() {
+fn groups_go_to_the_broker_that_coordinates_the_fewest() {
     let mut cluster = cluster();
     for group in ["h", "i", "j"] {
         cluster.done(join(group, "a", &["s"]));
@@ -175,11 +177,11 @@ fn groups_go_to_who_looks_after_the_fewest() {
     assert_eq!(fenced.iter().filter(|event| matches!(event, ClusterEvent::GroupChanged(_))).count(), 2);
     assert_eq!(coordinators(&cluster), ["2", "2", "3", "3"]);
     cluster.unfence("1");
-    assert_eq!(coordinators(&cluster), ["2", "2", "3", "3"], "who looks after a group keeps it");
+    assert_eq!(coordinators(&cluster), ["2", "2", "3", "3"], "the coordinator of a group keeps it");
 }
 
 #[test]
-fn a_group_waits_for_a_coordinator_when_nobody_is_heard_of() {
+fn a_group_waits_for_a_coordinator_while_all_brokers_are_fenced() {
     let mut cluster = cluster();
     for id in ["1", "2", "3"] {
         cluster.fence(id);

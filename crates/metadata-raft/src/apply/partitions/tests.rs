@@ -12,7 +12,7 @@ fn change(command: ChangeInSync) -> Command {
     Command::ChangeInSync(command)
 }
 
-/// Three servers; `s` is on all of them and led by 1, and 3 is out of sync.
+/// Three servers. `s` has a replica on each of them, 1 leads, and 3 is out of sync.
 fn behind() -> Cluster {
     let mut cluster = Cluster::of(3);
     cluster.create("s", 1, 3);
@@ -64,7 +64,7 @@ fn only_replicas_that_are_heard_of_in_their_present_life_can_be_in_sync_and_the_
 }
 
 #[test]
-fn whoever_is_known_to_be_unfit_is_refused_and_nothing_is_said_of_lives_to_come() {
+fn a_fenced_or_earlier_life_is_unfit_and_one_that_is_not_known_here_yet_is_not() {
     let mut cluster = behind();
     let before = cluster.in_sync("s", 0, &["1", "2", "3"]);
     let unfit = |cluster: &Cluster, asked: &ChangeInSync| -> Vec<BrokerId> {
@@ -84,7 +84,7 @@ fn whoever_is_known_to_be_unfit_is_refused_and_nothing_is_said_of_lives_to_come(
 }
 
 #[test]
-fn nobody_leads_and_nobody_can_be_put_in_sync() {
+fn no_replica_can_be_put_in_sync_while_the_partition_has_no_leader() {
     let mut cluster = Cluster::of(2);
     cluster.create_committing_alone("s", 2);
     cluster.fence("2");
@@ -152,7 +152,7 @@ fn a_leader_gives_way_to_any_replica_that_has_more_in_the_life_it_was_heard_in()
 }
 
 #[test]
-fn who_cannot_read_what_it_had_is_not_eligible() {
+fn a_replica_that_cannot_read_what_it_had_is_not_eligible() {
     let mut cluster = behind();
     let damaged = |cluster: &Cluster, in_sync: &[&str]| {
         change(ChangeInSync { damaged: vec![broker("2")], ..cluster.in_sync("s", 0, in_sync) })
@@ -186,7 +186,7 @@ fn an_unclean_election_is_for_a_partition_without_a_leader() {
 }
 
 #[test]
-fn a_stream_made_while_some_are_not_heard_of_begins_with_those_who_are() {
+fn a_stream_made_while_some_brokers_are_fenced_begins_with_the_others_in_sync() {
     let mut cluster = Cluster::of(3);
     cluster.fence("1");
     cluster.create("s", 1, 3);
@@ -199,20 +199,20 @@ fn a_stream_made_while_some_are_not_heard_of_begins_with_those_who_are() {
 }
 
 #[test]
-fn who_was_not_heard_of_when_a_stream_was_made_can_lead_it_while_nothing_can_have_been_committed() {
+fn a_broker_fenced_when_a_stream_was_made_can_lead_it_if_nothing_can_have_been_committed() {
     let mut cluster = Cluster::of(3);
     cluster.fence("2");
     cluster.fence("3");
     cluster.create("s", 1, 3);
     cluster.check("s", "1: 1 2 3 / 1 + 2 3");
-    // Whatever the first held is lost: nobody was promised it.
+    // Records that only broker 1 had are lost, but no publisher was told that they were committed.
     cluster.done(start_empty(1));
     cluster.unfence("3");
     cluster.check("s", "3: 1 2 3 / 3 + 2");
 }
 
 #[test]
-fn a_partition_begins_where_somebody_wanted_it_to_and_never_earlier_again() {
+fn a_partition_begins_where_it_was_trimmed_to_and_never_earlier_again() {
     let mut state = ClusterState::founded("c".to_owned());
     for (index, command) in (1..).zip([register("a"), create("s", 2, ReplicaCount::Exactly(1))]) {
         state.apply(LogIndex::new(index), command).unwrap();
@@ -223,14 +223,14 @@ fn a_partition_begins_where_somebody_wanted_it_to_and_never_earlier_again() {
         (events.len(), starts.collect::<Vec<_>>())
     };
     assert_eq!(trimmed(3, 5), (1, vec![0, 5]));
-    assert_eq!(trimmed(4, 4), (0, vec![0, 5]), "what is gone is gone");
+    assert_eq!(trimmed(4, 4), (0, vec![0, 5]), "trimmed records do not come back");
     assert_eq!(trimmed(5, 9), (1, vec![0, 9]));
     let other_life = state.apply(LogIndex::new(6), trim("s", 1, 1, 50));
     assert_eq!(other_life, Err(Rejection::StreamNotFound));
 }
 
 #[test]
-fn who_was_eligible_under_a_higher_minimum_is_not_where_fewer_commit_from_now_on() {
+fn a_replica_is_no_longer_eligible_once_a_lower_minimum_lets_the_others_commit() {
     let mut cluster = Cluster::of(3);
     cluster.create("s", 1, 2);
     let (first, second) =

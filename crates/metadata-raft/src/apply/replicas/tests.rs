@@ -11,7 +11,7 @@ fn assign(cluster: &mut Cluster, replicas: &[&str]) -> Result<Vec<ClusterEvent>,
     cluster.apply(Command::AssignReplicas(AssignReplicas { partition, replicas }))
 }
 
-/// All replicas of a partition come to be in sync, and leaderships go where they belong.
+/// Puts all replicas of a partition in sync and gives the leaderships to the preferred leaders.
 fn catch_up(cluster: &mut Cluster, stream: &str, number: u32) {
     let replicas: Vec<BrokerId> = cluster.partition(stream, number).replicas.to_vec();
     let ids: Vec<&str> = replicas.iter().map(BrokerId::as_str).collect();
@@ -28,7 +28,7 @@ fn hosted(cluster: &Cluster) -> BTreeMap<&str, u32> {
 }
 
 #[test]
-fn who_leaves_stays_until_who_comes_has_everything() {
+fn a_leaving_replica_stays_until_the_one_that_comes_has_everything() {
     let mut cluster = Cluster::of(4);
     cluster.create("s", 1, 3);
     cluster.check("s", "1: 1 2 3 / 1 2 3");
@@ -42,7 +42,7 @@ fn who_leaves_stays_until_who_comes_has_everything() {
 }
 
 #[test]
-fn a_move_can_be_taken_back_and_who_lacks_something_goes_at_once() {
+fn a_move_can_be_taken_back_and_a_replica_that_lacks_something_goes_at_once() {
     let mut cluster = Cluster::of(4);
     cluster.create("s", 1, 3);
     assign(&mut cluster, &["4", "2", "3"]).unwrap();
@@ -51,9 +51,10 @@ fn a_move_can_be_taken_back_and_who_lacks_something_goes_at_once() {
     assert_eq!(assign(&mut cluster, &["1", "2", "3"]), Ok(Vec::new()));
 }
 
-/// Two of four would not be a majority: publishes would fail because somebody moves a replica.
+/// Two of four replicas are no majority. If the new replica counted, publishes would fail only because a replica is
+/// being moved.
 #[test]
-fn who_comes_does_not_raise_the_majority() {
+fn a_replica_that_comes_does_not_raise_the_majority() {
     let mut cluster = Cluster::of(4);
     cluster.create("s", 1, 3);
     assign(&mut cluster, &["4", "2", "3"]).unwrap();
@@ -61,9 +62,9 @@ fn who_comes_does_not_raise_the_majority() {
     cluster.check("s", "1: 4 2 3 1 / 3 1");
 }
 
-/// Or a copy that is in sync would be deleted because another one is lost.
+/// Otherwise a copy that is in sync would be deleted because another one is lost.
 #[test]
-fn who_was_to_leave_stays_when_nobody_else_can_replace_who_was_to_come() {
+fn a_leaving_replica_stays_when_no_other_broker_can_replace_the_one_that_was_to_come() {
     let mut cluster = Cluster::of(3);
     cluster.create("s", 1, 2);
     cluster.check("s", "1: 1 2 / 1 2");
@@ -84,7 +85,7 @@ fn who_was_to_leave_stays_when_nobody_else_can_replace_who_was_to_come() {
 }
 
 #[test]
-fn a_replica_is_assigned_only_to_who_can_keep_it_and_no_more_than_the_stream_has() {
+fn a_replica_is_assigned_only_to_a_broker_that_can_keep_it_and_no_more_than_the_stream_has() {
     let mut cluster = Cluster::of(4);
     cluster.create("s", 1, 2);
     assert_eq!(assign(&mut cluster, &["1", "2", "3"]), Err(Rejection::ReplicaCount { wanted: 2 }));
@@ -109,14 +110,15 @@ fn a_stream_gets_more_replicas_and_fewer() {
     assert_eq!(cluster.apply(set(0)), Err(Rejection::NoReplicas { factor: 0 }));
 }
 
-/// It leads on over a restart while it is alone. Among several nobody leads in a leadership of an earlier life, so this one has to end.
+/// A sole replica keeps its leader epoch when it restarts. Among several replicas a leader must not use the leader
+/// epoch of an earlier incarnation, so a new one must start.
 #[test]
 fn a_sole_replica_that_was_restarted_leads_anew_when_others_join_it() {
     let mut cluster = Cluster::of(1);
     cluster.done(create("s", 1, ReplicaCount::UpTo(2)));
     cluster.done(start(1));
     let leads_since = |cluster: &Cluster| cluster.partition("s", 0).leader_epoch.get();
-    assert!(leads_since(&cluster) < cluster.life("1").incarnation.get(), "nobody else could have led");
+    assert!(leads_since(&cluster) < cluster.life("1").incarnation.get(), "no other broker could have led");
     cluster.index += 1;
     cluster.state.change_membership(added(2));
     cluster.done(start(2));
@@ -142,7 +144,7 @@ fn a_drained_broker_keeps_nothing_and_gets_nothing() {
 }
 
 #[test]
-fn what_nobody_else_can_keep_stays_on_a_drained_broker() {
+fn a_replica_that_no_other_broker_can_keep_stays_on_a_drained_broker() {
     let mut cluster = Cluster::of(2);
     cluster.create("s", 1, 2);
     cluster.done(Command::DrainBroker(DrainBroker { id: broker("2"), drained: true }));
@@ -160,7 +162,7 @@ fn a_new_broker_takes_over_its_share_and_no_more() {
     cluster.done(start(4));
     cluster.unfence("4");
     cluster.done(Command::RebalanceReplicas);
-    // 28 partitions of three replicas on four brokers.
+    // Each of four brokers has its share of 28 partitions with three replicas.
     assert_eq!(hosted(&cluster), [("1", 21), ("2", 21), ("3", 21), ("4", 21)].into());
     let of_stream = |stream: &str| {
         let partitions = &cluster.state.streams.get(stream).unwrap().partitions;
@@ -172,7 +174,7 @@ fn a_new_broker_takes_over_its_share_and_no_more() {
     assert_eq!(cluster.state.streams, before.streams, "there is nothing left to do");
 }
 
-/// It may not have heard of either, and speak of what it has no more.
+/// The replica may not know that it was removed and added again. Then it reports records that it no longer has.
 #[test]
 fn a_replica_that_went_and_came_back_is_not_believed_in_its_former_place() {
     let mut cluster = Cluster::of(2);

@@ -1,4 +1,4 @@
-//! Commands about consumer groups as bytes.
+//! Encodes the commands for consumer groups.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Commands about who keeps what as bytes.
+//! Encodes the commands that choose which brokers keep which replicas.
 
 use liftbridge_proto::v1;
 

@@ -107,7 +107,7 @@ fn check_refused(data: &[u8], expected: DecodeError) {
 }
 
 #[test]
-fn what_this_version_does_not_know_is_refused() {
+fn commands_that_this_version_does_not_know_are_refused() {
     check_refused(b"\x08\x01\x82\x06\x00", DecodeError::UnknownKind { message: "command" });
     check_refused(
         b"\x08\x02\x22\x03\x0a\x01s",

@@ -1,4 +1,5 @@
-//! What is still to be published of what happened, as bytes. Brokers, streams and consumers are named, because they may be gone.
+//! Encodes the activity that is still to be published. Brokers, streams and consumers are written by name, because
+//! they may be gone from the state.
 
 use liftbridge_proto::v1::{self, activity_state::Activity as Wire};
 use liftbridge_types::{BrokerId, LeaderEpoch, PartitionId, StreamName};

@@ -1,4 +1,5 @@
-//! A consumer group as bytes. Its members and the streams they read are named once and meant by position from there on.
+//! Encodes a consumer group. Its members and the streams they read are written once by name, and after that by
+//! position.
 
 use std::collections::{BTreeMap, BTreeSet};
 

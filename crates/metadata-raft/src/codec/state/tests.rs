@@ -12,7 +12,7 @@ fn sample() -> ClusterState {
     state
 }
 
-/// What software of feature level 1 wrote.
+/// A snapshot written by software of feature level 1.
 const GOLDEN_OF_LEVEL_1: &[u8] = b"\x08\x01\x10\x04\x18\x02\x22\x01\x01\x32\x51\
     \x0a\x02c1\x10\x01\
     \x1a\x13\x0a\x01a\x12\x09localhost\x18\xcc\x48\x20\x02\
@@ -35,7 +35,7 @@ fn sample_of_level_2() -> ClusterState {
     state
 }
 
-/// What software wrote that knew no digests. The state is \xa6\x01 bytes long.
+/// A snapshot written by software without digests. Its state is \xa6\x01 bytes long.
 const GOLDEN_WITHOUT_DIGEST: &[u8] = b"\x08\x01\x10\x06\x18\x02\x22\x01\x01\x2a\x01\x02\x32\xa6\x01\
         \x0a\x02\x63\x31\x10\x02\
         \x1a\x19\x0a\x01\x32\x12\x09\x6c\x6f\x63\x61\x6c\x68\x6f\x73\x74\x18\xcc\x48\x20\x05\x28\x01\x38\x02\x40\x02\
@@ -78,7 +78,7 @@ fn golden_bytes_of_a_group() {
 }
 
 #[test]
-fn golden_bytes_of_what_is_still_to_be_published_and_of_who_was_put_out() {
+fn golden_bytes_of_activity_still_to_be_published_and_of_members_that_were_put_out() {
     let mut state = ClusterState { digest: None, ..sample_of_level_2() };
     let commands = [
         crate::Command::RecordActivity(true),
@@ -133,9 +133,9 @@ fn snapshots_that_make_no_sense_are_refused() {
     let twice = |field| DecodeError::OutOfOrder { field };
     check_refused(|_, state| state.brokers.push(state.brokers[0].clone()), twice("brokers"));
     check_refused(|_, state| state.streams.push(state.streams[0].clone()), twice("streams"));
-    let nobody = DecodeError::OutOfRange { field: "broker position", value: 1 };
-    check_refused(|_, state| state.streams[0].partitions[1].isr.push(1), nobody.clone());
-    check_refused(|_, state| state.streams[0].partitions[0].leader = Some(1), nobody);
+    let out_of_range = DecodeError::OutOfRange { field: "broker position", value: 1 };
+    check_refused(|_, state| state.streams[0].partitions[1].isr.push(1), out_of_range.clone());
+    check_refused(|_, state| state.streams[0].partitions[0].leader = Some(1), out_of_range);
     let group = |state: &mut v1::MetadataState, change: fn(&mut v1::GroupState)| {
         let member = v1::GroupMemberState { id: "c".to_owned(), streams: vec![0], joined_at: 1, timeout_ms: 0 };
         let mut group = v1::GroupState { id: "g".to_owned(), ..v1::GroupState::default() };

@@ -1,8 +1,8 @@
-//! Crashes wherever they come: what was answered is there.
+//! Crashes at any point lose no change that was answered.
 
 use super::*;
 
-/// Fails one storage operation after the other, cuts the power, and looks at what is left.
+/// Fails one storage operation after the other, cuts the power, and checks what is left.
 #[test]
 fn a_crash_at_any_operation_loses_nothing_that_was_answered() {
     let mut was_undisturbed = false;
@@ -12,7 +12,7 @@ fn a_crash_at_any_operation_loses_nothing_that_was_answered() {
         let answered = answered_before_failing(&volume);
         was_undisturbed = volume.operation_count() <= after;
         volume.crash();
-        // The failure that was not met yet is met by the restart, which may fail of it: the next one must not.
+        // If the creating run did not reach the failure, the restart does, and may fail. The next restart must not.
         let opened = Opened::try_on(&volume, &options(3)).or_else(|_| {
             volume.crash();
             Opened::try_on(&volume, &options(3))
@@ -31,7 +31,8 @@ fn a_crash_at_any_operation_loses_nothing_that_was_answered() {
     assert!(was_undisturbed, "the scenario has more operations than are visited");
 }
 
-/// Creates streams, with a restart in between, until something fails; which of them were answered.
+/// Creates streams, with a restart in between, until an operation fails. Returns the streams whose creation was
+/// answered.
 fn answered_before_failing(volume: &FaultyVolume) -> Vec<String> {
     let mut answered = Vec::new();
     for life in 0..2 {

@@ -1,4 +1,5 @@
-//! Damaged or missing files: outlived or refused, and never an empty cluster.
+//! Damaged or missing files: the server starts with all metadata or refuses to start. It never starts with an empty
+//! cluster.
 
 use super::*;
 use crate::member_file::{metadata_presence, note_joined};
@@ -9,7 +10,7 @@ fn nothing_is_founded_where_there_is_data_already() {
     assert!(matches!(Opened::try_on(&MemoryVolume::new(), &may_not), Err(OpenMetadataError::Missing)));
 }
 
-/// Enough streams and snapshots to have two snapshot files and a log behind the older one.
+/// Creates enough streams and snapshots for two snapshot files and a log that continues the older one.
 fn with_snapshots(volume: &dyn Volume) -> ClusterState {
     let opened = Opened::on(volume, 5);
     opened.propose(register("a")).unwrap();
@@ -50,8 +51,8 @@ fn damaged_metadata_is_refused_and_never_an_empty_cluster() {
     assert!(matches!(Opened::try_on(&volume, &options(5)), Err(OpenMetadataError::Unreachable)));
 }
 
-/// Whatever happens to the log files after a clean stop, before the first snapshot: the streams are there or the start is
-/// refused. An empty cluster would give the ids of lost streams, and their directories, to new ones.
+/// Damages the log files in many ways after a clean stop, before the first snapshot. Either the streams are there or
+/// the start is refused. An empty cluster would give the ids of lost streams, and their directories, to new streams.
 #[test]
 fn damage_at_the_end_of_the_log_is_never_taken_for_an_empty_cluster() {
     let closed = || {
@@ -94,7 +95,7 @@ fn damage_at_the_end_of_the_log_is_never_taken_for_an_empty_cluster() {
     }
 }
 
-/// Whoever puts the damaged file right, or a backup in its place, has the metadata back.
+/// If an operator repairs the damaged file or restores it from a backup, all metadata is there again.
 #[test]
 fn a_start_that_is_refused_changes_nothing() {
     let volume = FaultyVolume::new(10);
@@ -102,7 +103,7 @@ fn a_start_that_is_refused_changes_nothing() {
     opened.propose(register("a")).unwrap();
     opened.propose(create("one", 1, Exactly(1))).unwrap();
     let state = opened.metadata.state().clone();
-    // What it does when it is dropped reaches the medium no more.
+    // After this, dropping the metadata writes nothing to the medium.
     volume.crash();
     drop(opened);
     let files = || {
@@ -120,7 +121,7 @@ fn a_start_that_is_refused_changes_nothing() {
     assert_eq!(*Opened::on(&volume, 1000).metadata.state(), state);
 }
 
-/// Stopped cleanly twice, the metadata is in two snapshots, and the log goes on from the older one.
+/// After two clean stops the metadata is in two snapshots, and the log continues the older one.
 #[test]
 fn after_clean_stops_no_snapshot_is_the_only_one() {
     let volume = FaultyVolume::new(11);
@@ -140,7 +141,7 @@ fn after_clean_stops_no_snapshot_is_the_only_one() {
         volume.flip_bit(&path, 40, 1).unwrap();
         let opened = Opened::on(&volume, 1000);
         assert_eq!(*opened.metadata.state(), state, "{path}");
-        // What it does when it is dropped reaches the medium no more.
+        // After this, dropping the metadata writes nothing to the medium.
         volume.crash();
         drop(opened);
         volume.flip_bit(&path, 40, 1).unwrap();
@@ -187,9 +188,9 @@ fn a_flipped_bit_in_the_log_is_outlived_or_refused() {
     assert!(refused > 0, "damage of what is needed is refused");
 }
 
-/// A file that a scrub finds damaged is written anew while the state is in memory, and the next start has all of it.
+/// A damaged file is rewritten while the state is in memory, and the next start has all of it.
 #[test]
-fn what_a_scrub_finds_damaged_is_written_anew() {
+fn files_that_a_scrub_finds_damaged_are_written_anew() {
     for damaged in ["log", "newest snapshot", "older snapshot"] {
         let volume = FaultyVolume::new(12);
         with_snapshots(&volume);
@@ -209,7 +210,7 @@ fn what_a_scrub_finds_damaged_is_written_anew() {
         };
         volume.flip_bit(&path, at, 2).unwrap();
         assert_eq!(scrub(), [path.as_str()], "{damaged}");
-        // Nothing is closed before it is done.
+        // Closing waits until the files are rewritten.
         opened.metadata.close();
         assert_eq!(opened.metadata.damaged_files(), Vec::<String>::new(), "{damaged}");
         let state = opened.metadata.state().clone();

@@ -1,14 +1,14 @@
-//! A full disk and no more descriptors: which changes are refused, which wait, and what goes on afterwards.
+//! A full disk and a lack of file descriptors: which changes are refused, which wait, and how the metadata recovers.
 
 use super::*;
 
-/// A stream somebody wants, and where the answer comes.
+/// A stream that was proposed, and the channel for the answer.
 type Unanswered = (String, mpsc::Receiver<ProposalOutcome>);
 
-/// Proposes streams, without waiting for answers, until one is refused because the log needs a file that cannot be opened: those
-/// that were created, those nobody has heard of, and the refusal.
+/// Proposes streams without waiting for answers, until one is refused because the log cannot open a file. Returns the
+/// streams that were created, those without an answer, and the refusal.
 fn exhaust_files(volume: &FaultyVolume, opened: &Opened) -> (Vec<String>, Vec<Unanswered>, ProposeError) {
-    // A segment of the log is full after some hundred of these.
+    // Some hundred of these fill a segment of the log.
     let large = |stream: &str| match create(stream, 1, Exactly(1)) {
         Command::CreateStream(create) => {
             Command::CreateStream(CreateStream { group: Some("g".repeat(8 * 1024)), ..create })
@@ -28,7 +28,7 @@ fn exhaust_files(volume: &FaultyVolume, opened: &Opened) -> (Vec<String>, Vec<Un
                 created.push(stream.clone());
                 false
             }
-            // The log's thread has not come so far.
+            // The log's thread has not caught up.
             Ok(Err(ProposeError::Unavailable(Unavailable::Busy))) => false,
             Ok(Err(error)) => {
                 refused.get_or_insert(error);
@@ -55,7 +55,7 @@ fn changes_are_refused_while_no_file_can_be_opened_and_go_on_afterwards() {
         reason.contains("no more files")
     };
     assert!(is_refusal(&refused), "{refused:?}");
-    // What was proposed before may still fill all places; behind this answer it does not.
+    // Earlier proposals may still fill the queue. After this answer they do not.
     let busy = Err(ProposeError::Unavailable(Unavailable::Busy));
     let mut again = std::iter::repeat_with(|| opened.propose(create("refused", 1, Exactly(1))));
     let refused = again.find(|outcome| *outcome != busy).expect("it is repeated without end").unwrap_err();
@@ -73,17 +73,17 @@ fn changes_are_refused_while_no_file_can_be_opened_and_go_on_afterwards() {
     assert!(expected.len() > created_before, "what needed the file first is not refused but waits");
     expected.push("z".to_owned());
     expected.sort();
-    assert!(opened.streams() == expected, "what was refused is not carried out later");
+    assert!(opened.streams() == expected, "a refused command is not carried out later");
     opened.metadata.close();
-    assert!(Opened::on(&volume, 1_000_000).streams() == expected, "what was created is there after a restart");
+    assert!(Opened::on(&volume, 1_000_000).streams() == expected, "created streams are there after a restart");
 }
 
-/// Fills the disk and creates streams until one does not fit even into the reserve; those that were created, and the answer
-/// the last one waits for.
+/// Fills the disk and creates streams until one does not fit even into the reserve. Returns the streams that were
+/// created, and the channel for the last one's answer.
 fn fill_disk(volume: &FaultyVolume, opened: &Opened) -> (Vec<String>, mpsc::Receiver<ProposalOutcome>) {
     let mut created = Vec::new();
     for number in 0..100 {
-        // Whatever a slice of the reserve leaves over is taken by others.
+        // Other writers take what a slice of the reserve leaves free.
         volume.limit_free_bytes(Some(0));
         let stream = format!("s{number:02}");
         let outcome = opened.begin(create(&stream, 1, Exactly(1)));
@@ -93,7 +93,7 @@ fn fill_disk(volume: &FaultyVolume, opened: &Opened) -> (Vec<String>, mpsc::Rece
                 answer.unwrap();
                 break;
             }
-            // What comes after one that waits is refused; what came together with it waits, too.
+            // A proposal after a waiting one is refused. One that came together with it waits, too.
             let probe = opened.begin(delete("nothing")).recv_timeout(patience);
             if matches!(probe, Ok(Err(ProposeError::Unavailable(_)))) {
                 return (created, outcome);
@@ -124,7 +124,7 @@ fn changes_are_refused_while_the_disk_is_full_and_go_on_afterwards() {
     opened.propose(create("zroom", 1, Exactly(1))).unwrap();
     unanswered.recv().unwrap().unwrap();
     expected.extend([format!("s{:02}", expected.len()), "zroom".to_owned()]);
-    assert_eq!(opened.streams(), expected, "what was refused is not carried out later");
+    assert_eq!(opened.streams(), expected, "a refused command is not carried out later");
     opened.metadata.close();
     assert_eq!(Opened::on(&volume, 1000).streams(), expected);
 }
@@ -151,7 +151,7 @@ fn a_change_that_waits_for_room_ends_as_unknown_when_the_metadata_is_closed() {
 
 #[test]
 fn a_full_disk_does_not_keep_the_metadata_from_starting() {
-    // After changes have used what they may of the reserve, and whether or not the files were closed cleanly.
+    // Changes have used their part of the reserve before. The files may have been closed cleanly or not.
     for clean in [true, false] {
         let volume = FaultyVolume::new(8);
         let opened = Opened::on(&volume, 1000);

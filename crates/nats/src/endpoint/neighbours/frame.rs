@@ -1,4 +1,4 @@
-//! What endpoints say to each other, as bytes. Nothing else knows both.
+//! The frames that endpoints send each other, and their encoding.
 
 use bytes::Bytes;
 use liftbridge_proto::v1;
@@ -8,8 +8,9 @@ use prost::Message as _;
 use crate::endpoint::message::Message;
 use crate::endpoint::neighbours::{Interest, Relayed};
 
-/// What clients listen to: news, or everything there is from the frame that `begins` to the one that `ends`. The first also says
-/// where other clients find this endpoint.
+/// The interest of clients. A frame has either changes, or a part of the whole interest. The first frame of the
+/// whole interest has `begins` set, and the last one has `ends` set. The first one also has the address at which
+/// clients find this endpoint.
 pub(crate) fn interest<'a>(
     begins: bool,
     ends: bool,
@@ -19,7 +20,7 @@ pub(crate) fn interest<'a>(
     let listeners = listeners.into_iter().map(|(interest, count)| v1::EndpointListeners {
         subject: interest.subject.as_ref().to_owned(),
         queue: interest.queue.as_deref().map(str::to_owned),
-        // How many there are matters only where one of them is chosen.
+        // The count matters only for queue groups, where other servers choose by it.
         count: if interest.queue.is_some() { count } else { count.min(1) },
     });
     encode(Frame::Interest(v1::EndpointInterest {
@@ -30,13 +31,13 @@ pub(crate) fn interest<'a>(
     }))
 }
 
-/// A message on its way to the clients of another server.
+/// A message for the clients of another server.
 pub(crate) fn message(relayed: &Relayed<'_>, message: &Message<'_>) -> Bytes {
     encode(Frame::Message(v1::EndpointMessage {
         subject: message.subject.to_owned(),
         reply: message.reply.map(str::to_owned),
         headers: message.headers.map(Bytes::copy_from_slice),
-        to_everybody: relayed.to_everybody,
+        to_everybody: relayed.to_ungrouped,
         queues: relayed.queues.iter().map(|name| (*name).to_owned()).collect(),
         tried: relayed.tried.iter().map(|server| server.as_str().to_owned()).collect(),
         returned: false,
@@ -44,12 +45,12 @@ pub(crate) fn message(relayed: &Relayed<'_>, message: &Message<'_>) -> Bytes {
     }))
 }
 
-/// A message that no member of these queue groups takes, on its way back to the server that sent it.
+/// A message that goes back to the server that sent it, because no member of these queue groups has taken it.
 pub(super) fn returned(message: &v1::EndpointMessage, queues: Vec<String>) -> Bytes {
     encode(Frame::Message(v1::EndpointMessage { to_everybody: false, queues, returned: true, ..message.clone() }))
 }
 
-/// What another server says; `None` when it makes no sense to this one.
+/// Decodes a frame; `None` = this server does not understand it.
 pub(crate) fn read(frame: Bytes) -> Option<Frame> {
     v1::EndpointFrame::decode(frame).ok()?.frame
 }
@@ -85,7 +86,7 @@ mod tests {
     fn a_message_keeps_whether_it_has_headers() {
         let server = BrokerId::new("other").unwrap();
         let relayed =
-            Relayed { server: &server, to_everybody: true, queues: vec!["q"], tried: std::slice::from_ref(&server) };
+            Relayed { server: &server, to_ungrouped: true, queues: vec!["q"], tried: std::slice::from_ref(&server) };
         for headers in [None, Some(&b""[..]), Some(b"NATS/1.0\r\n\r\n")] {
             let sent = Message { subject: "a", reply: Some("b"), headers, payload: b"payload" };
             let Some(Frame::Message(read)) = read(message(&relayed, &sent)) else { panic!("it is a message") };

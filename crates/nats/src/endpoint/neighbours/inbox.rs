@@ -1,4 +1,4 @@
-//! What the endpoints of other servers say. Owns what each of them is known to listen to.
+//! Handles what the endpoints of other servers send, and knows the interest of each of them.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::endpoint::dispatcher::{Dispatch, Dispatcher};
 use crate::endpoint::message::Message;
 use crate::endpoint::neighbours::{Interest, frame};
 use crate::endpoint::router::{Listener, Router, ServerInterest};
-use crate::endpoint::subject_tree::{Place, is_legal};
+use crate::endpoint::subject_tree::{ListIndex, is_legal};
 use crate::endpoint::terms::CurrentTerms;
 
-/// Takes in what the endpoints of other servers say.
+/// Handles the frames from the endpoints of other servers.
 pub(crate) struct NeighbourInbox {
     shared: Dispatch,
     dispatcher: Mutex<Dispatcher>,
@@ -26,23 +26,24 @@ pub(crate) struct NeighbourInbox {
     servers: Mutex<BTreeMap<BrokerId, Heard>>,
 }
 
-/// What one server has told of its clients.
+/// What one server has sent about its clients.
 #[derive(Default)]
 struct Heard {
-    /// Grows each time it begins to tell everything.
+    /// Counts how often the server has begun to send its whole interest.
     telling: u64,
-    /// What is listened to, and in which telling that was heard last.
+    /// The interest of the server, each with the value of `telling` when it was last received.
     interest: HashMap<Interest, (Arc<ServerInterest>, u64)>,
 }
 
 impl NeighbourInbox {
-    /// One that hands messages to the clients of this server, who are connected under these terms.
+    /// Delivers messages to the clients of this server, which are connected under these terms.
     pub(crate) fn new(shared: Dispatch, terms: Arc<CurrentTerms>) -> Self {
         let dispatcher = Mutex::new(Dispatcher::new(shared.clone(), 0));
         Self { shared, dispatcher, terms, servers: Mutex::default() }
     }
 
-    /// Another server's clients are served there, or nowhere that others could go.
+    /// Notes the address at which another server's endpoint accepts clients; `None` = clients of this server are
+    /// not sent there.
     fn on_address(&self, server: &BrokerId, address: Option<&str>) {
         self.terms.change(|terms| terms.info.connect_urls.set(server, address));
     }
@@ -63,7 +64,7 @@ impl NeighbourInbox {
         } else {
             dispatcher.dispatch_relayed(&relayed, message.to_everybody, &message.queues)
         };
-        // Nobody here could make another server's client wait.
+        // A slow subscriber here cannot make a client of another server wait.
         let _ = dispatcher.flush();
         drop(dispatcher);
         if !untaken.is_empty() {
@@ -82,7 +83,7 @@ impl FrameInbox for NeighbourInbox {
                 }
                 self.servers.lock().entry(from.clone()).or_default().on_interest(from, told, &self.shared.router);
             }
-            // Frames about tunnels go elsewhere.
+            // Another module handles frames about tunnels.
             Some(Frame::Tunnel(_)) | None => debug!(%from, "another server's endpoint says what makes no sense"),
         }
     }
@@ -119,12 +120,12 @@ impl Heard {
                 members => {
                     let (server, Interest { subject, queue }) = (from.clone(), interest.clone());
                     let listener =
-                        Arc::new(ServerInterest { server, subject, queue, members, place: Place::default() });
+                        Arc::new(ServerInterest { server, subject, queue, members, place: ListIndex::default() });
                     router.add(&listener.subject, Listener::Server(Arc::clone(&listener)));
                     self.interest.insert(interest, (listener, telling))
                 }
             };
-            // Only now, so that there is no moment without any.
+            // Remove the old entry only now, so that the subject is never without one.
             if let Some((former, _)) = former {
                 router.remove_interest(&former);
             }

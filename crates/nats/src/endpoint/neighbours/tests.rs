@@ -10,16 +10,16 @@ use super::*;
 use crate::endpoint::authorization::Authorization;
 use crate::endpoint::testing::{ADDRESS, Endpoint};
 
-/// Links between endpoints that carry every frame at once, unless they are full.
+/// Links between endpoints. They deliver each frame at once, unless they are full.
 #[derive(Default)]
 struct Links {
     inboxes: RwLock<BTreeMap<BrokerId, Arc<dyn FrameInbox>>>,
     are_full: AtomicBool,
-    /// How many frames still fit; `None` = all do.
+    /// How many more frames fit; `None` = there is no limit.
     room: Mutex<Option<usize>>,
 }
 
-/// One endpoint's end of them.
+/// The links as one endpoint uses them.
 #[derive(Clone)]
 struct LinksOf {
     own: BrokerId,
@@ -57,12 +57,12 @@ fn id(number: usize) -> BrokerId {
     BrokerId::new(&format!("server-{number}")).unwrap()
 }
 
-/// Endpoints that are all linked.
+/// Endpoints that are all linked to each other.
 fn endpoints<const N: usize>() -> (Arc<Links>, [Endpoint; N]) {
     let links = Arc::new(Links::default());
     let endpoints = std::array::from_fn(|number| {
         let frames = Arc::new(LinksOf { own: id(number), links: Arc::downgrade(&links) });
-        let endpoint = Endpoint::among(Authorization::Anybody, Some(frames.clone()));
+        let endpoint = Endpoint::among(Authorization::Open, Some(frames.clone()));
         frames.open(Arc::new(NeighbourInbox::new(endpoint.shared.clone(), Arc::clone(&endpoint.terms))));
         endpoint
     });
@@ -71,14 +71,14 @@ fn endpoints<const N: usize>() -> (Arc<Links>, [Endpoint; N]) {
     (links, endpoints)
 }
 
-/// One of them hears that messages get through to the other, or not.
+/// Tells endpoint `one` that its link to `other` came up or went down.
 fn on_link(links: &Links, one: usize, other: usize, is_up: bool) {
     let inbox = links.inboxes.read()[&id(one)].clone();
     inbox.on_link(&id(other), is_up);
 }
 
 #[test]
-fn a_message_reaches_everybody_once_and_travels_no_further() {
+fn a_message_reaches_every_subscription_once_and_travels_no_further() {
     let (_links, mut endpoints) = endpoints::<3>();
     let mut clients = endpoints.each_mut().map(Endpoint::client);
     clients.iter_mut().for_each(|client| assert!(client.says("SUB a.* 1\r\nSUB a.> 2\r\n")));
@@ -105,15 +105,15 @@ fn a_queue_group_spread_over_servers_gets_a_message_once() {
     }
     assert_eq!((of_group[0] + of_group[1], of_others), (3000, 3000));
     assert!((1850..2150).contains(&of_group[0]), "the more often the more members there are: {of_group:?}");
-    // Who is at the publisher's own server goes first.
+    // A member at the publisher's own server is preferred.
     clients[0].says("SUB a q 9\r\nPUB a 0\r\n\r\n");
     assert_eq!(clients[0].hears(), "MSG a 9 0\r\n\r\n");
     assert_eq!(clients[1].hears(), "");
 }
 
-/// Example: the members it was sent for may not hear this subject, or have left.
+/// Example: the members for whom the message was sent lack the permission for this subject, or have left.
 #[test]
-fn what_no_member_takes_comes_back_and_goes_to_servers_that_were_not_tried() {
+fn a_message_that_no_member_takes_comes_back_and_goes_to_servers_that_were_not_tried() {
     let (links, mut endpoints) = endpoints::<4>();
     let mut clients = endpoints.each_mut().map(Endpoint::client);
     clients[2].says("SUB a q 1\r\n");
@@ -135,7 +135,7 @@ fn what_no_member_takes_comes_back_and_goes_to_servers_that_were_not_tried() {
 
 #[test]
 fn members_share_a_subject_whatever_else_their_publisher_sends() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let mut client = endpoint.client();
     for subscription in ["a q 1", "a q 2", "a r 3"] {
         client.says(&format!("SUB {subscription}\r\n"));
@@ -151,7 +151,7 @@ fn members_share_a_subject_whatever_else_their_publisher_sends() {
 }
 
 #[test]
-fn requests_are_answered_across_servers_and_nobody_is_waited_for_who_is_gone() {
+fn requests_are_answered_across_servers_and_a_responder_that_is_gone_is_not_waited_for() {
     let (links, mut endpoints) = endpoints::<2>();
     let [mut requester, mut responder] = endpoints.each_mut().map(Endpoint::client);
     responder.says("SUB a 1\r\n");
@@ -159,19 +159,19 @@ fn requests_are_answered_across_servers_and_nobody_is_waited_for_who_is_gone() {
     assert_eq!(responder.hears(), "MSG a 1 inbox.1 0\r\n\r\n");
     responder.says("PUB inbox.1 2\r\nhi\r\n");
     assert_eq!(requester.hears(), "MSG inbox.1 1 2\r\nhi\r\n");
-    let nobody = "HMSG inbox.1 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\n";
+    let no_responders = "HMSG inbox.1 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\n";
     on_link(&links, 0, 1, false);
-    requester.check("PUB a inbox.1 0\r\n\r\n", nobody);
+    requester.check("PUB a inbox.1 0\r\n\r\n", no_responders);
     on_link(&links, 0, 1, true);
     on_link(&links, 1, 0, false);
     on_link(&links, 1, 0, true);
     requester.check("PUB a inbox.1 0\r\n\r\n", "");
     drop(responder);
-    requester.check("PUB a inbox.1 0\r\n\r\n", nobody);
+    requester.check("PUB a inbox.1 0\r\n\r\n", no_responders);
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_missed_something_is_told_everything_again() {
+async fn a_server_that_missed_something_is_told_everything_again() {
     let (links, mut endpoints) = endpoints::<2>();
     let [mut publisher, mut subscriber] = endpoints.each_mut().map(Endpoint::client);
     subscriber.says("SUB gone 1\r\nSUB stays q 2\r\n");
@@ -186,7 +186,7 @@ async fn who_missed_something_is_told_everything_again() {
     assert_eq!(subscriber.hears(), "MSG new 3 0\r\n\r\nMSG stays 2 0\r\n\r\n");
 }
 
-/// One client must not keep the others' interest from being known by having more than there is ever room for.
+/// A client with more interest than there is ever room for must not hide the interest of other clients.
 #[tokio::test(start_paused = true)]
 async fn telling_goes_on_where_there_was_no_more_room() {
     let (links, mut endpoints) = endpoints::<2>();
@@ -217,7 +217,7 @@ async fn telling_goes_on_where_there_was_no_more_room() {
 }
 
 #[test]
-fn more_than_fits_one_frame_is_told_as_well() {
+fn more_subscriptions_than_fit_one_frame_are_told_as_well() {
     let (links, mut endpoints) = endpoints::<2>();
     on_link(&links, 0, 1, false);
     let mut subscriber = endpoints[0].client();

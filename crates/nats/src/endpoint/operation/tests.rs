@@ -4,12 +4,12 @@ use super::*;
 
 const BOUNDS: OperationBounds = OperationBounds { line_bytes_max: 64, payload_bytes_max: 32 };
 
-/// Everything `input` holds, each operation as text, then why it ended if it did.
+/// All operations in `input` as texts, and the error that ended them, if there was one.
 fn all(input: &[u8]) -> (Vec<String>, Option<Malformed>) {
     arriving(&[input])
 }
 
-/// The same when it arrives in these pieces, as a connection reads them.
+/// The same for input that arrives in these pieces.
 fn arriving(pieces: &[&[u8]]) -> (Vec<String>, Option<Malformed>) {
     let (mut operations, mut held) = (Vec::new(), Vec::new());
     for piece in pieces {
@@ -70,7 +70,7 @@ fn case_blanks_and_a_missing_carriage_return_make_no_difference() {
 }
 
 #[test]
-fn what_is_no_operation_is_refused() {
+fn input_that_is_no_operation_is_refused() {
     for line in ["", "PINGS", "GET / HTTP/1.1", "PUB", "UNSUB"] {
         check_malformed(format!("{line}\r\n").as_bytes(), Malformed::Unknown);
     }
@@ -99,7 +99,7 @@ fn a_word_in_another_encoding_is_told_apart_and_its_message_is_skipped() {
 }
 
 #[test]
-fn what_is_too_large_is_refused_before_it_has_arrived() {
+fn an_operation_that_is_too_large_is_refused_before_it_has_arrived() {
     check_malformed(b"PUB a 33\r\n", Malformed::PayloadTooLarge);
     check_malformed(b"PUB a 99999999999999999999999\r\n", Malformed::PayloadTooLarge);
     check_malformed(
@@ -109,13 +109,13 @@ fn what_is_too_large_is_refused_before_it_has_arrived() {
 }
 
 #[test]
-fn it_is_told_how_much_of_a_message_is_missing() {
+fn the_parser_tells_how_much_of_a_message_is_missing() {
     assert_eq!(next(b"PUB a 5\r\nhe", &BOUNDS), Ok(Next::Missing(5)));
     assert_eq!(next(b"PU", &BOUNDS), Ok(Next::Missing(1)));
     assert_eq!(next(b"", &BOUNDS), Ok(Next::Missing(1)));
 }
 
-/// Lines that are operations, nearly operations, and none.
+/// Lines that are valid operations, almost valid ones, and others.
 fn fragment() -> impl Strategy<Value = Vec<u8>> {
     let known = prop::sample::select(vec![
         "PING\r\n",

@@ -1,4 +1,4 @@
-//! The subscriptions of one client, by the names it gave them. Owns the names; never who else listens.
+//! The subscriptions of one client, by the names that the client gave them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,23 +7,24 @@ use crate::endpoint::config::EndpointLimits;
 use crate::endpoint::shared_budget::Share;
 use crate::endpoint::subscription::Subscription;
 
-/// The subscriptions of one client. Those with a number of deliveries end without the client, and are taken out by [`forget`](Self::forget).
+/// The subscriptions of one client. A subscription with a limit of deliveries ends without an operation of the
+/// client. [`forget`](Self::forget) removes it afterwards.
 #[derive(Debug)]
 pub(super) struct Subscriptions {
     by_sid: HashMap<Box<str>, Arc<Subscription>>,
-    /// The memory they take.
+    /// The memory of the subscriptions.
     bytes: usize,
-    /// The client's part of what all clients' subscriptions may take.
+    /// The client's share of the memory for all clients' subscriptions.
     share: Share,
 }
 
 impl Subscriptions {
-    /// None yet.
+    /// No subscriptions.
     pub(super) fn new(share: Share) -> Self {
         Self { by_sid: HashMap::new(), bytes: 0, share }
     }
 
-    /// Sees to it that there may be one more, which takes so many bytes; `false` when there may not.
+    /// Reserves memory for one more subscription. Returns `false` if a limit does not allow it.
     pub(super) fn make_room(&mut self, bytes: usize, limits: &EndpointLimits) -> bool {
         let bytes = self.bytes.saturating_add(bytes);
         self.by_sid.len() < limits.subscriptions_max
@@ -31,7 +32,7 @@ impl Subscriptions {
             && self.share.cover(bytes)
     }
 
-    /// Adds one; `false` when the name is in use.
+    /// Adds a subscription. Returns `false` if its name is in use.
     pub(super) fn begin(&mut self, sid: &str, subscription: &Arc<Subscription>) -> bool {
         if self.by_sid.get(sid).is_some_and(|known| !known.is_over()) {
             return false;
@@ -43,7 +44,7 @@ impl Subscriptions {
         true
     }
 
-    /// Ends one, now or after so many deliveries in all; returned when it is over now.
+    /// Ends a subscription, at once or after `after` deliveries in all. Returns it if it is over now.
     pub(super) fn end(&mut self, sid: &str, after: Option<u64>) -> Option<Arc<Subscription>> {
         let subscription = self.by_sid.get(sid)?;
         subscription.end_after(after.unwrap_or(0));
@@ -51,7 +52,7 @@ impl Subscriptions {
         over.inspect(|over| self.give_back(over))
     }
 
-    /// Takes one out that has ended, unless the name is that of another by now.
+    /// Removes a subscription that has ended, unless a newer one has the same name.
     pub(super) fn forget(&mut self, sid: &str) {
         if self.by_sid.get(sid).is_some_and(|subscription| subscription.is_over())
             && let Some(over) = self.by_sid.remove(sid)
@@ -60,7 +61,7 @@ impl Subscriptions {
         }
     }
 
-    /// Ends all of them.
+    /// Ends and returns all subscriptions.
     pub(super) fn end_all(&mut self) -> impl Iterator<Item = Arc<Subscription>> {
         self.bytes = 0;
         std::mem::take(&mut self.by_sid).into_values()

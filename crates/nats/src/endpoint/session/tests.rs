@@ -10,8 +10,8 @@ use crate::endpoint::permissions::{Permissions, SubjectRules};
 use crate::endpoint::testing::{Caller, Endpoint, FORBIDDEN, users};
 
 #[test]
-fn who_types_by_hand_has_everything_confirmed() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+fn before_connect_a_client_has_everything_confirmed() {
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let mut telnet = endpoint.stranger();
     telnet.check("SUB a 1\r\n", "+OK\r\n");
     telnet.check("PUB a 2\r\nhi\r\n", "MSG a 1 2\r\nhi\r\n+OK\r\n");
@@ -23,7 +23,7 @@ fn who_types_by_hand_has_everything_confirmed() {
 
 #[test]
 fn messages_reach_every_subscription_that_matches_and_no_other() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let (mut publisher, mut subscriber) = (endpoint.client(), endpoint.client());
     subscriber.says("SUB a.* 1\r\nSUB a.> 2\r\nSUB b 3\r\n");
     publisher.says("PUB a.b 1\r\n1\r\nPUB a.b.c reply 1\r\n2\r\nPUB c 1\r\n3\r\n");
@@ -39,15 +39,15 @@ fn messages_reach_every_subscription_that_matches_and_no_other() {
 
 #[test]
 fn a_subscription_ends_after_as_many_messages_as_were_asked_for() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let (mut publisher, mut subscriber) = (endpoint.client(), endpoint.client());
     subscriber.says("SUB a 1\r\n");
     publisher.says("PUB a 1\r\n1\r\n");
     subscriber.says("UNSUB 1 3\r\n");
     publisher.says("PUB a 1\r\n2\r\nPUB a 1\r\n3\r\nPUB a 1\r\n4\r\n");
     assert_eq!(subscriber.hears(), "MSG a 1 1\r\n1\r\nMSG a 1 1\r\n2\r\nMSG a 1 1\r\n3\r\n");
-    assert!(!endpoint.shared.router.has_listener("a"), "nobody is left");
-    // The name is free again.
+    assert!(!endpoint.shared.router.has_listener("a"), "no subscriber is left");
+    // The client can use the name again.
     subscriber.says("SUB a 1\r\nUNSUB 1 1\r\n");
     publisher.says("PUB a 0\r\n\r\n");
     assert_eq!(subscriber.hears(), "MSG a 1 0\r\n\r\n");
@@ -55,7 +55,7 @@ fn a_subscription_ends_after_as_many_messages_as_were_asked_for() {
 
 #[test]
 fn of_a_queue_group_one_member_gets_each_message() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let mut publisher = endpoint.client();
     let mut members = [(); 3].map(|()| endpoint.client());
     members.iter_mut().for_each(|member| assert!(member.says("SUB a workers 1\r\n")));
@@ -64,7 +64,7 @@ fn of_a_queue_group_one_member_gets_each_message() {
     (0..300).for_each(|_| assert!(publisher.says("PUB a 0\r\n\r\n")));
     let heard = members.each_ref().map(|member| member.hears().matches("MSG").count());
     assert_eq!(heard.iter().sum::<usize>(), 300);
-    // Chance has a standard deviation of eight here: less than 50 of 100 is not chance.
+    // The expected count is 100 with a standard deviation of eight. A count below 50 cannot be chance.
     assert!(heard.iter().all(|heard| *heard >= 50), "uneven: {heard:?}");
     assert_eq!(listener.hears().matches("MSG").count(), 300, "another group gets all of them too");
     drop(members);
@@ -72,8 +72,8 @@ fn of_a_queue_group_one_member_gets_each_message() {
 }
 
 #[test]
-fn who_wants_no_echo_does_not_hear_itself() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+fn a_client_that_wants_no_echo_does_not_get_its_own_messages() {
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let mut client = endpoint.client_with("\"echo\":false");
     let mut other = endpoint.client();
     other.says("SUB a 1\r\n");
@@ -84,8 +84,8 @@ fn who_wants_no_echo_does_not_hear_itself() {
 }
 
 #[test]
-fn headers_reach_who_understands_them() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+fn headers_reach_only_clients_that_understand_them() {
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let (mut publisher, mut modern, mut old) = (endpoint.client(), endpoint.client(), endpoint.stranger());
     old.check("CONNECT {\"verbose\":false}\r\nSUB a 1\r\n", "");
     modern.says("SUB a 1\r\n");
@@ -96,11 +96,11 @@ fn headers_reach_who_understands_them() {
 }
 
 #[test]
-fn a_requester_learns_that_nobody_responds_unless_a_subscriber_or_a_stream_is_there() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+fn a_requester_is_told_when_neither_a_subscriber_nor_a_stream_takes_its_request() {
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let (mut requester, mut responder) = (endpoint.client(), endpoint.client());
-    let nobody = "HMSG inbox.1 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\n";
-    requester.check("SUB inbox.* 1\r\nPUB a inbox.1 0\r\n\r\n", nobody);
+    let no_responders = "HMSG inbox.1 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\n";
+    requester.check("SUB inbox.* 1\r\nPUB a inbox.1 0\r\n\r\n", no_responders);
     requester.check("PUB a 0\r\n\r\n", "");
     requester.check("PUB stream.a inbox.1 0\r\n\r\n", "");
     responder.says("SUB a 1\r\n");
@@ -108,14 +108,14 @@ fn a_requester_learns_that_nobody_responds_unless_a_subscriber_or_a_stream_is_th
     responder.says("PUB inbox.1 2\r\nhi\r\n");
     assert_eq!(requester.hears(), "MSG inbox.1 1 2\r\nhi\r\n");
     drop(responder);
-    requester.check("PUB a inbox.1 0\r\n\r\n", nobody);
+    requester.check("PUB a inbox.1 0\r\n\r\n", no_responders);
     let mut careless = endpoint.client_with("\"no_responders\":false");
     careless.check("SUB inbox.* 1\r\nPUB a inbox.1 0\r\n\r\n", "");
 }
 
 #[test]
 fn streams_get_every_message_on_a_literal_subject_in_order() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let mut publisher = endpoint.client();
     endpoint.streams.is_full.store(true, Ordering::Relaxed);
     publisher.says("PUB stream.a 1\r\n1\r\nHPUB stream.a r 12 13\r\nNATS/1.0\r\n\r\n2\r\nPUB stream.* 1\r\n3\r\nPUB stream.b 0\r\n\r\n");
@@ -139,8 +139,8 @@ fn strangers_are_sent_away() {
 }
 
 #[test]
-fn what_is_wrong_is_told_and_only_some_of_it_forgiven() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+fn some_mistakes_are_only_reported_and_others_end_the_connection() {
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let mut client = endpoint.client();
     client.check("SUB a..b 1\r\n", "-ERR 'Invalid Subject'\r\n");
     client.check("SUB a 1\r\nSUB b 2\r\nSUB c 3\r\nSUB d 4\r\n", "-ERR 'maximum subscriptions exceeded'\r\n");
@@ -157,7 +157,7 @@ fn what_is_wrong_is_told_and_only_some_of_it_forgiven() {
 
 #[test]
 fn a_silent_client_is_asked_whether_it_is_there() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let mut client = endpoint.client();
     assert!(client.session.on_tick());
     assert_eq!(client.hears(), "", "it was heard");
@@ -171,7 +171,7 @@ fn a_silent_client_is_asked_whether_it_is_there() {
 
 #[test]
 fn a_client_that_reads_nothing_is_cut_off_and_others_go_on() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let (mut publisher, mut slow, mut fast) = (endpoint.client(), endpoint.client(), endpoint.client());
     slow.says("SUB a 1\r\n");
     fast.says("SUB a 1\r\n");
@@ -185,7 +185,7 @@ fn a_client_that_reads_nothing_is_cut_off_and_others_go_on() {
 
 #[test]
 fn nothing_is_left_of_a_client_that_is_gone() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let mut client = endpoint.client();
     client.says("SUB a 1\r\nSUB a.> q 2\r\nSUB * 3\r\n");
     drop(client);
@@ -194,7 +194,7 @@ fn nothing_is_left_of_a_client_that_is_gone() {
 
 #[test]
 fn names_of_subscriptions_that_are_over_are_not_kept_for_ever() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let mut config = (*endpoint.config).clone();
     config.limits.subscriptions_max = 1000;
     endpoint.config = Arc::new(config);
@@ -208,9 +208,9 @@ fn names_of_subscriptions_that_are_over_are_not_kept_for_ever() {
 }
 
 #[test]
-fn who_has_all_subscriptions_there_may_be_is_refused_more_at_no_cost() {
+fn a_client_with_the_most_subscriptions_allowed_is_refused_more_at_no_cost() {
     const COUNT: usize = 65_536;
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let mut config = (*endpoint.config).clone();
     config.limits.subscriptions_max = COUNT;
     endpoint.config = Arc::new(config);
@@ -229,13 +229,13 @@ fn who_has_all_subscriptions_there_may_be_is_refused_more_at_no_cost() {
 #[test]
 fn subscriptions_are_counted_by_the_memory_they_take_for_each_client_and_for_all() {
     let refusal = "-ERR 'maximum subscriptions exceeded'\r\n";
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let mut config = (*endpoint.config).clone();
     config.limits.subscriptions_max = 1_000_000;
     config.limits.subscription_bytes_max = 4 * 1024 * 1024;
     config.subscription_budget = Arc::new(SharedBudget::new(6 * 1024 * 1024));
     endpoint.config = Arc::new(config);
-    // Nothing takes more than many short tokens that nobody else has.
+    // Many short tokens that no other subscription has take the most memory.
     let subscribe = |number: usize| format!("SUB {number}{} {number}\r\n", ".a".repeat(60));
     let fill = |client: &mut Caller| {
         let mut subscriptions = 0..;
@@ -258,8 +258,8 @@ fn now(endpoint: &Endpoint) -> Arc<Terms> {
 }
 
 #[test]
-fn news_of_the_server_come_after_the_first_pong_and_to_who_takes_them() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+fn news_of_the_server_come_after_the_first_pong_and_only_to_clients_that_take_them() {
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let (mut client, mut old) = (endpoint.client_with("\"protocol\":1"), endpoint.client());
     endpoint.terms.change(|terms| {
         terms.info.is_stopping = true;
@@ -275,7 +275,7 @@ fn news_of_the_server_come_after_the_first_pong_and_to_who_takes_them() {
 }
 
 #[test]
-fn who_would_not_be_let_in_again_has_to_go() {
+fn a_client_that_would_not_be_let_in_again_is_disconnected() {
     let mut endpoint = Endpoint::new(users([("ada", "one"), ("bob", "two")]));
     let [mut ada, mut bob, mut late] = [(); 3].map(|()| endpoint.stranger());
     ada.check("CONNECT {\"verbose\":false,\"user\":\"ada\",\"pass\":\"one\"}\r\n", "");
@@ -293,7 +293,7 @@ fn who_would_not_be_let_in_again_has_to_go() {
 
 #[test]
 fn a_client_may_have_a_name_in_any_encoding() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let mut stranger = endpoint.stranger();
     let mut input = Bytes::from_static(b"CONNECT {\"verbose\":false,\"name\":\"caf\xe9\"}\r\nPING\r\n");
     assert!(matches!(stranger.session.on_input(&mut input), Step::Read { .. }));
@@ -302,7 +302,7 @@ fn a_client_may_have_a_name_in_any_encoding() {
 
 #[test]
 fn a_subject_in_another_encoding_is_refused_and_the_client_goes_on() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let mut client = endpoint.client();
     let mut input = Bytes::from_static(b"PUB caf\xe9 2\r\nhi\r\nSUB caf\xe9 1\r\nPING\r\n");
     assert!(matches!(client.session.on_input(&mut input), Step::Read { .. }));
@@ -311,7 +311,7 @@ fn a_subject_in_another_encoding_is_refused_and_the_client_goes_on() {
     assert_eq!(client.hears(), format!("{publish}{subscribe}PONG\r\n"));
 }
 
-/// A user `ada` without a password, who may do this.
+/// A user `ada` without a password, with these permissions.
 fn ada(permissions: Permissions) -> Authorization {
     let user = EndpointUser { password: EndpointSecret::new(""), permissions: Arc::new(permissions) };
     Authorization::Users([("ada".to_owned(), user)].into())
@@ -337,7 +337,7 @@ fn a_user_publishes_and_hears_where_it_may_and_is_told_where_it_may_not() {
     client.check("SUB a.hidden q 1\r\n", &refused("Subscription to \"a.hidden\" using queue \"q\""));
     client.check("PUB stream.a 2\r\nhi\r\nPUB stream.a.b 0\r\n\r\n", &refused("Publish to \"stream.a.b\""));
     assert_eq!(endpoint.streams.stored.lock().len(), 1);
-    // What a wildcard takes in besides is not heard.
+    // The wildcards also match denied subjects, whose messages must not be delivered.
     client.check("SUB a.* 1\r\nSUB a.> 2\r\n", "");
     other.check("PUB a.hidden 0\r\n\r\n", "");
     assert_eq!(client.hears(), "");
@@ -346,8 +346,8 @@ fn a_user_publishes_and_hears_where_it_may_and_is_told_where_it_may_not() {
 }
 
 #[test]
-fn what_streams_may_not_have_is_heard_by_nobody() {
-    let mut endpoint = Endpoint::new(Authorization::Anybody);
+fn a_message_that_streams_may_not_have_reaches_no_subscriber() {
+    let mut endpoint = Endpoint::new(Authorization::Open);
     let [mut publisher, mut subscriber] = [(); 2].map(|()| endpoint.client());
     subscriber.check("SUB stream.* 1\r\n", "");
     let refused = "-ERR 'Permissions Violation for Publish with Reply of \"secret\"'\r\n";
@@ -356,7 +356,7 @@ fn what_streams_may_not_have_is_heard_by_nobody() {
 }
 
 #[test]
-fn who_may_do_something_else_now_has_to_come_again() {
+fn a_client_whose_permissions_changed_has_to_connect_again() {
     let mut endpoint = Endpoint::new(ada(Permissions::default()));
     let mut client = endpoint.stranger();
     client.check("CONNECT {\"verbose\":false,\"user\":\"ada\"}\r\n", "");
@@ -370,13 +370,13 @@ fn who_may_do_something_else_now_has_to_come_again() {
     assert!(change(ada(Permissions::default())));
     let subscribe = SubjectRules { allow: None, deny: subjects(&["a"]) };
     assert!(!change(ada(Permissions { subscribe, ..Permissions::default() })));
-    // Libraries do so by themselves, unless they are told that something is wrong.
+    // Client libraries reconnect by themselves, unless the server sends an error first.
     assert_eq!(client.hears(), "");
 }
 
-/// Its subscriptions are those that were allowed to whom it was.
+/// The subscriptions of the connection were allowed for its first user.
 #[test]
-fn nobody_becomes_somebody_else_on_the_same_connection() {
+fn a_client_cannot_become_another_user_on_the_same_connection() {
     let mut endpoint = Endpoint::new(users([("ada", "one"), ("bob", "two")]));
     let mut client = endpoint.stranger();
     let ada = "CONNECT {\"verbose\":false,\"user\":\"ada\",\"pass\":\"one\"}\r\n";

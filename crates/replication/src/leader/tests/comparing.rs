@@ -1,6 +1,7 @@
 use super::*;
 
-/// `a` leads with what it wrote in epoch 5, in its life 20; `b` has everything committed as well, `c` need not.
+/// `a` leads with a log that it wrote in epoch 5, and is now in incarnation 20. `b` also has every committed record;
+/// `c` may lack some.
 fn restarted(in_sync_min: Option<u32>, log: LogState) -> Fixture {
     let mut fixture = Fixture::with(&["a", "b", "c"], in_sync_min);
     let assignment =
@@ -18,19 +19,19 @@ fn to(name: &str) -> Effect {
 }
 
 #[test]
-fn a_restarted_leader_gives_way_to_whoever_has_more_and_cuts_nobody() {
+fn a_restarted_leader_gives_way_to_any_follower_that_has_more_and_truncates_none() {
     for longer in [(5, 4), (6, 1)] {
         let mut fixture = restarted(None, log(&[(5, 0)], 3, 3, 2));
         assert_eq!(fixture.propose(0, AckPolicy::Leader, None), [refuse(0, Refusal::Lapsed)]);
         assert_eq!(fixture.position("c", 9, Some(longer.0), longer.1, longer.1), [to("c")], "whatever is agreed on");
         assert_eq!(fixture.position("b", 9, Some(longer.0), longer.1, longer.1), [to("b")]);
-        // It was not heard there: it is said again.
+        // The follower did not receive the message, so the leader sends it again.
         assert_eq!(fixture.tick(1), [send("b", Body::Begin), send("c", Body::Begin)]);
         assert_eq!(fixture.propose(1, AckPolicy::Leader, None), [refuse(1, Refusal::Lapsed)]);
     }
 }
 
-/// Retention has emptied a log: there is no epoch left that could be the later one.
+/// Retention has emptied a log, so it has no epoch that could be the later one.
 #[test]
 fn an_emptied_log_has_no_less_than_one_that_ends_before_it() {
     let emptied = |end| {
@@ -45,24 +46,24 @@ fn an_emptied_log_has_no_less_than_one_that_ends_before_it() {
         assert_eq!(fixture.propose(0, AckPolicy::Leader, None), [let_in(0)]);
     }
     let mut fixture = restarted(None, emptied(18));
-    assert_eq!(fixture.position("c", 9, Some(3), 20, 20), [], "nobody knows what this one has there");
+    assert_eq!(fixture.position("c", 9, Some(3), 20, 20), [], "it is unknown what this one has there");
     assert_eq!(fixture.position("b", 9, Some(5), 19, 19), [to("b")]);
     assert_eq!(restarted(None, log(&[(5, 0)], 16, 16, 16)).position("b", 9, None, 18, 18), [to("b")]);
 }
 
 #[test]
-fn it_goes_on_once_enough_others_have_no_more() {
+fn a_restarted_leader_goes_on_once_enough_others_have_no_more() {
     let mut fixture = restarted(None, log(&[(5, 0)], 3, 3, 2));
     assert_eq!(fixture.position("c", 9, Some(5), 2, 2), [], "this one may lack what is committed");
     assert_eq!(fixture.propose(0, AckPolicy::Leader, None), [refuse(0, Refusal::Lapsed)]);
     let effects = fixture.position("b", 9, Some(5), 3, 3);
     assert_eq!(asked(&effects), ["a/20 b/9"], "{effects:?}");
     assert_eq!(fixture.propose(1, AckPolicy::Leader, None), [let_in(1)]);
-    assert!(fixture.tick(0).contains(&send("c", Body::Begin)), "who was not answered is asked anew");
+    assert!(fixture.tick(0).contains(&send("c", Body::Begin)), "a follower that was not answered is asked anew");
 }
 
 #[test]
-fn it_waits_for_nobody_for_ever() {
+fn a_restarted_leader_waits_for_followers_only_for_a_while() {
     let mut fixture = restarted(None, log(&[(5, 0)], 3, 3, 2));
     fixture.tick(9);
     assert_eq!(fixture.propose(0, AckPolicy::Leader, None), [refuse(0, Refusal::Lapsed)]);
@@ -71,7 +72,7 @@ fn it_waits_for_nobody_for_ever() {
 }
 
 #[test]
-fn it_waits_for_nobody_who_is_no_replica_any_more() {
+fn a_restarted_leader_does_not_wait_for_a_broker_that_is_no_replica_any_more() {
     let mut fixture = restarted(None, log(&[(5, 0)], 3, 3, 2));
     let before = fixture.leader.assignment().clone();
     let alone = Assignment {
@@ -87,7 +88,7 @@ fn it_waits_for_nobody_who_is_no_replica_any_more() {
 }
 
 #[test]
-fn who_wrote_in_this_life_or_commits_alone_has_nothing_to_compare() {
+fn a_leader_that_wrote_in_this_life_or_commits_alone_has_nothing_to_compare() {
     let mut wrote = restarted(None, log(&[(5, 0), (21, 2)], 3, 3, 2));
     assert_eq!(wrote.propose(0, AckPolicy::Leader, None), [let_in(0)]);
     let mut alone = restarted(Some(1), log(&[(5, 0)], 3, 3, 2));

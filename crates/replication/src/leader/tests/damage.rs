@@ -1,4 +1,4 @@
-//! Followers that cannot read all they had.
+//! Followers with damaged records.
 
 use super::*;
 
@@ -6,12 +6,12 @@ fn damage(ranges: &[(u64, u64)]) -> Damage {
     ranges.iter().map(|(start, end)| Offset::new(*start)..Offset::new(*end)).collect()
 }
 
-/// What a follower says that cannot read these.
+/// The message of a follower that cannot read these offsets.
 pub(super) fn damaged(ranges: &[(u64, u64)]) -> Body {
     Body::Damaged { incarnation: BrokerIncarnation::new(1), damaged: damage(ranges) }
 }
 
-/// A leader with three records that everybody has.
+/// A leader with three records that every replica has.
 fn trio() -> Fixture {
     let mut fixture = Fixture::with(&["a", "b", "c"], None);
     for follower in ["b", "c"] {
@@ -39,13 +39,13 @@ fn a_follower_whose_word_that_it_is_repaired_got_lost_is_asked() {
 }
 
 #[test]
-fn what_the_leader_cannot_read_either_keeps_nobody_out_of_the_in_sync_replicas() {
+fn damage_that_the_leader_has_too_keeps_no_follower_out_of_the_in_sync_replicas() {
     let mut fixture = trio();
     assert_eq!(asked(&fixture.hear("b", damaged(&[(1, 2)]))), ["a/1 c/1"]);
     fixture.agree(&["a", "c"]);
     let repair = Effect::Repair { to: broker("b"), offsets: Offset::new(1)..Offset::new(2) };
     assert_eq!(fixture.hear("b", damaged(&[(1, 2)])), [repair]);
-    // The leader tries to read it.
+    // The leader has found the same record damaged in its own log.
     assert_eq!(asked(&fixture.step(Event::Damaged(damage(&[(1, 2)])))), ["a/1 b/1 c/1"]);
     fixture.agree(&["a", "b", "c"]);
     assert_eq!(asked(&fixture.hear("b", damaged(&[(1, 2)]))), [""; 0], "it says so again and again");
@@ -56,7 +56,7 @@ fn what_the_leader_cannot_read_either_keeps_nobody_out_of_the_in_sync_replicas()
 }
 
 #[test]
-fn what_the_leader_has_let_go_of_keeps_nobody_out_of_the_in_sync_replicas() {
+fn damage_in_what_the_leader_has_trimmed_keeps_no_follower_out_of_the_in_sync_replicas() {
     let mut fixture = trio();
     fixture.step(Event::Trimmed { start: Offset::new(2) });
     let trimmed = send("b", Body::Trimmed { start: Offset::new(2) });
@@ -70,7 +70,7 @@ fn what_the_leader_has_let_go_of_keeps_nobody_out_of_the_in_sync_replicas() {
 }
 
 #[test]
-fn a_damaged_leader_gives_way_to_who_can_read_more_and_to_nobody_else() {
+fn a_damaged_leader_gives_way_only_to_a_follower_that_can_read_more() {
     let mut fixture = trio();
     let unreadable = damage(&[(1, 2)]);
     fixture.step(Event::Damaged(unreadable.clone()));
@@ -85,7 +85,7 @@ fn a_damaged_leader_gives_way_to_who_can_read_more_and_to_nobody_else() {
 }
 
 #[test]
-fn who_cannot_do_its_part_is_not_waited_for_and_gets_nothing() {
+fn a_follower_that_cannot_do_its_part_is_not_waited_for_and_gets_nothing() {
     let mut fixture = trio();
     assert_eq!(asked(&fixture.hear("b", damaged(&[]))), ["a/1 c/1"]);
     fixture.agree(&["a", "c"]);
@@ -93,7 +93,7 @@ fn who_cannot_do_its_part_is_not_waited_for_and_gets_nothing() {
 }
 
 #[test]
-fn only_who_says_exactly_what_is_damaged_is_believed_that_it_is_lost() {
+fn a_record_is_lost_only_if_each_follower_says_exactly_that_it_is_damaged_there() {
     let unreadable = damage(&[(1, 2)]);
     let many: Vec<(u64, u64)> = (0..1024).map(|number| (2 * number + 1, 2 * number + 2)).collect();
     let vague =

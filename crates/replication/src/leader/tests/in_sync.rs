@@ -42,7 +42,7 @@ fn a_follower_without_a_link_lags_though_nothing_is_written() {
     assert_eq!(asked(&fixture.tick(111)), ["a/1"]);
 }
 
-/// A leader alone in sync, in a log that reached to 6 when its leadership began.
+/// A leader that is the only in-sync replica. Its log ended at 6 when its leadership began.
 fn alone() -> Fixture {
     let mut fixture = Fixture::of_log(&["a", "b"], Some(1), log(&[(10, 0)], 6, 6, 2));
     fixture.agree(&["a"]);
@@ -66,13 +66,13 @@ fn a_follower_comes_in_when_it_has_what_is_committed_and_what_was_there_when_the
 }
 
 #[test]
-fn it_comes_in_under_the_life_it_was_heard_in() {
+fn a_follower_comes_in_under_the_life_it_was_heard_in() {
     let mut fixture = alone();
     assert_eq!(asked(&fixture.position("b", 5, Some(10), 6, 6)), ["a/1 b/5"]);
 }
 
 #[test]
-fn who_is_proposed_holds_the_watermark_until_the_change_is_refused() {
+fn a_follower_proposed_as_in_sync_holds_the_watermark_until_the_change_is_refused() {
     let mut fixture = alone();
     fixture.position("b", 1, Some(10), 6, 6);
     fixture.store();
@@ -109,7 +109,7 @@ fn one_refusal_does_not_speak_for_another_proposal() {
 fn a_late_version_changes_nothing() {
     let mut fixture = Fixture::pair();
     fixture.agree(&["a", "b"]);
-    // Or it would be proposed, and waited for because of that.
+    // Without this the follower would be proposed as in-sync, and commits would wait for it.
     fixture.link("b", false);
     fixture.version = 28;
     fixture.agree(&["a"]);
@@ -168,7 +168,7 @@ fn a_follower_without_room_goes_at_once_gets_nothing_and_comes_back_when_it_has_
 }
 
 #[test]
-fn a_leader_names_as_successor_who_has_most_and_can_be_reached_read_and_written() {
+fn a_leaders_successor_has_the_most_and_can_be_reached_read_and_written() {
     let mut fixture = Fixture::with(&["a", "b", "c", "d"], None);
     assert_eq!(fixture.leader.successor(), None);
     for follower in ["b", "c", "d"] {

@@ -1,9 +1,9 @@
-//! What a leader says to its followers.
+//! The messages that a leader sends to its followers.
 
 use super::*;
 use crate::follower_progress::{CONFIRM_TIMEOUT, NOTICE_DELAY};
 
-/// A leader in epoch 30 of a log of epochs 10 and 20, and one follower whose link is up.
+/// A leader in epoch 30 with a log of epochs 10 and 20, and one connected follower.
 fn with_history() -> Fixture {
     let mut fixture = Fixture::of_log(&["a", "b"], None, log(&[(10, 0), (20, 4)], 6, 6, 2));
     assert_eq!(fixture.link("b", true), [send("b", Body::Begin)]);
@@ -65,7 +65,7 @@ fn a_read_that_does_not_fill_the_window_is_followed_by_another() {
 }
 
 #[test]
-fn what_is_not_confirmed_is_taken_for_lost_and_the_follower_asked() {
+fn unconfirmed_records_are_taken_for_lost_and_the_follower_is_asked() {
     let mut fixture = Fixture::pair();
     fixture.store();
     fixture.step(Event::Pushed { to: broker("b"), end: Offset::new(1), bytes: 100 });
@@ -196,7 +196,7 @@ fn strangers_and_earlier_lives_are_not_believed() {
     fixture.durable("a", 1);
     assert_eq!(fixture.durable("stranger", 1), []);
     assert_eq!(fixture.position("b", 2, None, 0, 0), [push("b", 0, 1000)]);
-    assert_eq!(fixture.durable("b", 1), [], "that was said by its life before");
+    assert_eq!(fixture.durable("b", 1), [], "its life before said that");
     let progress = Body::Progress { incarnation: BrokerIncarnation::new(2), durable_end: Offset::new(1) };
     assert_eq!(fixture.hear("b", progress), [advance(1)]);
 }
@@ -212,7 +212,7 @@ fn a_new_leader_exposes_nothing_before_every_in_sync_replica_has_confirmed_it() 
 }
 
 #[test]
-fn whoever_was_reachable_before_it_became_a_replica_is_spoken_to_at_once() {
+fn a_broker_that_was_reachable_before_it_became_a_replica_is_spoken_to_at_once() {
     let mut fixture = Fixture::with(&["a", "b"], Some(1));
     fixture.link("c", true);
     let agreed = fixture.leader.assignment().clone();
@@ -220,7 +220,7 @@ fn whoever_was_reachable_before_it_became_a_replica_is_spoken_to_at_once() {
     replicas.push(life("c", 1));
     let epoch = PartitionEpoch::new(31);
     fixture.step(Event::Assigned(Box::new(Assignment { epoch, replicas, ..agreed })));
-    let due = fixture.leader.next_tick().expect("there is somebody to speak to");
+    let due = fixture.leader.next_tick().expect("there is a replica to speak to");
     let effects = fixture.step(Event::Tick { elapsed: due });
     assert!(effects.contains(&send("c", Body::Begin)), "{effects:?}");
 }

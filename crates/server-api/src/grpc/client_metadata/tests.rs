@@ -4,9 +4,9 @@ use liftbridge_proto::api::Broker;
 
 use super::*;
 
-/// A hundredth of what clients accept, for a hundredth of the streams.
+/// A hundredth of the size that clients accept, so that the tests need only a hundredth of the streams.
 const BYTES_MAX: usize = CLIENT_BYTES_MAX / 100;
-/// A time of the year 2026 in nanoseconds.
+/// A time in the year 2026, in nanoseconds.
 const NOW: i64 = 1_798_000_000_000_000_000;
 
 fn names(ids: &[&str]) -> Vec<String> {
@@ -49,7 +49,7 @@ fn answer(brokers: &[&str], streams: Vec<StreamMetadata>) -> FetchMetadataRespon
     }
 }
 
-/// Streams with names of ten letters and one partition on a server with this id.
+/// Streams with names of ten letters. Each has one partition, on the server with this id.
 fn ordinary(count: usize, id: &str) -> FetchMetadataResponse {
     let one = |number| stream(&format!("s{number:09}"), [partition(0, id, &[id], &[id])].into_iter());
     answer(&[id], (0..count).map(one).collect())
@@ -80,7 +80,7 @@ fn check_usable(mut told: FetchMetadataResponse, leader: &str) {
 #[test]
 fn existing_clients_can_use_the_answer_about_many_streams() {
     check_usable(ordinary(600, "AbCdEf12"), "AbCdEf12");
-    // Ids that servers were given before.
+    // Ids in the format that servers had earlier.
     check_usable(ordinary(500, "AbCdEfGhIjKlMnOpQrStUv"), "AbCdEfGhIjKlMnOpQrStUv");
     let id = "AbCdEf12";
     let wide = |number| stream(&format!("s{number}"), (0..100).map(|number| partition(number, id, &[id], &[id])));
@@ -98,7 +98,8 @@ fn an_operator_is_warned_before_clients_cannot_connect() {
     assert!(warning.contains("so they cannot connect"), "{warning}");
 }
 
-/// Checks what is named of a partition that `a` leads, and `a` and `b` have in sync, when `listed` are.
+/// Checks which brokers the metadata of a partition names when only `listed` are known. The partition is led by `a`,
+/// and `a` and `b` are in sync.
 #[track_caller]
 fn check_named(listed: &[&str], leader: &str, replicas: &[&str], isr: &[&str]) {
     let mut told = answer(listed, vec![stream("s", [partition(0, "a", &["a", "b", "c"], &["a", "b"])].into_iter())]);

@@ -1,4 +1,4 @@
-//! What happened to the cluster, as it is published to the stream `__activity`.
+//! The events of the cluster, as they are published to the stream `__activity`.
 
 use bytes::Bytes;
 use liftbridge_broker::{Activity, ActivityEvent, BrokerChange, ReassignedPartition};
@@ -6,7 +6,7 @@ use liftbridge_proto::api::{self, ActivityStreamOp as Op, change_broker_op::Chan
 use liftbridge_types::{BrokerId, PartitionId, StreamName};
 use prost::Message;
 
-/// The value of the message that tells of an event.
+/// The value of the message for an event.
 pub fn activity_event(event: &ActivityEvent) -> Bytes {
     let wire = api::ActivityStreamEvent {
         id: event.index.get(),
@@ -100,7 +100,8 @@ mod tests {
 
     use super::*;
 
-    /// An event as the clients know it that were generated from the original API: whatever is ours is skipped.
+    /// An event as it appears to clients that were generated from the original API. They skip the fields that this
+    /// project has added.
     #[derive(Clone, PartialEq, prost::Message)]
     struct OldEvent {
         #[prost(uint64, tag = "1")]

@@ -1,5 +1,5 @@
-//! What is told about the cluster and its partitions, on its way out. Owns the bounds of a page and how missing facts are
-//! written.
+//! Descriptions of the cluster and its partitions for administrators, in the wire format. Also limits the length of
+//! their lists.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use liftbridge_types::{BrokerId, Offset, Timestamp, bracketed};
 
 use super::InvalidRequest;
 
-/// How many partitions are listed for whoever does not say.
+/// How many partitions are listed if the request does not say.
 const TROUBLED_DEFAULT: usize = 100;
-/// How many are listed at most.
+/// How many partitions are listed at most.
 const TROUBLED_MAX: usize = 1000;
 
-/// Which of the partitions in trouble a request wants.
+/// The part of the list of partitions in trouble that a request wants.
 pub(crate) fn troubled_page(wire: &v1::ClusterStatusRequest) -> TroubledPage {
     let number = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
     let count_max = match number(wire.troubled_max) {
@@ -29,7 +29,7 @@ pub(crate) fn troubled_page(wire: &v1::ClusterStatusRequest) -> TroubledPage {
     TroubledPage { skipped: number(wire.troubled_skipped), count_max }
 }
 
-/// What a request wants done about master keys.
+/// The change of master keys that a request wants.
 pub(crate) fn keys_change(wire: &v1::MasterKeysRequest) -> Result<ChangeKeys, InvalidRequest> {
     match v1::KeysChange::try_from(wire.change) {
         Ok(v1::KeysChange::Nothing) => Ok(ChangeKeys::Nothing),
@@ -39,7 +39,7 @@ pub(crate) fn keys_change(wire: &v1::MasterKeysRequest) -> Result<ChangeKeys, In
     }
 }
 
-/// The domain's form of a request to remove the beginning of a partition.
+/// Reads a request to trim a partition.
 pub(crate) fn trim_partition(wire: v1::TrimPartitionRequest) -> Result<TrimPartition, InvalidRequest> {
     let before = match wire.before.ok_or(InvalidRequest::Missing { field: "offset or time" })? {
         v1::trim_partition_request::Before::Offset(offset) => TrimPoint::Offset(Offset::new(offset)),
@@ -48,7 +48,7 @@ pub(crate) fn trim_partition(wire: v1::TrimPartitionRequest) -> Result<TrimParti
     Ok(TrimPartition { stream: wire.stream, partition: wire.partition, before })
 }
 
-/// The domain's form of a request to have other servers keep partitions.
+/// Reads a request to move replicas.
 pub(crate) fn move_replicas(wire: v1::MoveReplicasRequest) -> Result<MoveReplicas, InvalidRequest> {
     use v1::move_replicas_request::Change;
     let change = match wire.change.ok_or(InvalidRequest::Missing { field: "change" })? {
@@ -65,7 +65,7 @@ pub(crate) fn move_replicas(wire: v1::MoveReplicasRequest) -> Result<MoveReplica
     Ok(MoveReplicas { change, is_trial: wire.trial })
 }
 
-/// The wire form of a partition that moves.
+/// The wire form of a moved partition.
 pub(crate) fn replica_move(moved: &ReplicaMove) -> v1::ReplicaMove {
     v1::ReplicaMove {
         stream: moved.stream.as_str().to_owned(),
@@ -75,7 +75,7 @@ pub(crate) fn replica_move(moved: &ReplicaMove) -> v1::ReplicaMove {
     }
 }
 
-/// The wire form of what is told about master keys.
+/// The wire form of a report about master keys.
 pub(crate) fn keys_report(report: KeysReport) -> v1::MasterKeysResponse {
     v1::MasterKeysResponse {
         answered_by: name(&report.answered_by),
@@ -86,7 +86,7 @@ pub(crate) fn keys_report(report: KeysReport) -> v1::MasterKeysResponse {
     }
 }
 
-/// The wire form of a cluster.
+/// The wire form of a cluster's status.
 pub(crate) fn cluster_status(described: ClusterDescription, warnings: Vec<String>) -> v1::ClusterStatusResponse {
     v1::ClusterStatusResponse {
         cluster_id: described.cluster_id,
@@ -108,7 +108,8 @@ fn storage_troubles(troubles: StorageTroubles) -> v1::StorageTroubles {
         cut_off_from_nats: troubles.network_trouble,
         damaged_metadata: troubles.damaged_metadata,
         full_disk: troubles.full_disk,
-        shortages: troubles.shortages.iter().map(ToString::to_string).collect(),
+        // Clients print these lines as they are. So a wrong clock is one of them, and earlier clients show it, too.
+        shortages: troubles.shortages.iter().map(ToString::to_string).chain(troubles.clock_trouble).collect(),
         offline: count(troubles.offline_count),
         damaged: count(troubles.damaged_count),
         replicas: troubles.replicas.into_iter().map(troubled_replica).collect(),
@@ -275,6 +276,13 @@ mod tests {
     }
 
     #[test]
+    fn a_wrong_clock_is_told_of_like_a_shortage() {
+        let clock_trouble = Some("compare the clocks".to_owned());
+        let troubles = storage_troubles(StorageTroubles { clock_trouble, ..StorageTroubles::default() });
+        assert_eq!(troubles.shortages, ["compare the clocks"]);
+    }
+
+    #[test]
     fn a_member_that_never_registered_has_a_state_and_a_vote_and_nothing_else() {
         let described = MemberDescription {
             id: BrokerId::new("b").unwrap(),
@@ -293,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_leader_does_not_know_of_a_follower_is_missing_and_not_zero() {
+    fn fields_that_a_leader_does_not_know_of_a_follower_are_missing_and_not_zero() {
         let following = ExplainedFollower {
             behind_for: Duration::from_millis(1500),
             silent_for: None,

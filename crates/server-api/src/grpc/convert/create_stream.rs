@@ -1,4 +1,4 @@
-//! Requests for a new stream, or for other settings of one, as domain values.
+//! Converts requests that create a stream or change its settings.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use liftbridge_types::{InvalidSetting, NAME_BYTES_MAX, SettingOverrides, StreamN
 
 use super::InvalidRequest;
 
-/// The domain's form of a request for a new stream.
+/// Reads a request to create a stream.
 pub(crate) fn create_stream(wire: CreateStreamRequest) -> Result<CreateStream, InvalidRequest> {
     Ok(CreateStream {
         name: StreamName::new(&wire.name)?,
@@ -22,7 +22,7 @@ pub(crate) fn create_stream(wire: CreateStreamRequest) -> Result<CreateStream, I
     })
 }
 
-/// The domain's form of a request for other settings.
+/// Reads a request to change the settings of a stream.
 pub(crate) fn alter_stream(wire: AlterStreamRequest) -> Result<AlterStream, InvalidRequest> {
     let unset = wire.unset.iter().map(|name| name.parse()).collect::<Result<_, _>>()?;
     Ok(AlterStream { name: wire.name, changes: overrides(&wire.settings.unwrap_or_default())?, unset })
@@ -33,7 +33,7 @@ fn subject(wire: &str) -> Result<Subject, InvalidRequest> {
     if subject.is_reachable() { Ok(subject) } else { Err(InvalidRequest::UnreachableSubject) }
 }
 
-/// Any text is a group, and an empty one is none. Only its length has a bound, that of names.
+/// Any text can name a group. An empty text means no group. The length is limited like that of names.
 fn group(wire: String) -> Result<Option<String>, InvalidRequest> {
     match wire.len() {
         0 => Ok(None),
@@ -60,14 +60,14 @@ fn overrides(wire: &CreateStreamRequest) -> Result<SettingOverrides, InvalidRequ
         retention_max_bytes: wire.retention_max_bytes.map(limit),
         retention_max_messages: wire.retention_max_messages.map(limit),
         retention_max_age: wire.retention_max_age.map(time_limit),
-        cleaner_interval: milliseconds("cleanerInterval", wire.cleaner_interval)?,
+        cleaner_interval: wire.cleaner_interval.map(time_limit),
         segment_max_bytes: wire.segment_max_bytes.map(limit),
         segment_max_age: wire.segment_max_age.map(time_limit),
-        compact_max_goroutines: small_count("compactMaxGoroutines", wire.compact_max_goroutines)?,
+        compact_max_goroutines: wire.compact_max_goroutines.map(|set| u32::try_from(set.value).unwrap_or(0)),
         compact_enabled: flag(wire.compact_enabled),
         auto_pause_time: wire.auto_pause_time.map(time_limit),
         auto_pause_disable_if_subscribers: flag(wire.auto_pause_disable_if_subscribers),
-        // No log commits with fewer than one replica, so 0 can only mean "the server's".
+        // Every commit needs at least one replica. So 0 can only mean the server's setting.
         min_isr: small_count("minIsr", wire.min_isr)?.filter(|n| *n > 0),
         optimistic_concurrency_control: flag(wire.optimistic_concurrency_control),
         encryption: flag(wire.encryption),
@@ -76,16 +76,12 @@ fn overrides(wire: &CreateStreamRequest) -> Result<SettingOverrides, InvalidRequ
     })
 }
 
-/// Who knows nothing of such a setting leaves it empty.
+/// An empty text means that the client has not set this. Clients that do not know the setting send an empty text.
 fn word<T: FromStr>(wire: &str) -> Result<Option<T>, T::Err> {
     if wire.is_empty() { Ok(None) } else { wire.parse().map(Some) }
 }
 
-fn negative(name: &'static str, value: i64) -> InvalidSetting {
-    InvalidSetting { name, value, allowed: "0 or more" }
-}
-
-/// A limit, of which 0 lifts it. Programs that know Kafka write -1 for that.
+/// A limit. 0 removes it or selects the server's limit. Programs that are used to Kafka send -1 for that.
 fn limit(wire: NullableInt64) -> u64 {
     u64::try_from(wire.value).unwrap_or(0)
 }
@@ -95,12 +91,8 @@ fn time_limit(wire: NullableInt64) -> Duration {
 }
 
 fn small_count(name: &'static str, wire: Option<NullableInt32>) -> Result<Option<u32>, InvalidSetting> {
-    wire.map(|set| u32::try_from(set.value).map_err(|_| negative(name, set.value.into()))).transpose()
-}
-
-fn milliseconds(name: &'static str, wire: Option<NullableInt64>) -> Result<Option<Duration>, InvalidSetting> {
-    let millis = |set: NullableInt64| u64::try_from(set.value).map_err(|_| negative(name, set.value));
-    Ok(wire.map(millis).transpose()?.map(Duration::from_millis))
+    let negative = |value: i32| InvalidSetting { name, value: value.into(), allowed: "0 or more" };
+    wire.map(|set| u32::try_from(set.value).map_err(|_| negative(set.value))).transpose()
 }
 
 fn flag(wire: Option<NullableBool>) -> Option<bool> {
@@ -188,6 +180,8 @@ mod tests {
             retention_max_messages: minus_one(),
             retention_max_age: minus_one(),
             auto_pause_time: minus_one(),
+            cleaner_interval: minus_one(),
+            compact_max_goroutines: Some(NullableInt32 { value: -1 }),
             ..request()
         };
         let overrides = create_stream(unlimited).unwrap().overrides;
@@ -196,10 +190,7 @@ mod tests {
             (overrides.retention_max_age, overrides.auto_pause_time),
             (Some(Duration::ZERO), Some(Duration::ZERO))
         );
-        check_refused(
-            |wire| wire.cleaner_interval = Some(NullableInt64 { value: -5 }),
-            "`cleanerInterval` is -5, it must be 0 or more",
-        );
+        assert_eq!((overrides.cleaner_interval, overrides.compact_max_goroutines), (Some(Duration::ZERO), Some(0)));
         check_refused(
             |wire| wire.min_isr = Some(NullableInt32 { value: i32::MIN }),
             "`minIsr` is -2147483648, it must be 0 or more",

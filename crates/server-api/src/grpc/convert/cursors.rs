@@ -1,33 +1,37 @@
-//! Cursors on their way in and out.
+//! Converts cursors.
 
-use liftbridge_broker::{CameOn, CursorName, FetchCursor, FoundCursor, SetCursor};
+use liftbridge_broker::{ConnectionId, CursorName, FetchCursor, FoundCursor, SetCursor};
 use liftbridge_proto::api;
 use liftbridge_types::{StreamId, group_of_cursor};
 
 use super::subscribe::group_reader;
 use super::{InvalidRequest, required};
 
-/// The longest name of a cursor or of the stream it is a position in. A group's cursor has the group's name in it.
+/// The longest name of a cursor, and of the stream in which it is a position. A group's cursor includes the name of
+/// the group.
 const CURSOR_BYTES_MAX: usize = 256;
 
-/// The domain's form of a cursor that is set.
-pub(crate) fn set_cursor(wire: api::SetCursorRequest, came_on: Option<CameOn>) -> Result<SetCursor, InvalidRequest> {
+/// Reads a request to set a cursor.
+pub(crate) fn set_cursor(
+    wire: api::SetCursorRequest,
+    connection_id: Option<ConnectionId>,
+) -> Result<SetCursor, InvalidRequest> {
     let stream = Some(wire.stream_id).filter(|id| *id != 0).map(StreamId::new);
     let member = group_reader(wire.consumer.as_ref())?;
     let name = name(wire.stream, wire.partition, wire.cursor_id)?;
-    Ok(SetCursor { name, position: wire.offset, stream, reset: wire.reset, member, came_on })
+    Ok(SetCursor { name, position: wire.offset, stream, reset: wire.reset, member, connection_id })
 }
 
-/// The domain's form of a cursor that is looked up.
+/// Reads a request to fetch a cursor.
 pub(crate) fn fetch_cursor(
     wire: api::FetchCursorRequest,
-    came_on: Option<CameOn>,
+    connection_id: Option<ConnectionId>,
 ) -> Result<FetchCursor, InvalidRequest> {
     let reader = group_reader(wire.consumer.as_ref())?;
-    Ok(FetchCursor { name: name(wire.stream, wire.partition, wire.cursor_id)?, reader, came_on })
+    Ok(FetchCursor { name: name(wire.stream, wire.partition, wire.cursor_id)?, reader, connection_id })
 }
 
-/// The answer to who has looked one up.
+/// The answer to a request for a cursor.
 pub(crate) fn found_cursor(found: FoundCursor) -> api::FetchCursorResponse {
     let FoundCursor { position: offset, stream } = found;
     api::FetchCursorResponse { offset, stream_id: stream.map_or(0, StreamId::get) }

@@ -1,4 +1,4 @@
-//! What members of consumer groups ask, and what they and others are told.
+//! Converts the requests of consumer group members and their answers, and descriptions of groups.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use liftbridge_types::{BrokerId, ConsumerId, GroupEpoch, GroupId, PartitionId, S
 
 use super::{InvalidRequest, required};
 
-/// The domain's form of a consumer that joins.
+/// Reads the request of a consumer to join a group.
 pub(crate) fn join_group(wire: api::JoinConsumerGroupRequest) -> Result<JoinGroup, InvalidRequest> {
     let (group, consumer) = member(&wire.group_id, &wire.consumer_id)?;
     if wire.streams.is_empty() {
@@ -31,18 +31,18 @@ pub(crate) fn joined_group(joined: GroupDescription, timeouts: GroupTimeouts) ->
     }
 }
 
-/// When a consumer has joined, if it says so.
+/// The epoch at which a consumer joined, if the request has it.
 fn joined_at(epoch: u64) -> Option<GroupEpoch> {
     Some(epoch).filter(|epoch| *epoch > 0).map(GroupEpoch::new)
 }
 
-/// The domain's form of a consumer that leaves.
+/// Reads the request of a consumer to leave its group.
 pub(crate) fn leave_group(wire: &api::LeaveConsumerGroupRequest) -> Result<LeaveGroup, InvalidRequest> {
     let (group, consumer) = member(&wire.group_id, &wire.consumer_id)?;
     Ok(LeaveGroup { group, consumer, joined_at: joined_at(wire.joined_at) })
 }
 
-/// The domain's form of a member that asks what to read.
+/// Reads the request of a member for its assignment.
 pub(crate) fn fetch_assignments(
     wire: &api::FetchConsumerGroupAssignmentsRequest,
 ) -> Result<FetchAssignments, InvalidRequest> {
@@ -51,7 +51,7 @@ pub(crate) fn fetch_assignments(
     Ok(FetchAssignments { group, consumer, epoch, joined_at: joined_at(wire.joined_at) })
 }
 
-/// The wire form of what a member is to read.
+/// The wire form of a member's assignment.
 pub(crate) fn group_assignment(assigned: GroupAssignment) -> api::FetchConsumerGroupAssignmentsResponse {
     let assignment = |(stream, partitions): (StreamName, Vec<PartitionId>)| api::PartitionAssignment {
         stream: stream.as_str().to_owned(),
@@ -63,7 +63,7 @@ pub(crate) fn group_assignment(assigned: GroupAssignment) -> api::FetchConsumerG
     }
 }
 
-/// The domain's form of a report about a coordinator.
+/// Reads a member's report that its coordinator does not respond.
 pub(crate) fn report_coordinator(
     wire: &api::ReportConsumerGroupCoordinatorRequest,
 ) -> Result<ReportCoordinator, InvalidRequest> {
@@ -83,7 +83,7 @@ pub(crate) fn group(described: GroupDescription) -> api::ConsumerGroupMetadata {
     }
 }
 
-/// The wire form of a group for people who run the cluster.
+/// The wire form of a group for administrators.
 pub(crate) fn group_summary(described: GroupDescription) -> v1::GroupSummary {
     v1::GroupSummary {
         id: described.id.as_str().to_owned(),
@@ -106,8 +106,9 @@ pub(crate) fn group_member(described: GroupMemberDescription) -> v1::GroupMember
     }
 }
 
-/// The answer for a consumer group that was asked for and is not there. Existing clients ask its coordinator all the same, if they were
-/// put out and do not know it: that is whoever answers, since any server lets them in again.
+/// The answer about a consumer group that does not exist. It names the server that answers as coordinator. Existing
+/// clients may have been removed from their group without knowing it. They still contact the coordinator, and any
+/// server lets them join again.
 pub(crate) fn unknown_group(group_id: String, asked: &BrokerId) -> api::ConsumerGroupMetadata {
     let error = api::consumer_group_metadata::Error::UnknownGroup.into();
     api::ConsumerGroupMetadata { group_id, error, coordinator: asked.as_str().to_owned(), epoch: 0 }
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named_in_the_order_of_the_api() {
+    fn missing_fields_are_named_in_the_order_of_the_api() {
         let join = |group_id: &str, consumer_id: &str| {
             let (group_id, consumer_id) = (group_id.to_owned(), consumer_id.to_owned());
             join_group(api::JoinConsumerGroupRequest { group_id, consumer_id, streams: Vec::new(), replaces: false })

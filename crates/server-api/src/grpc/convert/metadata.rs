@@ -1,4 +1,4 @@
-//! Descriptions of brokers, streams and partitions on their way out.
+//! Converts descriptions of brokers, streams and partitions to the wire format.
 
 use liftbridge_broker::{BrokerDescription, EventTimes, PartitionDescription, StreamDescription};
 use liftbridge_proto::api;
@@ -8,7 +8,7 @@ use liftbridge_types::{BrokerId, Offset, Timestamp, bracketed};
 pub(crate) fn broker(described: BrokerDescription) -> api::Broker {
     api::Broker {
         id: described.id.as_str().to_owned(),
-        // Clients put a colon and the port behind it.
+        // Clients append a colon and the port.
         host: bracketed(&described.host),
         port: described.port.into(),
         partition_count: i32::try_from(described.partition_count).unwrap_or(i32::MAX),
@@ -27,7 +27,7 @@ pub(crate) fn stream(described: StreamDescription) -> api::StreamMetadata {
     }
 }
 
-/// The answer for a stream that was asked for by name and is not there.
+/// The answer about a stream that does not exist.
 pub(crate) fn unknown_stream(name: String) -> api::StreamMetadata {
     let error = api::stream_metadata::Error::UnknownStream.into();
     api::StreamMetadata { name, error, ..api::StreamMetadata::default() }
@@ -56,12 +56,12 @@ fn times(times: EventTimes) -> api::PartitionEventTimestamps {
     api::PartitionEventTimestamps { first_timestamp: nanos(times.first), latest_timestamp: nanos(times.latest) }
 }
 
-/// The API's name for an end: the offset before it, -1 when there is none.
+/// The last offset before `end`, as the API writes it: -1 if there is none.
 fn last_before(end: Option<Offset>) -> i64 {
     end.and_then(Offset::previous).map_or(-1, inclusive)
 }
 
-/// An offset as the API writes it.
+/// An offset in the API's format.
 pub(crate) fn inclusive(offset: Offset) -> i64 {
     i64::try_from(offset.get()).unwrap_or(i64::MAX)
 }
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_happened_has_time_zero() {
+    fn events_that_never_happened_have_time_zero() {
         let wire = partition(described(None, None));
         assert_eq!(wire.pause_timestamps, Some(api::PartitionEventTimestamps::default()));
         assert_eq!(wire.leader, "");

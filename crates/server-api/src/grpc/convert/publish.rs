@@ -1,4 +1,4 @@
-//! Messages on their way in, and the answers to them.
+//! Converts published messages and the answers to them.
 
 use std::collections::HashMap;
 
@@ -11,14 +11,15 @@ use tonic::metadata::MetadataMap;
 
 use super::InvalidRequest;
 
-/// What an answer repeats of the request, for the publisher to recognise it by.
+/// The parts of a request that the answer repeats, so that the publisher can recognise it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplyTo {
     pub(crate) correlation_id: String,
     pub(crate) ack_inbox: String,
 }
 
-/// The domain's form of a message for one partition. One that means nothing is answered too, so its address comes back.
+/// Reads a message for one partition. An invalid message gets an answer as well, so the error includes the
+/// [`ReplyTo`].
 pub(crate) fn publish(wire: PublishRequest) -> Result<(Publish, ReplyTo), (InvalidRequest, ReplyTo)> {
     let reply_to = ReplyTo { correlation_id: wire.correlation_id, ack_inbox: wire.ack_inbox };
     let ack_policy = match ack_policy(wire.ack_policy) {
@@ -38,13 +39,14 @@ pub(crate) fn publish(wire: PublishRequest) -> Result<(Publish, ReplyTo), (Inval
     Ok((publish, reply_to))
 }
 
-/// How a publisher wants its messages stored where it may say so.
+/// The compression that a publisher chose for its messages. It applies to streams that leave the choice to
+/// publishers.
 pub(crate) fn wanted_compression(metadata: &MetadataMap) -> Result<Compression, InvalidRequest> {
     let Some(text) = metadata.get(COMPRESSION) else { return Ok(Compression::NONE) };
     Ok(String::from_utf8_lossy(text.as_bytes()).parse()?)
 }
 
-/// The domain's form of a message for every partition on a subject.
+/// Reads a message for all partitions on a subject.
 pub(crate) fn publish_to_subject(wire: PublishToSubjectRequest) -> Result<(PublishToSubject, ReplyTo), InvalidRequest> {
     let publish = PublishToSubject {
         ack_policy: ack_policy(wire.ack_policy)?,
@@ -54,7 +56,7 @@ pub(crate) fn publish_to_subject(wire: PublishToSubjectRequest) -> Result<(Publi
     Ok((publish, ReplyTo { correlation_id: wire.correlation_id, ack_inbox: wire.ack_inbox }))
 }
 
-/// The policy that the API gives this number.
+/// The ack policy with this number in the API.
 pub(crate) fn ack_policy(number: i32) -> Result<AckPolicy, InvalidRequest> {
     match api::AckPolicy::try_from(number) {
         Ok(api::AckPolicy::Leader) => Ok(AckPolicy::Leader),
@@ -64,12 +66,12 @@ pub(crate) fn ack_policy(number: i32) -> Result<AckPolicy, InvalidRequest> {
     }
 }
 
-/// The API cannot tell a missing key from an empty one, so an empty one is missing.
+/// The API does not distinguish a missing key from an empty one. So an empty key becomes a missing one.
 fn message(key: Bytes, value: Bytes, headers: HashMap<String, Bytes>) -> Message {
     Message { key: Some(key).filter(|key| !key.is_empty()), value, headers: sorted(headers) }
 }
 
-/// Headers by name, so that equal messages are stored as equal bytes.
+/// Sorts headers by name, so that equal messages are stored as equal bytes.
 fn sorted(headers: HashMap<String, Bytes>) -> Vec<Header> {
     let mut headers: Vec<Header> =
         headers.into_iter().map(|(name, value)| Header { name: name.into(), value }).collect();
@@ -94,7 +96,7 @@ pub(crate) fn ack(acked: &Acked, policy: AckPolicy, reply_to: ReplyTo) -> api::A
     }
 }
 
-/// The refusal of a message published on `subject`, by the partition at `route`.
+/// The refusal of a message that was published on `subject`. `route` is the partition that refused it.
 pub(crate) fn nack(
     error: api::ack::Error,
     route: Option<&PartitionRoute>,
@@ -115,7 +117,7 @@ pub(crate) fn nack(
     }
 }
 
-/// The policy as the API writes it.
+/// The ack policy in the API's format.
 pub(crate) fn wire_ack_policy(policy: AckPolicy) -> api::AckPolicy {
     match policy {
         AckPolicy::Leader => api::AckPolicy::Leader,

@@ -1,5 +1,4 @@
-//! The bytes of a `PublishResponse`. Owns that the generated code reads them as the acknowledgement they are; never when one
-//! is given.
+//! Writes a `PublishResponse` as bytes. The generated code reads the result as the same answer.
 
 use bytes::BufMut;
 use liftbridge_broker::Acked;
@@ -9,24 +8,25 @@ use prost::Message as _;
 
 use super::message::CorrelationId;
 use crate::grpc::convert;
+use crate::grpc::wire_fields::{DELIMITED, Field, put_varint};
 
-/// One answer on its way out.
+/// The answer to one message.
 #[derive(Debug)]
 pub(crate) enum Answer {
-    /// The message was stored to the degree its policy asked for.
+    /// The message was stored as its ack policy demands.
     Acked {
-        /// Where it is.
+        /// Where it was stored.
         acked: Acked,
-        /// Its policy.
+        /// Its ack policy.
         policy: AckPolicy,
-        /// What the publisher recognises it by.
+        /// The id by which the publisher recognises the answer.
         correlation_id: CorrelationId,
     },
-    /// It was not.
+    /// The message was not stored.
     Refused {
-        /// Why.
+        /// The reason.
         error: api::PublishAsyncError,
-        /// What the publisher recognises it by.
+        /// The id by which the publisher recognises the answer.
         correlation_id: CorrelationId,
     },
 }
@@ -42,16 +42,13 @@ const ACK_ACK_POLICY: u8 = 7 << 3;
 const ACK_RECEPTION_TIMESTAMP: u8 = 8 << 3;
 const ACK_COMMIT_TIMESTAMP: u8 = 9 << 3;
 
-/// Wire type of texts and messages.
-const DELIMITED: u8 = 2;
-
 impl Answer {
     /// Writes the answer.
     pub(super) fn encode(&self, into: &mut impl BufMut) {
         match self {
             Self::Acked { acked, policy, correlation_id } => encode_acked(acked, *policy, correlation_id, into),
             Self::Refused { error, correlation_id } => {
-                // Its ack is there but empty, because older clients look at nothing else.
+                // Include an empty ack, because older clients read nothing else.
                 let (ack, async_error) = (Some(api::Ack::default()), Some(error.clone()));
                 let correlation_id = String::from_utf8_lossy(correlation_id).into_owned();
                 let response = api::PublishResponse { ack, async_error, correlation_id };
@@ -77,60 +74,6 @@ fn encode_acked(acked: &Acked, policy: AckPolicy, correlation_id: &[u8], into: &
     put_varint(fields.iter().map(|(_, field)| field.bytes()).sum::<usize>() as u64, into);
     fields.iter().for_each(|(tag, field)| field.put(*tag, into));
     Field::Text(correlation_id).put(RESPONSE_CORRELATION_ID, into);
-}
-
-/// A field of a message; one that is empty or 0 is left out.
-#[derive(Clone, Copy)]
-enum Field<'a> {
-    Text(&'a [u8]),
-    Number(i64),
-}
-
-impl Field<'_> {
-    /// What it takes with its tag.
-    fn bytes(self) -> usize {
-        match self {
-            Self::Text([]) | Self::Number(0) => 0,
-            Self::Text(text) => 1 + varint_bytes(text.len() as u64) + text.len(),
-            Self::Number(number) => 1 + varint_bytes(number.cast_unsigned()),
-        }
-    }
-
-    fn put(self, tag: u8, into: &mut impl BufMut) {
-        match self {
-            Self::Text([]) | Self::Number(0) => {}
-            Self::Text(text) => {
-                into.put_u8(tag);
-                put_varint(text.len() as u64, into);
-                into.put_slice(text);
-            }
-            Self::Number(number) => {
-                into.put_u8(tag);
-                put_varint(number.cast_unsigned(), into);
-            }
-        }
-    }
-}
-
-fn varint_bytes(number: u64) -> usize {
-    let bits = u64::BITS - (number | 1).leading_zeros();
-    bits.div_ceil(7) as usize
-}
-
-fn put_varint(mut number: u64, into: &mut impl BufMut) {
-    let mut bytes = [0; 10];
-    let mut length = 0;
-    for byte in &mut bytes {
-        length += 1;
-        let [lowest, ..] = number.to_le_bytes();
-        number >>= 7;
-        if number == 0 {
-            *byte = lowest & 0x7f;
-            break;
-        }
-        *byte = lowest | 0x80;
-    }
-    into.put_slice(bytes.get(..length).unwrap_or_default());
 }
 
 #[cfg(test)]
@@ -162,7 +105,7 @@ mod tests {
                 partition_subject: Subject::new("foo.3").unwrap(),
             });
             let (received_at, acked_at) = (Timestamp::from_nanos(received), Timestamp::from_nanos(acked));
-            let acked = Acked { route, offset: Offset::new(offset), received_at, acked_at };
+            let acked = Acked { route, offset: Offset::new(offset), received_at, acked_at, copies: Default::default() };
             let ack = api::Ack { correlation_id: id.clone(), ..convert::ack(&acked, policy, Default::default()) };
             let ack = Some(ack);
             let expected = api::PublishResponse { ack, async_error: None, correlation_id: id.clone() };

@@ -1,4 +1,4 @@
-//! How this call's messages become bytes and back, for the transport. Owns the transport's buffers; never the format.
+//! The codec of this call for the gRPC transport, with the sizes of its buffers.
 
 use bytes::Buf;
 use tonic::Status;
@@ -7,9 +7,9 @@ use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder
 use super::answer::Answer;
 use super::message::{PublishMessage, PublishReader};
 
-/// How much memory the transport takes at a time for bytes on their way in or out.
+/// How much memory the transport allocates at a time for incoming or outgoing bytes.
 const BUFFER_BYTES: usize = 16 * 1024;
-/// How much it gathers before it sends.
+/// How many bytes the transport gathers before it sends them.
 const GATHERED_BYTES_MAX: usize = 32 * 1024;
 
 /// Reads [`PublishMessage`]s, writes [`Answer`]s.

@@ -1,5 +1,5 @@
-//! Taking in the messages of one PublishAsync call. Owns their order and that they are handed over before the call rests;
-//! never their answers' way out.
+//! Accepts the messages of one `PublishAsync` call in their order. Before the call goes idle, all accepted messages
+//! are handed to the broker.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -24,66 +24,66 @@ use crate::grpc::convert::InvalidRequest;
 use crate::grpc::{convert, status};
 use crate::metrics::{PUBLISH_ASYNC, request_finished};
 
-/// Messages that are taken in before other tasks are let go first, however many have come.
+/// How many messages are accepted in a row before other tasks may run.
 const IN_A_ROW_MAX: usize = 1024;
-/// The longest id by which a publisher recognises an answer: it is kept until then, and no bound counts it.
+/// The longest correlation id. The server keeps the id until the answer leaves, and no memory limit counts it.
 const CORRELATION_ID_BYTES_MAX: usize = 1024;
 
 /// Why no more messages come.
 pub(super) enum IntakeEnd {
-    /// The client has sent all it wanted to.
+    /// The client has sent all its messages.
     HalfClosed,
-    /// The server is stopping, after so many messages of this call.
+    /// The server is stopping. It has accepted this many messages of the call.
     Stopping { taken: u64 },
-    /// The client sent a message that is too large to be received, and waits for an answer.
+    /// The client has sent a message that is too large, and waits for an answer.
     TooLarge(Status),
     /// The messages could not be received.
     Failed(Status),
 }
 
-/// Where messages come from and what they are handed over with.
+/// The source of the messages, and what is needed to hand them to the broker.
 pub(super) struct Intake<S> {
     pub(super) messages: S,
     pub(super) publisher: Publisher,
-    /// What the publisher has to wait for before it goes on.
+    /// What the intake has to wait for before it accepts the next message.
     pub(super) waiting: Option<Waiting>,
     pub(super) gate: Gate,
     pub(super) identity: Identity,
-    /// How the messages are stored in streams that leave that to publishers.
+    /// The compression that the publisher chose. It applies to streams that leave the choice to publishers.
     pub(super) compression: Compression,
     pub(super) replies: ReplyQueue,
     pub(super) stopping: CancellationToken,
-    /// The same, for a call that has nothing else to wait for.
+    /// Resolves when `stopping` is cancelled. It wakes a call that waits for nothing else.
     pub(super) stopped: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// Messages received.
+    /// How many messages were received.
     pub(super) taken: u64,
-    /// Messages taken in since other tasks were last let go first.
+    /// How many messages were accepted since other tasks could last run.
     pub(super) in_a_row: usize,
-    /// Why no more messages come, while those before are still being handed over.
+    /// Why no more messages come. Set while earlier messages are still being handed over.
     pub(super) end: Option<IntakeEnd>,
 }
 
-/// What is kept of a message that was handed over.
+/// What the server keeps of a message until its answer leaves.
 #[derive(Debug)]
-pub(super) struct Owed {
-    /// What its publisher recognises it by.
+pub(super) struct PendingReply {
+    /// The id by which the publisher recognises the answer.
     pub(super) correlation_id: CorrelationId,
-    /// Whether its publisher wants to hear of a success.
+    /// Decides whether the publisher gets an answer when the message is stored.
     pub(super) ack_policy: AckPolicy,
-    /// When it came, or at most a moment before.
+    /// When the message arrived, or a moment before that.
     pub(super) arrived_at: Instant,
 }
 
 impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
-    /// Takes in messages until no more come. Answers that are known at once go to `refused`. Dropping it at any time loses
-    /// at most messages nobody was told about.
+    /// Accepts messages until no more come. Answers that are known at once go to `refused`. This can be dropped at
+    /// any time: only messages without an answer can be lost.
     pub(super) fn poll(
         &mut self,
         context: &mut Context<'_>,
-        owed: &mut Slab<Owed>,
+        pending: &mut Slab<PendingReply>,
         refused: &mut VecDeque<Answer>,
     ) -> Poll<IntakeEnd> {
-        // What comes in one burst has one time: a look at the clock costs as much as taking a message in.
+        // All messages of a burst get the same time, because reading the clock costs as much as accepting a message.
         let mut arrived_at = None;
         loop {
             if let Some(waiting) = &mut self.waiting {
@@ -103,14 +103,14 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            // Messages come first: a busy call does not pay for looking each time whether the server stops.
-            let received = match owed.len() + refused.len() < WINDOW_MESSAGES {
+            // Check for messages first, so that a busy call does not check each time whether the server is stopping.
+            let received = match pending.len() + refused.len() < WINDOW_MESSAGES {
                 true => self.messages.poll_next_unpin(context),
                 false => Poll::Pending,
             };
             match received {
                 Poll::Ready(Some(Ok(message))) => {
-                    self.take_in(message, *arrived_at.get_or_insert_with(Instant::now), owed, refused);
+                    self.take_in(message, *arrived_at.get_or_insert_with(Instant::now), pending, refused);
                 }
                 Poll::Ready(None) => self.end_with(IntakeEnd::HalfClosed),
                 Poll::Ready(Some(Err(status))) => self.end_with(not_received(status, self.taken)),
@@ -126,7 +126,7 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
         }
     }
 
-    /// No more messages come; those taken in are still handed over.
+    /// Stops accepting messages. Hands those that were accepted to the broker.
     fn end_with(&mut self, end: IntakeEnd) {
         self.end = Some(end);
         self.waiting = self.publisher.hand_over();
@@ -136,7 +136,7 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
         &mut self,
         message: PublishMessage,
         arrived_at: Instant,
-        owed: &mut Slab<Owed>,
+        pending: &mut Slab<PendingReply>,
         refused: &mut VecDeque<Answer>,
     ) {
         let PublishMessage { stream, partition, message, correlation_id, ack_policy, expected_offset } = message;
@@ -148,7 +148,7 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
         };
         if correlation_id.len() > CORRELATION_ID_BYTES_MAX {
             let error = InvalidRequest::CorrelationId { bytes: correlation_id.len(), limit: CORRELATION_ID_BYTES_MAX };
-            // Not even repeated: it is what nobody has room for.
+            // Do not even repeat the correlation id, because it is too long.
             return refuse(Code::InvalidArgument, status::invalid_async(&error), CorrelationId::new());
         }
         let ack_policy = match convert::ack_policy(ack_policy) {
@@ -167,7 +167,7 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
         };
         match self.gate.admit(&self.identity, publish) {
             Ok(publish) => {
-                let ticket = owed.insert(Owed { correlation_id, ack_policy, arrived_at });
+                let ticket = pending.insert(PendingReply { correlation_id, ack_policy, arrived_at });
                 let reply = PublishReply::queued(self.replies.clone(), ticket);
                 self.waiting = self.publisher.publish(publish, reply);
             }
@@ -176,7 +176,8 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
     }
 }
 
-/// A message over the size the transport takes in is the client's mistake, and told as such. It came after so many others.
+/// The end of an intake that could not receive a message. A message above the transport's size limit is the client's
+/// mistake, and the status says so. `taken` is the number of messages before it.
 fn not_received(status: Status, taken: u64) -> IntakeEnd {
     match status.code() {
         Code::OutOfRange => {

@@ -1,8 +1,7 @@
-//! The bytes of a `PublishRequest`, read without a copy. Owns that the result is what the generated code would read; never
-//! what a message means.
+//! Reads the bytes of a `PublishRequest` without a copy. The result is the same as from the generated code.
 //!
-//! This call carries almost everything that is ever published, and what the generated code spends on a message (an
-//! allocation for each text, a map for the headers) is more than storing it costs.
+//! Almost all messages arrive through this call. The generated code allocates memory for each text and builds a map
+//! for the headers. That costs more than storing the message.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,10 +11,10 @@ use liftbridge_types::{Header, Message};
 use smallvec::SmallVec;
 use thiserror::Error;
 
-/// Long enough for the ids that clients make: NUIDs have 22 characters, UUIDs 36.
+/// Long enough for the ids that clients use: NUIDs have 22 characters, UUIDs 36.
 pub(crate) type CorrelationId = SmallVec<[u8; 40]>;
 
-/// One message as it came, with the numbers that nobody has looked at yet.
+/// A message as it arrived. Its numbers are not checked yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PublishMessage {
     pub(crate) stream: Arc<str>,
@@ -26,7 +25,7 @@ pub(crate) struct PublishMessage {
     pub(crate) expected_offset: i64,
 }
 
-/// Why bytes are no `PublishRequest`.
+/// Why the bytes are not a valid `PublishRequest`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum Malformed {
     #[error("the message ends within a field")]
@@ -63,16 +62,16 @@ const GROUP_START: u64 = 3;
 const GROUP_END: u64 = 4;
 const FIXED_32: u64 = 5;
 
-/// Header entries from which on those of one name are made one before there is room for more: an entry is a few bytes in a
-/// message and many times that here.
+/// From this number of header entries on, entries with the same name are merged before more memory is allocated. An
+/// entry takes a few bytes in a message and many times that in memory.
 const HEADERS_COMPACTED: usize = 64;
 
 /// The largest field number of the format.
 const FIELD_NUMBER_MAX: u64 = (1 << 29) - 1;
-/// Groups of unknown fields within each other; the generated code has the same bound.
+/// How deeply groups of unknown fields may be nested. The generated code has the same limit.
 const DEPTH_MAX: u32 = 100;
 
-/// Reads messages, most of which name the same stream as the one before.
+/// Reads messages. It reuses the stream's name, because most messages go to the same stream as the one before.
 #[derive(Debug)]
 pub(crate) struct PublishReader {
     stream: Arc<str>,
@@ -104,7 +103,8 @@ impl PublishReader {
                     headers.push(read_header(&bytes, entry)?);
                 }
                 ACK_INBOX => {
-                    // Answers go back on this call, so nobody asks for it; a client that breaks the format is still told.
+                    // Answers return on this call, so the ack inbox is not used. The field is still checked, so that
+                    // a client with a wrong format gets an error.
                     cursor.text(field, wire_type)?;
                 }
                 CORRELATION_ID => correlation_id = cursor.text(field, wire_type)?,
@@ -115,7 +115,7 @@ impl PublishReader {
         }
         let correlation_id = CorrelationId::from_slice(correlation_id);
         let stream = self.stream_named(stream)?;
-        // The API cannot tell a missing key from an empty one, so an empty one is missing.
+        // The API does not distinguish a missing key from an empty one. So an empty key becomes a missing one.
         let key = (!key.is_empty()).then(|| bytes.slice(key));
         let message = Message { key, value: narrowed(bytes, value), headers: by_name(headers) };
         Ok(PublishMessage { stream, partition, message, correlation_id, ack_policy, expected_offset })
@@ -129,7 +129,7 @@ impl PublishReader {
     }
 }
 
-/// Part of the bytes, without another handle on them.
+/// Reduces the bytes to a part of them, without a second reference to the buffer.
 fn narrowed(mut bytes: Bytes, range: Range<usize>) -> Bytes {
     bytes.truncate(range.end);
     bytes.advance(range.start);
@@ -152,8 +152,8 @@ fn read_header(bytes: &Bytes, entry: Range<usize>) -> Result<Header, Malformed> 
     Ok(Header { name: bytes.slice(name), value: bytes.slice(value) })
 }
 
-/// Headers by name, so that equal messages are stored as equal bytes. Of several with one name the last counts: to the
-/// format they are entries of a map.
+/// Sorts headers by name, so that equal messages are stored as equal bytes. If several headers have the same name,
+/// the last one counts, because the format treats them as entries of a map.
 fn by_name(mut headers: Vec<Header>) -> Vec<Header> {
     headers.reverse();
     headers.sort_by(|a, b| a.name.cmp(&b.name));
@@ -168,7 +168,7 @@ fn utf8(field: u64, text: &[u8]) -> Result<&str, Malformed> {
     std::str::from_utf8(text).map_err(|_| Malformed::Text(field))
 }
 
-/// The format keeps the lower half of what does not fit.
+/// The format keeps the lower half of a number that does not fit.
 #[expect(clippy::cast_possible_truncation, reason = "that is how the format reads a number that is too large")]
 fn as_i32(number: u64) -> i32 {
     number as i32
@@ -184,7 +184,7 @@ struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    /// The next field's number and wire type; `None` at the end.
+    /// The number and the wire type of the next field; `None` at the end.
     fn tag(&mut self) -> Result<Option<(u64, u64)>, Malformed> {
         if self.at == self.bytes.len() {
             return Ok(None);
@@ -217,7 +217,7 @@ impl<'a> Cursor<'a> {
         if wire_type == VARINT { self.varint() } else { Err(Malformed::WireType { field, wire_type }) }
     }
 
-    /// Where the contents of a field are.
+    /// The position of a field's content.
     fn delimited(&mut self, field: u64, wire_type: u64) -> Result<Range<usize>, Malformed> {
         if wire_type != LENGTH_DELIMITED {
             return Err(Malformed::WireType { field, wire_type });
@@ -241,7 +241,7 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    /// Passes over a field that this server does not know.
+    /// Skips a field that this server does not know.
     fn skip(&mut self, field: u64, wire_type: u64, depth: u32) -> Result<(), Malformed> {
         if depth == 0 {
             return Err(Malformed::Depth);

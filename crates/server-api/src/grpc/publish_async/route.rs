@@ -1,5 +1,5 @@
-//! The call's place among the routes: in front of the generated one, which would read and write each message with the
-//! generated code. Owns nothing but the place.
+//! Routes `PublishAsync` requests past the generated service, which would read and write each message with the
+//! generated code.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -27,12 +27,12 @@ pub(crate) struct PublishAsyncRoute {
 }
 
 impl PublishAsyncRoute {
-    /// The call, for messages up to this size.
+    /// The route for messages of at most `request_bytes_max` bytes.
     pub(crate) fn new(service: ApiService, request_bytes_max: usize) -> Self {
         Self { service, request_bytes_max }
     }
 
-    /// The path of its requests.
+    /// The path of `PublishAsync` requests.
     pub(crate) fn path() -> String {
         format!("/{}/PublishAsync", ApiServer::<ApiService>::NAME)
     }

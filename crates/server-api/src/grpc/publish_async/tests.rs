@@ -16,7 +16,7 @@ fn message(ack_policy: AckPolicy) -> PublishRequest {
     PublishRequest { stream: "foo".into(), ack_policy: ack_policy.into(), ..PublishRequest::default() }
 }
 
-/// Publishes more than a window of messages that nobody wants an answer to.
+/// Publishes more messages than the window allows, without acks.
 async fn flood_without_answers() {
     const MESSAGES: usize = 50_000;
     let mut fixture = Fixture::with_stream("foo").await;
@@ -40,7 +40,7 @@ async fn a_window_of_messages_without_answers_is_followed_by_the_next_on_several
 }
 
 #[tokio::test]
-async fn clients_that_do_not_read_their_answers_keep_nobody_else_from_publishing() {
+async fn clients_that_do_not_read_their_answers_keep_no_other_client_from_publishing() {
     let mut fixture = Fixture::with_admission("foo", 1024 * 1024).await;
     let narrow = Channel::from_shared(format!("http://{}", fixture.server.grpc_address())).unwrap();
     let channel = narrow.initial_stream_window_size(1000).connect().await.unwrap();
@@ -51,14 +51,14 @@ async fn clients_that_do_not_read_their_answers_keep_nobody_else_from_publishing
     }
     for _ in 0..20 {
         let published = tokio::time::timeout(Duration::from_secs(10), fixture.publish("foo", "x")).await;
-        published.expect("room that was given back is used by whoever is next").unwrap();
+        published.expect("room that was given back is used by the next publisher").unwrap();
     }
     drop((unread, channel));
     fixture.stop().await;
 }
 
 #[tokio::test]
-async fn an_id_that_nobody_has_room_for_is_refused() {
+async fn a_correlation_id_over_the_limit_is_refused() {
     let mut fixture = Fixture::with_stream("foo").await;
     let long = PublishRequest { correlation_id: "x".repeat(1025), ..message(AckPolicy::All) };
     let longest = PublishRequest { correlation_id: "x".repeat(1024), ..message(AckPolicy::All) };
@@ -87,12 +87,13 @@ async fn messages_before_one_that_is_too_large_to_be_received_are_answered() {
     fixture.stop().await;
 }
 
-/// The broker does not know the constant by which clients recognise the text.
+/// The broker writes this text without the constant that clients look for. This test makes sure that they match.
 #[test]
 fn the_text_of_a_refusal_ends_with_what_clients_look_for_if_the_message_may_be_stored() {
     let offline = || PublishError::Offline { reason: "disk gone".to_owned() };
     for (error, may_be_stored) in [
         (PublishError::LeadershipMoved, true),
+        (PublishError::LeaderLost, true),
         (PublishError::Closed, true),
         (PublishError::WentOffline { reason: "disk gone".to_owned() }, true),
         (PublishError::Stopped, true),

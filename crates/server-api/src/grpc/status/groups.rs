@@ -1,4 +1,4 @@
-//! The same for cursors and consumer groups.
+//! The statuses of errors of cursors and consumer groups.
 
 use liftbridge_broker::{CursorError, FetchAssignmentsError, JoinGroupError, LeaveGroupError, ReportCoordinatorError};
 use liftbridge_proto::{NOT_IN_GROUP, REASON};
@@ -7,20 +7,23 @@ use tonic::{Code, Status};
 
 use super::{metadata, publish};
 
-/// The status of a cursor that was not set or not looked up.
+/// The status of a cursor that was not set or not fetched.
 pub(crate) fn cursor(error: &CursorError) -> Status {
     let code = match error {
         CursorError::NotLeader { .. } | CursorError::GroupHasMembers { .. } => Code::FailedPrecondition,
-        // Clients would try again for a while after another code.
+        // After another code, clients would try again for a while.
         CursorError::GroupStays { .. } | CursorError::FromBeforeMove { .. } => Code::AlreadyExists,
         CursorError::NotInGroup { .. } => return not_in_group(error.to_string()),
         CursorError::NoStream | CursorError::Unreadable { .. } => Code::Internal,
         CursorError::DataLoss { .. } => Code::DataLoss,
         CursorError::Full { .. } => Code::ResourceExhausted,
         CursorError::BeyondEnd { .. } | CursorError::NotGiven { .. } => Code::OutOfRange,
-        CursorError::Late { .. } | CursorError::Behind { .. } | CursorError::ShuttingDown => Code::Unavailable,
+        CursorError::Late { .. }
+        | CursorError::NoAnswer { .. }
+        | CursorError::Behind { .. }
+        | CursorError::ShuttingDown => Code::Unavailable,
         CursorError::Resume(reason) => return metadata("Failed to resume stream", reason),
-        // Setting a cursor again does no harm, so clients may hear that they can.
+        // Setting a cursor again does no harm, so clients may retry.
         CursorError::Publish(error) => match publish(error).code() {
             again @ (Code::Unavailable | Code::FailedPrecondition) => again,
             Code::DeadlineExceeded => Code::Unavailable,
@@ -30,7 +33,8 @@ pub(crate) fn cursor(error: &CursorError) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// The status of a consumer that can join again, which it is to know from others that are refused.
+/// The status of a consumer that is not in its group. A header distinguishes it from other refusals, because this
+/// consumer can join again.
 fn not_in_group(text: String) -> Status {
     let mut status = Status::failed_precondition(text);
     status.metadata_mut().insert(REASON, MetadataValue::from_static(NOT_IN_GROUP));
@@ -60,7 +64,7 @@ pub(crate) fn leave_group(error: &LeaveGroupError) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// The status of a member that was not told what to read.
+/// The status of a member that did not get its assignment.
 pub(crate) fn fetch_assignments(error: &FetchAssignmentsError) -> Status {
     let code = match error {
         FetchAssignmentsError::GroupNotFound => Code::NotFound,
@@ -71,7 +75,7 @@ pub(crate) fn fetch_assignments(error: &FetchAssignmentsError) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// The status of a report about a coordinator that does not count.
+/// The status of a report about a coordinator that was not accepted.
 pub(crate) fn report_coordinator(error: &ReportCoordinatorError) -> Status {
     let code = match error {
         ReportCoordinatorError::GroupNotFound { .. }

@@ -81,24 +81,27 @@ fn a_message_that_was_not_stored_says_why() {
     let alone = PublishError::TooFewInSync { in_sync_count: 1, minimum: 2 };
     let alone_text = "1 replicas are in sync, `ALL` needs 2: publish again when there are more";
     check(alone, Code::Unavailable, alone_text);
-    check(PublishError::DiskFull, Code::ResourceExhausted, full);
+    check(PublishError::DiskFull, Code::Unavailable, full);
     let files = "no more files can be opened: raise the limit of open files, close connections or free memory, then publish again";
-    check(PublishError::FilesExhausted, Code::ResourceExhausted, files);
+    check(PublishError::FilesExhausted, Code::Unavailable, files);
     let failed_text = "Failed to resume stream: metadata log failed: disk gone";
     check(PublishError::Resume(failed()), Code::Internal, failed_text);
     check(PublishError::ShuttingDown, Code::Unavailable, "server is shutting down");
 }
 
-/// The Rust client knows by the end of the text that the outcome is unknown. Other clients publish again after `UNAVAILABLE`.
+/// The Rust client recognises an unknown outcome by the end of the text. Other clients publish again after
+/// `UNAVAILABLE`.
 #[test]
 fn a_message_whose_outcome_is_unknown_is_said_to_be_perhaps_stored() {
     let moved = "the partition's leadership moved before the message was acknowledged: it may have been stored";
+    let lost = "the connection to the partition's leader was lost before the message was acknowledged: it may have been stored";
     let closed = "partition was closed before the message was acknowledged: it may have been stored";
     let offline = "partition went offline before the message was acknowledged, disk gone: it may have been stored";
     let stopped = "server shut down before the message was acknowledged: it may have been stored";
     let others = "this stream refused the message after others on its subject got it, server is shutting down: it may have been stored";
     for (error, text) in [
         (PublishError::LeadershipMoved, moved),
+        (PublishError::LeaderLost, lost),
         (PublishError::Closed, closed),
         (PublishError::WentOffline { reason: "disk gone".to_owned() }, offline),
         (PublishError::Stopped, stopped),
@@ -204,7 +207,7 @@ fn a_cursor_that_was_not_set_says_whether_to_try_again() {
     let elsewhere = "Server not leader for cursors partition 1";
     check(CursorError::NotLeader { partition: one() }, Code::FailedPrecondition, elsewhere);
     let full = "disk is full: free space or inodes on the volume of the data directory, then publish again";
-    check(PublishError::DiskFull.into(), Code::Internal, full);
+    check(PublishError::DiskFull.into(), Code::Unavailable, full);
     let alone = PublishError::TooFewInSync { in_sync_count: 1, minimum: 2 };
     let alone_text = "1 replicas are in sync, `ALL` needs 2: publish again when there are more";
     check(alone.into(), Code::Unavailable, alone_text);

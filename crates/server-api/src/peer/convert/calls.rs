@@ -1,8 +1,8 @@
-//! Calls between servers: joining, signs of life, proposals.
+//! Converts the calls between servers, such as joining the cluster, heartbeats and proposals.
 
 use liftbridge_broker::{
-    Heartbeat, HeartbeatAnswer, Join, JoinAnswer, LogIndex, PartitionExtent, PositionCorrection, ProposeAnswer,
-    Rejection, StoredPosition, UnreadPartitions,
+    BrokerLife, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, LogIndex, PartitionExtent, PositionCorrection,
+    ProposeAnswer, Rejection, StoredPosition, UnreadPartitions,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::correct_position_answer::Answer as WirePosition;
@@ -15,7 +15,7 @@ use super::Malformed;
 
 const NOTHING: v1::Empty = v1::Empty {};
 
-/// The wire's form of a request to be let in.
+/// The wire form of a request to join the cluster.
 pub(crate) fn wire_join(join: Join) -> v1::JoinRequest {
     v1::JoinRequest {
         broker_id: join.broker_id.as_str().to_owned(),
@@ -29,7 +29,7 @@ pub(crate) fn wire_join(join: Join) -> v1::JoinRequest {
     }
 }
 
-/// The domain's form of it. Nobody asks but for itself.
+/// Reads a request to join the cluster. A server can only ask for itself.
 pub(crate) fn join(from: &BrokerId, wire: v1::JoinRequest) -> Result<Join, Malformed> {
     Ok(Join {
         broker_id: own(from, &wire.broker_id)?,
@@ -42,7 +42,7 @@ pub(crate) fn join(from: &BrokerId, wire: v1::JoinRequest) -> Result<Join, Malfo
     })
 }
 
-/// The wire's form of the answer.
+/// The wire form of the answer to a request to join.
 pub(crate) fn wire_join_answer(answer: JoinAnswer) -> v1::JoinAnswer {
     let answer = match answer {
         JoinAnswer::Accepted { raft_id, cluster_id, peers } => {
@@ -58,7 +58,7 @@ pub(crate) fn wire_join_answer(answer: JoinAnswer) -> v1::JoinAnswer {
     v1::JoinAnswer { answer: Some(answer) }
 }
 
-/// The domain's form of the answer.
+/// Reads the answer to a request to join.
 pub(crate) fn join_answer(wire: v1::JoinAnswer) -> Result<JoinAnswer, Malformed> {
     Ok(match wire.answer.ok_or(Malformed { field: "answer" })? {
         WireJoin::Accepted(v1::JoinAccepted { raft_id, cluster_id, peers }) => {
@@ -73,25 +73,24 @@ pub(crate) fn join_answer(wire: v1::JoinAnswer) -> Result<JoinAnswer, Malformed>
     })
 }
 
-/// The wire's form of a sign of life.
+/// The wire form of a heartbeat.
 pub(crate) fn wire_heartbeat(heartbeat: &Heartbeat) -> v1::HeartbeatRequest {
     v1::HeartbeatRequest {
-        broker_id: heartbeat.broker_id.as_str().to_owned(),
-        incarnation: heartbeat.incarnation.get(),
+        broker_id: heartbeat.life.id.as_str().to_owned(),
+        incarnation: heartbeat.life.incarnation.get(),
         applied: heartbeat.applied.get(),
     }
 }
 
-/// The domain's form of it. Nobody speaks but for itself.
+/// Reads a heartbeat. A server can only send its own.
 pub(crate) fn heartbeat(from: &BrokerId, wire: &v1::HeartbeatRequest) -> Result<Heartbeat, Malformed> {
     Ok(Heartbeat {
-        broker_id: own(from, &wire.broker_id)?,
-        incarnation: BrokerIncarnation::new(wire.incarnation),
+        life: BrokerLife { id: own(from, &wire.broker_id)?, incarnation: BrokerIncarnation::new(wire.incarnation) },
         applied: LogIndex::new(wire.applied),
     })
 }
 
-/// The wire's form of the answer.
+/// The wire form of the answer to a heartbeat.
 pub(crate) fn wire_heartbeat_answer(answer: HeartbeatAnswer) -> v1::HeartbeatAnswer {
     let answer = match answer {
         HeartbeatAnswer::Alive => WireHeartbeat::Alive(NOTHING),
@@ -103,7 +102,7 @@ pub(crate) fn wire_heartbeat_answer(answer: HeartbeatAnswer) -> v1::HeartbeatAns
     v1::HeartbeatAnswer { answer: Some(answer) }
 }
 
-/// The domain's form of the answer.
+/// Reads the answer to a heartbeat.
 pub(crate) fn heartbeat_answer(wire: &v1::HeartbeatAnswer) -> Result<HeartbeatAnswer, Malformed> {
     Ok(match wire.answer.as_ref().ok_or(Malformed { field: "answer" })? {
         WireHeartbeat::Alive(_) => HeartbeatAnswer::Alive,
@@ -114,7 +113,7 @@ pub(crate) fn heartbeat_answer(wire: &v1::HeartbeatAnswer) -> Result<HeartbeatAn
     })
 }
 
-/// The wire's form of what became of a proposal.
+/// The wire form of the result of a proposal.
 pub(crate) fn wire_propose_answer(answer: ProposeAnswer) -> v1::ProposeAnswer {
     let answer = match answer {
         ProposeAnswer::Agreed(index) => WirePropose::Agreed(index.get()),
@@ -126,7 +125,7 @@ pub(crate) fn wire_propose_answer(answer: ProposeAnswer) -> v1::ProposeAnswer {
     v1::ProposeAnswer { answer: Some(answer) }
 }
 
-/// The domain's form of it. An answer that makes no sense leaves it unknown.
+/// Reads the result of a proposal. If the answer is invalid, the result is unknown.
 pub(crate) fn propose_answer(wire: v1::ProposeAnswer) -> ProposeAnswer {
     match wire.answer {
         Some(WirePropose::Agreed(index)) => ProposeAnswer::Agreed(LogIndex::new(index)),
@@ -139,7 +138,7 @@ pub(crate) fn propose_answer(wire: v1::ProposeAnswer) -> ProposeAnswer {
     }
 }
 
-/// The wire's form of how far a partition goes; `None` = this server does not lead it.
+/// The wire form of the extent of a partition; `None` = this server does not lead it.
 pub(crate) fn wire_extent(extent: Option<&PartitionExtent>) -> v1::LogEndAnswer {
     let given = extent.and_then(|extent| extent.given.as_ref());
     v1::LogEndAnswer {
@@ -148,13 +147,13 @@ pub(crate) fn wire_extent(extent: Option<&PartitionExtent>) -> v1::LogEndAnswer 
     }
 }
 
-/// The domain's form of it.
+/// Reads the extent of a partition.
 pub(crate) fn extent(wire: &v1::LogEndAnswer) -> Option<PartitionExtent> {
     let given = wire.given.as_ref().map(|given| Offset::new(given.start)..Offset::new(given.end));
     wire.log_end.map(|log_end| PartitionExtent { log_end: Offset::new(log_end), given })
 }
 
-/// The wire's form of a position that may have to be corrected.
+/// The wire form of a request to correct a group's position.
 pub(crate) fn wire_position_correction(correction: &PositionCorrection) -> v1::CorrectPositionRequest {
     v1::CorrectPositionRequest {
         group: correction.group.as_str().to_owned(),
@@ -165,7 +164,7 @@ pub(crate) fn wire_position_correction(correction: &PositionCorrection) -> v1::C
     }
 }
 
-/// The domain's form of it.
+/// Reads a request to correct a group's position.
 pub(crate) fn position_correction(wire: &v1::CorrectPositionRequest) -> Result<PositionCorrection, Malformed> {
     Ok(PositionCorrection {
         group: GroupId::new(&wire.group).map_err(|_| Malformed { field: "group" })?,
@@ -176,7 +175,7 @@ pub(crate) fn position_correction(wire: &v1::CorrectPositionRequest) -> Result<P
     })
 }
 
-/// The wire's form of where a group is.
+/// The wire form of a group's position.
 pub(crate) fn wire_stored_position(position: StoredPosition) -> v1::CorrectPositionAnswer {
     let answer = match position {
         StoredPosition::Next(next) => WirePosition::Next(next.get()),
@@ -186,7 +185,7 @@ pub(crate) fn wire_stored_position(position: StoredPosition) -> v1::CorrectPosit
     v1::CorrectPositionAnswer { answer: Some(answer) }
 }
 
-/// The domain's form of it. An answer that makes no sense leaves it unknown.
+/// Reads a group's position. If the answer is invalid, the position is unknown.
 pub(crate) fn stored_position(wire: &v1::CorrectPositionAnswer) -> StoredPosition {
     match wire.answer {
         Some(WirePosition::Next(next)) => StoredPosition::Next(Offset::new(next)),
@@ -195,7 +194,7 @@ pub(crate) fn stored_position(wire: &v1::CorrectPositionAnswer) -> StoredPositio
     }
 }
 
-/// The wire's form of partitions that are not read.
+/// The wire form of a report about partitions that no member of a group reads.
 pub(crate) fn wire_unread(unread: &UnreadPartitions) -> v1::UnreadPartitions {
     let partitions = unread.partitions.iter();
     let partitions = partitions
@@ -203,7 +202,7 @@ pub(crate) fn wire_unread(unread: &UnreadPartitions) -> v1::UnreadPartitions {
     v1::UnreadPartitions { group: unread.group.as_str().to_owned(), partitions: partitions.collect() }
 }
 
-/// The domain's form of them.
+/// Reads a report about partitions that no member of a group reads.
 pub(crate) fn unread(wire: &v1::UnreadPartitions) -> Result<UnreadPartitions, Malformed> {
     let partition = |unread: &v1::UnreadPartition| {
         let partition = PartitionId::new(unread.partition).ok_or(Malformed { field: "partition" })?;
@@ -251,8 +250,8 @@ mod tests {
             assert_eq!(join(&id("a"), wire_join(sent.clone())), Ok(sent.clone()));
             assert_eq!(join(&id("b"), wire_join(sent)), Err(Malformed { field: "broker_id" }));
         }
-        let (incarnation, applied) = (BrokerIncarnation::new(4), LogIndex::new(5));
-        let sent = Heartbeat { broker_id: id("a"), incarnation, applied };
+        let life = BrokerLife { id: id("a"), incarnation: BrokerIncarnation::new(4) };
+        let sent = Heartbeat { life, applied: LogIndex::new(5) };
         assert_eq!(heartbeat(&id("a"), &wire_heartbeat(&sent)), Ok(sent.clone()));
         assert_eq!(heartbeat(&id("b"), &wire_heartbeat(&sent)), Err(Malformed { field: "broker_id" }));
     }
@@ -295,8 +294,8 @@ mod tests {
             let sent = PositionCorrection { group, stream, partition, log_end, goes_on_at };
             assert_eq!(position_correction(&wire_position_correction(&sent)), Ok(sent));
         }
-        let nobodys = v1::CorrectPositionRequest::default();
-        assert_eq!(position_correction(&nobodys), Err(Malformed { field: "group" }));
+        let without_group = v1::CorrectPositionRequest::default();
+        assert_eq!(position_correction(&without_group), Err(Malformed { field: "group" }));
         for answer in [StoredPosition::Next(Offset::new(4)), StoredPosition::Nowhere, StoredPosition::Unknown] {
             assert_eq!(stored_position(&wire_stored_position(answer)), answer);
         }

@@ -1,9 +1,9 @@
-//! Messages that are handed to the server that leads their partition, and what became of them.
+//! Converts messages that a server forwards to the leader of their partition, and their outcomes.
 
 use std::sync::Arc;
 
 use liftbridge_broker::{
-    Acked, MetadataUnavailable, PartitionRoute, Publish, PublishError, PublishOutcome, QueuedOutcome,
+    Acked, Copies, MetadataUnavailable, PartitionRoute, Publish, PublishError, PublishOutcome, QueuedOutcome,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::forwarded_outcome::Outcome;
@@ -13,7 +13,7 @@ use liftbridge_types::{
     AckPolicy, Compression, Header, InvalidTimeToLive, Message, Offset, PartitionId, StreamName, Subject, Timestamp,
 };
 
-/// The domain's form of a message on behalf of another server's client.
+/// Reads a message that another server forwards for its client.
 pub(crate) fn publish(wire: v1::ForwardedPublish) -> Publish {
     let ack_policy = match wire.ack_policy() {
         v1::ForwardedAckPolicy::Leader => AckPolicy::Leader,
@@ -24,7 +24,7 @@ pub(crate) fn publish(wire: v1::ForwardedPublish) -> Publish {
     let headers = wire.headers.into_iter().map(header).collect();
     Publish {
         message: Message { key: wire.key, value: wire.value, headers },
-        // One that makes no sense is left out like one that is not there: the message itself is sound.
+        // An invalid subject is treated like a missing one, because the message itself is valid.
         arrived_on: wire.arrived_on.and_then(|text| Subject::new(&text).ok()).filter(|subject| !subject.has_wildcard()),
         reply_subject: wire.reply_subject,
         compression: wire.compression.parse().unwrap_or_default(),
@@ -35,7 +35,7 @@ pub(crate) fn publish(wire: v1::ForwardedPublish) -> Publish {
     }
 }
 
-/// The wire's form of a message for another server, which answers it under this number.
+/// The wire form of a message for another server. The answer repeats `correlation`.
 pub(crate) fn forwarded(publish: Publish, correlation: u64) -> v1::ForwardedPublish {
     let Publish { stream, partition, message, arrived_on, reply_subject, compression, ack_policy, expected_offset } =
         publish;
@@ -60,7 +60,7 @@ pub(crate) fn forwarded(publish: Publish, correlation: u64) -> v1::ForwardedPubl
     }
 }
 
-/// The wire's form of what became of a message, which the broker knows by its number.
+/// The wire form of the outcome of a message. The broker identifies the message by its ticket.
 pub(crate) fn outcome(queued: QueuedOutcome) -> v1::ForwardedOutcome {
     let outcome = match queued.outcome {
         Ok(acked) => Outcome::Acked(ack(&acked)),
@@ -84,14 +84,14 @@ fn ack(acked: &Acked) -> v1::ForwardedAck {
     }
 }
 
-/// Where messages went lately. Most acks repeat the route of the one before, which is made once.
+/// The route of the last ack. Most acks have the same route as the one before, so it is created only once.
 #[derive(Debug, Default)]
 pub(crate) struct Routes {
     latest: Option<Arc<PartitionRoute>>,
 }
 
 impl Routes {
-    /// What became of a message, in the domain's words. An answer that makes no sense is none: nobody can say then.
+    /// Reads the outcome of a message. If the answer is invalid, the outcome is unknown.
     pub(crate) fn outcome(&mut self, wire: Option<Outcome>) -> PublishOutcome {
         match wire {
             Some(Outcome::Acked(ack)) => self.acked(ack).ok_or(PublishError::Closed),
@@ -123,6 +123,7 @@ impl Routes {
             offset: Offset::new(ack.offset),
             received_at: Timestamp::from_nanos(ack.received_at),
             acked_at: Timestamp::from_nanos(ack.acked_at),
+            copies: Copies::default(),
         })
     }
 }
@@ -151,11 +152,14 @@ fn refusal(error: PublishError) -> v1::PublishRefusal {
             Reason::TooFewInSync(out_of_bounds(in_sync_count, minimum))
         }
         PublishError::Overloaded { waiting_bytes } => Reason::OverloadedBytes(waiting_bytes as u64),
-        // Whoever hands it over knows by itself who is missing.
+        // The forwarding server finds out by itself which servers are missing.
         PublishError::NotLeader | PublishError::NoMajority(_) => Reason::NotLeader(NOTHING),
+        // Batches are not forwarded.
+        PublishError::AfterRefused => Reason::NotLeader(NOTHING),
         PublishError::LeadershipMoved => Reason::LeadershipMoved(NOTHING),
-        // A forwarded message goes to no other stream from here.
-        PublishError::Closed | PublishError::OthersReached { .. } => Reason::Closed(NOTHING),
+        // This server does not forward the message again, and the message is for one stream only. So only `Closed`
+        // occurs here.
+        PublishError::Closed | PublishError::LeaderLost | PublishError::OthersReached { .. } => Reason::Closed(NOTHING),
         PublishError::WentOffline { reason } => Reason::WentOffline(reason),
         PublishError::Stopped => Reason::Stopped(NOTHING),
         PublishError::ShuttingDown => Reason::ShuttingDown(NOTHING),
@@ -325,6 +329,7 @@ mod tests {
             offset: Offset::new(offset),
             received_at: Timestamp::from_nanos(-1),
             acked_at: Timestamp::from_nanos(2),
+            copies: Copies::default(),
         };
         let mut routes = Routes::default();
         let mut pass = |sent: &Acked| {

@@ -1,4 +1,4 @@
-//! Messages between the leader and the followers of a partition.
+//! Converts messages between the leader and the followers of a partition.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use liftbridge_types::{BrokerIncarnation, Damage, LeaderEpoch, Offset, Partition
 
 use super::Malformed;
 
-/// The wire's form of a message. Batches are shared with it, not copied.
+/// The wire form of a message. It shares the batches and does not copy them.
 pub(crate) fn wire_partition_message(sent: PartitionMessage) -> v1::ReplicationMessage {
     let PartitionMessage { stream, partition, message: ReplicaMessage { leader_epoch, body } } = sent;
     let body = match body {
@@ -53,7 +53,7 @@ pub(crate) fn wire_partition_message(sent: PartitionMessage) -> v1::ReplicationM
     }
 }
 
-/// The domain's form of a message.
+/// Reads a message.
 pub(crate) fn partition_message(wire: v1::ReplicationMessage) -> Result<PartitionMessage, Malformed> {
     let partition = PartitionId::new(wire.partition).ok_or(Malformed { field: "partition" })?;
     let body = match wire.body.ok_or(Malformed { field: "body" })? {
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_say_what_is_damaged_may_lack_everything() {
+    fn a_follower_that_does_not_say_what_is_damaged_may_lack_everything() {
         let position = v1::ReplicationPosition { tail: Some(v1::LogTail::default()), ..Default::default() };
         let wire = v1::ReplicationMessage { body: Some(Wire::Position(position)), ..Default::default() };
         let Body::Position { damaged, .. } = partition_message(wire).unwrap().message.body else { panic!() };
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn malformed_replication_messages_are_refused() {
         let sound = wire_partition_message(message(Body::Begin));
         let refused = |wire, field| assert_eq!(partition_message(wire), Err(Malformed { field }));
         refused(v1::ReplicationMessage { partition: u32::MAX, ..sound.clone() }, "partition");

@@ -1,13 +1,13 @@
-//! Calls between servers, and messages that are forwarded.
+//! Tests calls between servers, and forwarded messages.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_broker::{
-    Command, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, LogIndex, PartitionExtent, PeerError, Peers,
-    PositionCorrection, ProposeAnswer, Publish, PublishError, PublishReply, Rejection, StoredPosition,
-    UnreadPartitions,
+    BrokerLife, Command, CursorError, CursorName, FetchCursor, FoundCursor, Heartbeat, HeartbeatAnswer, Join,
+    JoinAnswer, LogIndex, PartitionExtent, PeerError, Peers, PositionCorrection, ProposeAnswer, Publish, PublishError,
+    PublishReply, Rejection, SetCursor, StoredPosition, UnreadPartitions,
 };
 use liftbridge_types::{AckPolicy, BrokerIncarnation, Compression, GroupId, Message, Offset, PartitionId, StreamId};
 
@@ -48,8 +48,8 @@ async fn calls_are_answered() {
     assert_eq!(a.peers.join(&b.address(), join("a")).await, Ok(refused));
     let posing = JoinAnswer::Refused { reason: "`broker_id` is missing or makes no sense".to_owned() };
     assert_eq!(a.peers.join(&b.address(), join("c")).await, Ok(posing));
-    let (incarnation, applied) = (BrokerIncarnation::new(1), LogIndex::new(1));
-    let beat = Heartbeat { broker_id: id("a"), incarnation, applied };
+    let life = BrokerLife { id: id("a"), incarnation: BrokerIncarnation::new(1) };
+    let beat = Heartbeat { life, applied: LogIndex::new(1) };
     assert_eq!(a.peers.heartbeat(&id("b"), beat).await, Ok(HeartbeatAnswer::Alive));
     let remove = Command::RemoveBroker(liftbridge_broker::RemoveBroker { id: id("c"), forced: false });
     let proposed = a.peers.propose(&id("b"), remove, Duration::from_secs(20)).await;
@@ -72,6 +72,22 @@ async fn calls_are_answered() {
             assert_eq!(a.peers.extent(&id("b"), partition, group).await, Ok(extent));
         }
     }
+}
+
+#[tokio::test]
+async fn a_cursor_is_asked_for_at_another_server() {
+    let (a, b) = pair(Means::default()).await;
+    let (patience, known) = (Duration::from_secs(20), Some(StreamId::new(7)));
+    let name = CursorName { cursor: "c".to_owned(), stream: "s".to_owned(), partition: 3 };
+    let fetch = FetchCursor { name: name.clone(), reader: None, connection_id: None };
+    let found = Ok(FoundCursor { position: 3, stream: known });
+    // These are more calls than may run at the same time.
+    let asked = (0..600).map(|_| a.peers.fetch_cursor(&id("b"), fetch.clone(), known, patience));
+    assert!(futures_util::future::join_all(asked).await.iter().all(|answer| *answer == Ok(found.clone())));
+    let set = SetCursor { name, position: 1, stream: None, reset: false, member: None, connection_id: None };
+    let refused = a.peers.set_cursor(&id("b"), set, known, patience).await;
+    assert_eq!(refused, Ok(Err(CursorError::NoStream)), "it answers what the other one says");
+    drop(b);
 }
 
 #[tokio::test]
@@ -134,9 +150,9 @@ async fn a_forwarded_message_whose_connection_breaks_may_have_been_stored_and_on
     let (reply, answer) = PublishReply::one();
     a.peers.publish(&id("b"), publish(""), reply);
     b.stop().await;
-    assert_eq!(within("an answer", answer).await.unwrap().unwrap_err(), PublishError::Closed);
+    assert_eq!(within("an answer", answer).await.unwrap().unwrap_err(), PublishError::LeaderLost);
     a.until("b", LinkEvent::Down).await;
-    for peer in ["b", "nobody"] {
+    for peer in ["b", "absent"] {
         let (reply, answer) = PublishReply::one();
         a.peers.publish(&id(peer), publish("one"), reply);
         assert_eq!(within("an answer", answer).await.unwrap().unwrap_err(), PublishError::NotLeader);

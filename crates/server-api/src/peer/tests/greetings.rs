@@ -1,4 +1,6 @@
-//! Who is let in.
+//! Tests which servers are accepted.
+
+use std::time::Duration;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,18 +28,19 @@ use crate::testing::Authority;
 
 const SECRET: &str = "correct horse battery staple";
 
-/// Waits until the servers of a test have not believed so many others.
+/// Waits until the servers of a test have refused this many others.
 async fn disbelieved(count: usize, page: &MetricsPage) {
     let line = format!("liftbridge_peer_greetings_refused_total {count}");
     let told = async {
+        let mut looks = tokio::time::interval(Duration::from_millis(2));
         while !page.render().lines().any(|found| found == line) {
-            tokio::task::yield_now().await;
+            looks.tick().await;
         }
     };
     within(&line, told).await;
 }
 
-/// What comes of one server calling another.
+/// The result of one server's call to another.
 async fn dial(from: &Node, to: &Node, expected: Option<&BrokerId>) -> Result<BrokerId, DialError> {
     let connected = from.peers.links.dialer.dial(&to.address(), expected).await;
     connected.map(|connection| connection.id)
@@ -58,7 +61,7 @@ async fn a_server_with_another_secret_or_none_is_not_let_in() {
     let none = Node::start("none", Means::default()).await;
     let without = dial(&none, &server, None).await;
     assert!(matches!(without, Err(DialError::SecretRequired)), "{without:?}");
-    // Nor does a server with a secret talk to one without.
+    // A server with a secret does not talk to one without.
     let open = dial(&Node::start("good", good).await, &none, None).await;
     assert!(matches!(open, Err(DialError::NotProven)), "{open:?}");
 }
@@ -76,7 +79,7 @@ async fn another_server_than_the_expected_one_is_not_talked_to() {
     assert!(matches!(&foreign, Err(DialError::Refused(reason)) if reason.contains("cluster")), "{foreign:?}");
 }
 
-/// A client that is not bound to what this server's own client does.
+/// A plain gRPC client, which can send calls that this server's own client never sends.
 async fn channel(node: &Node) -> Channel {
     let address = node.network.address();
     let connect = service_fn(move |_: Uri| async move { TcpStream::connect(address).await.map(TokioIo::new) });
@@ -92,7 +95,7 @@ fn hello(nonce: &Nonce) -> v1::PeerHello {
     }
 }
 
-/// What an honest caller answers to this challenge.
+/// The proof of an honest caller for this challenge.
 fn proof(nonce: &Nonce, answer: &v1::PeerHelloAnswer) -> v1::PeerProof {
     let (caller, called) = (id("intruder"), BrokerId::new(&answer.broker_id).unwrap());
     let called_nonce = Nonce::from_wire(&answer.nonce).unwrap();
@@ -126,7 +129,7 @@ async fn no_call_is_answered_before_the_greeting_is_done() {
 }
 
 #[tokio::test]
-async fn what_was_overheard_opens_no_other_connection() {
+async fn an_overheard_proof_opens_no_other_connection() {
     let server = Node::start("server", Means::secret(SECRET)).await;
     let nonce = Nonce::fresh().unwrap();
     let overheard = {
@@ -153,14 +156,15 @@ async fn a_greeting_larger_than_any_is_not_read() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_does_not_greet_is_hung_up_on() {
+async fn a_peer_that_does_not_greet_is_hung_up_on() {
     let server = Node::start("server", Means::default()).await;
     let mut silent = TcpStream::connect(server.network.address()).await.unwrap();
     let mut said = Vec::new();
     within("the end of a silent connection", silent.read_to_end(&mut said)).await.unwrap();
 }
 
-/// The files of a server called `name`, certified by `authority`, that believes those certified by `believes`.
+/// The certificate files of a server called `name`. `authority` has signed its certificate, and the server trusts
+/// `believes`.
 fn certified(directory: &Path, name: &str, authority: &Authority, believes: &Authority) -> PeerTlsFiles {
     let folder = directory.join(name);
     std::fs::create_dir_all(&folder).unwrap();
@@ -184,13 +188,10 @@ async fn certificates_of_the_cluster_name_its_servers() {
     a.know(&[("b", &b)]);
     b.know(&[("a", &a)]);
     a.until("b", LinkEvent::Up).await;
-    // A certificate of the cluster does not make its owner another of its servers, on either end.
+    // With its certificate a server cannot pretend to be another one, neither as caller nor as called server.
     let posing = Node::start("a", of("c")).await;
     let posed = dial(&posing, &b, None).await;
-    assert!(
-        matches!(&posed, Err(DialError::Refused(reason)) if reason.contains("does not speak for `a`")),
-        "{posed:?}"
-    );
+    assert!(matches!(&posed, Err(DialError::Refused(reason)) if reason.contains("not to `a`")), "{posed:?}");
     disbelieved(1, &page).await;
     let fooled = dial(&b, &posing, Some(&id("a"))).await;
     assert!(matches!(fooled, Err(DialError::WrongCertificate { .. })), "{fooled:?}");
@@ -203,16 +204,16 @@ async fn certificates_of_another_authority_are_worth_nothing() {
     let _counting = metrics::set_default_local_recorder(&recorder);
     let (directory, cluster, stranger) = (tempfile::tempdir().unwrap(), Authority::new(), Authority::new());
     let server = Node::start("server", means(&certified(directory.path(), "server", &cluster, &cluster))).await;
-    // It believes the server; the server does not believe it.
+    // The caller trusts the server, but the server does not trust the caller.
     let unbelieved = Node::start("unbelieved", means(&certified(directory.path(), "u", &stranger, &cluster))).await;
     dial(&unbelieved, &server, None).await.unwrap_err();
     disbelieved(1, &page).await;
-    // The server would believe it; it does not believe the server.
+    // The server would trust the caller, but the caller does not trust the server.
     let wary = Node::start("wary", means(&certified(directory.path(), "wary", &cluster, &stranger))).await;
     let distrusted = dial(&wary, &server, None).await;
     assert!(matches!(distrusted, Err(DialError::Tls(_))), "{distrusted:?}");
     disbelieved(2, &page).await;
-    // Nor is there any way without TLS.
+    // A caller without TLS is refused as well.
     dial(&Node::start("plain", Means::default()).await, &server, None).await.unwrap_err();
 }
 

@@ -1,9 +1,9 @@
-//! What links carry, and what becomes of it when they break.
+//! Tests what links carry, and what happens to it when they break.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_broker::Peers;
+use liftbridge_broker::PartitionLinks;
 use liftbridge_proto::v1;
 
 use crate::peer::outbox::Lane;
@@ -44,12 +44,13 @@ async fn raft_overtakes_batches_that_wait() {
     while b.next_message().await == batch {
         before += 1;
     }
-    // Windows and buffers of a connection hold some; what waited for them had to wait for raft too.
+    // Some batches were in the windows and buffers of the connection already. The waiting ones are sent after the
+    // raft message.
     assert!(before < BATCHES / 2, "{before} of {BATCHES} batches came first");
 }
 
 #[tokio::test]
-async fn what_does_not_fit_is_dropped_and_the_rest_arrives() {
+async fn messages_that_do_not_fit_are_dropped_and_the_rest_arrives() {
     const BATCH: usize = 8 * 1024 * 1024;
     let (a, b) = pair(Means::default()).await;
     for n in 0..64_u8 {
@@ -60,7 +61,8 @@ async fn what_does_not_fit_is_dropped_and_the_rest_arrives() {
     while b.next_message().await != raft("after") {
         arrived += 1;
     }
-    // The first ones, as many as fit into the outbox and what was on its way already.
+    // The batches that arrive are the first ones: those that fit into the outbox, and those that were on their way
+    // already.
     a.send("b", Lane::Batches, raft("last"));
     while b.next_message().await != raft("last") {
         arrived += 1;

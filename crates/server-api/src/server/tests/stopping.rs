@@ -24,9 +24,9 @@ fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// The head of a call, in a frame of its own.
+/// The head of a call, as one frame.
 fn head(path: &str) -> Vec<u8> {
-    // POST over http, then fields with names of their own.
+    // The first two bytes mean `POST` and `http`. The other fields have their names as text.
     let mut head = vec![0x83, 0x86];
     for (name, value) in [(":path", path), ("content-type", "application/grpc"), ("te", "trailers")] {
         head.push(0);
@@ -38,7 +38,7 @@ fn head(path: &str) -> Vec<u8> {
     frame(1, 4, 1, &head)
 }
 
-/// What clients send that never finish a request, and how long a stop may wait for them.
+/// Unfinished requests of clients, and how long a stop may wait for each.
 fn halves() -> Vec<(To, Vec<u8>, Duration)> {
     let hello = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(), frame(4, 0, 0, &[])].concat();
     let head = head("/proto.API/Publish");
@@ -70,10 +70,10 @@ async fn connect(server: &Server, to: To) -> TcpStream {
     TcpStream::connect(address).await.unwrap()
 }
 
-/// Sends something, and stays connected while the server stops.
+/// Sends some bytes, and stays connected while the server stops.
 async fn check_stop(server: Server, to: To, mut client: impl AsyncWrite + Unpin, sent: &[u8], time_max: Duration) {
     client.write_all(sent).await.unwrap();
-    // Two listeners and this one, which reads as soon as everybody waits.
+    // The tasks of two listeners and of this connection. The connection's task reads as soon as all other tasks wait.
     while server.lifetime.tasks.len() < 3 {
         tokio::task::yield_now().await;
     }
@@ -84,7 +84,7 @@ async fn check_stop(server: Server, to: To, mut client: impl AsyncWrite + Unpin,
     let begun = Instant::now();
     server.stop(PATIENCE).await;
     let took = begun.elapsed();
-    // Timers have steps of a millisecond.
+    // Timers have a resolution of a millisecond.
     assert!(
         took <= time_max + Duration::from_millis(1),
         "{to:?} waits {took:?} for {:?}",
@@ -94,7 +94,7 @@ async fn check_stop(server: Server, to: To, mut client: impl AsyncWrite + Unpin,
 }
 
 #[tokio::test]
-async fn who_has_sent_less_than_a_request_keeps_no_server_from_stopping() {
+async fn a_client_that_has_sent_less_than_a_request_keeps_no_server_from_stopping() {
     for (to, sent, time_max) in halves() {
         let server = serve(None).await;
         let client = connect(&server, to).await;
@@ -103,7 +103,7 @@ async fn who_has_sent_less_than_a_request_keeps_no_server_from_stopping() {
 }
 
 #[tokio::test]
-async fn who_has_sent_less_than_a_request_over_tls_keeps_no_server_from_stopping() {
+async fn a_client_that_has_sent_less_than_a_request_over_tls_keeps_no_server_from_stopping() {
     let (authority, directory) = (Authority::new(), tempfile::tempdir().unwrap());
     let files = authority.write(directory.path(), &authority.certify("server"), None);
     let tls = Arc::new(Tls::load(files).unwrap());
@@ -128,14 +128,14 @@ async fn who_has_sent_less_than_a_request_over_tls_keeps_no_server_from_stopping
 #[tokio::test]
 async fn a_call_that_has_not_arrived_is_told_that_the_server_stops() {
     let fixture = Fixture::start().await;
-    // The call that takes one message, called like the one that takes many.
+    // Sends the request of a streaming call to the path of `Publish`, which takes one message.
     let publish = fixture.channel.clone().map_request(|mut request: ::http::Request<Body>| {
         *request.uri_mut() = ::http::Uri::from_static("/proto.API/Publish");
         request
     });
     let calling =
         tokio::spawn(async move { ApiClient::new(publish).publish_async(tokio_stream::pending()).await.map(drop) });
-    // Two listeners, the connection and the call.
+    // The tasks of two listeners, of the connection and of the call.
     while fixture.server.lifetime.tasks.len() < 4 {
         tokio::task::yield_now().await;
     }

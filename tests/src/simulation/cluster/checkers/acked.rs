@@ -1,4 +1,5 @@
-//! Rule: what was acknowledged under `ALL` is never lost, never changed, never elsewhere, whoever leads.
+//! Rule: a message that was acknowledged under `ALL` is never lost, never changed, and never at another offset,
+//! whichever server leads.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use liftbridge_types::{LeaderEpoch, Offset};
 use super::{Contents, Kept, Verdict, check_kept};
 use crate::simulation::cluster::words::PartitionKey;
 
-/// Everything acknowledged under `ALL` so far.
+/// All messages that were acknowledged under `ALL`.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct AckedMessages {
     partitions: BTreeMap<PartitionKey, Kept>,
@@ -15,7 +16,7 @@ pub(in crate::simulation::cluster) struct AckedMessages {
 }
 
 impl AckedMessages {
-    /// A publisher was told.
+    /// Notes an acknowledgement.
     pub(in crate::simulation::cluster) fn on_ack(
         &mut self,
         partition: PartitionKey,
@@ -33,7 +34,8 @@ impl AckedMessages {
         }
     }
 
-    /// A server takes the lead in epoch `before`, or, without one, all is over: its log has to have everything.
+    /// Checks a log when its server begins to lead in epoch `before`, or at the end of the run (`None`): it must
+    /// have all messages.
     pub(in crate::simulation::cluster) fn check(
         &self,
         partition: PartitionKey,
@@ -44,7 +46,7 @@ impl AckedMessages {
         check_kept(kept, contents, before, &format!("of {partition}, acknowledged under ALL"))
     }
 
-    /// How many there were.
+    /// The number of acknowledged messages.
     pub(in crate::simulation::cluster) fn count(&self) -> usize {
         self.count
     }

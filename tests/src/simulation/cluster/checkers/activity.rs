@@ -1,4 +1,5 @@
-//! Rule: every change is published, for the first time in the order in which it happened, whoever controls the cluster.
+//! Rule: every change is published, and for the first time in the order of the changes, whichever server is the
+//! controller.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,7 @@ use liftbridge_metadata_raft::{ActivityBacklog, ActivityEvent, Applied, ClusterE
 
 use super::Verdict;
 
-/// What happened and what was published of it, by index.
+/// The indexes of the changes, and what was published of them.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct PublishedActivity {
     happened: BTreeSet<u64>,
@@ -15,7 +16,7 @@ pub(in crate::simulation::cluster) struct PublishedActivity {
 }
 
 impl PublishedActivity {
-    /// A server applied something.
+    /// Notes a change that a server applied.
     pub(in crate::simulation::cluster) fn on_applied(&mut self, applied: &Applied) {
         let is_told = |event: &ClusterEvent| {
             matches!(
@@ -37,7 +38,7 @@ impl PublishedActivity {
         }
     }
 
-    /// Somebody publishes an event.
+    /// Checks an event that a controller publishes.
     pub(in crate::simulation::cluster) fn on_published(&mut self, event: &ActivityEvent) -> Verdict {
         let index = event.index.get();
         let (first, last) = self.published.unwrap_or((index, index));
@@ -49,7 +50,7 @@ impl PublishedActivity {
         }
     }
 
-    /// What is not published yet is still known in the end.
+    /// Checks that the metadata still has all changes that are not published yet, at the end of the run.
     pub(in crate::simulation::cluster) fn check_end(&self, state: &ClusterState) -> Verdict {
         let Some((_, last)) = self.published else { return Ok(()) };
         let waiting: BTreeSet<u64> =

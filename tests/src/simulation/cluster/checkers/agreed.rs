@@ -1,4 +1,4 @@
-//! Rule: every server applies the same changes in the same order, and comes to the same state.
+//! Rule: all servers apply the same changes in the same order, and have the same state after that.
 
 use std::collections::BTreeMap;
 
@@ -6,21 +6,21 @@ use liftbridge_metadata_raft::{Applied, ClusterEvent, ClusterState, LogIndex};
 
 use super::Verdict;
 
-/// What was applied at each index, by whoever applied it first.
+/// The change at each index, from the first server that applied it.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct AgreedOrder {
     changes: BTreeMap<u64, String>,
-    /// Up to where each server has applied in its present life.
+    /// The index up to which each server has applied the metadata since its last start.
     applied: BTreeMap<u64, LogIndex>,
 }
 
 impl AgreedOrder {
-    /// A server applied something.
+    /// Notes a change that a server applied.
     pub(in crate::simulation::cluster) fn on_applied(&mut self, server: u64, applied: &Applied) -> Verdict {
         let Applied { index, events } = applied;
         let before = self.applied.insert(server, *index).unwrap_or_default();
         let is_replaced = *events == [ClusterEvent::Replaced];
-        // A state that was sent whole may have to be stored twice on a full disk.
+        // A state that was sent as a whole may have to be stored twice if the disk is full.
         if *index < before || (*index == before && !is_replaced) {
             return Err(format!("server {server} applies {index} after {before}"));
         }
@@ -35,12 +35,12 @@ impl AgreedOrder {
         Err(format!("server {server} applies {shown} at {index}, where another one applied {first}"))
     }
 
-    /// A server's life is over.
+    /// Forgets a server whose process has ended.
     pub(in crate::simulation::cluster) fn forget(&mut self, server: u64) {
         self.applied.remove(&server);
     }
 
-    /// Two servers have applied the same.
+    /// Compares two servers that have applied the same index.
     pub(in crate::simulation::cluster) fn check_states(
         one: (u64, &ClusterState),
         other: (u64, &ClusterState),

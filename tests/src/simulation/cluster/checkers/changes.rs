@@ -1,5 +1,5 @@
-//! Rule: creating and deleting streams is linearizable: as if each happened at one moment between question and answer, to a plain
-//! set of names; and what was answered is never undone.
+//! Rule: creating and deleting streams is linearizable. Each change takes effect at one moment between the request
+//! and the answer, as in a simple set of names. An answered change is never undone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use liftbridge_metadata_raft::{Applied, ClusterEvent, ClusterState, ProposalOutc
 
 use super::Verdict;
 
-/// What somebody asks for.
+/// A requested change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::simulation::cluster) enum Change {
     Create(String),
@@ -17,29 +17,29 @@ pub(in crate::simulation::cluster) enum Change {
 #[derive(Debug)]
 struct Asked {
     change: Change,
-    /// The latest index that anybody had been answered with by then.
+    /// The latest index of any answer before the request.
     floor: u64,
 }
 
-/// The set of names, as it was after each change, and who asked for which.
+/// The history of the set of names, and the open requests.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct Changes {
-    /// At which index a name came to be there or not, by name.
+    /// For each name, the indexes at which it was created (`true`) or deleted.
     history: BTreeMap<String, BTreeMap<u64, bool>>,
     asked: BTreeMap<u64, Asked>,
     answered: BTreeSet<u64>,
     floor: u64,
-    /// The latest index that anybody has applied.
+    /// The latest index that any server has applied.
     ceiling: u64,
 }
 
 impl Changes {
-    /// Somebody asks for a change.
+    /// Notes a request.
     pub(in crate::simulation::cluster) fn on_asked(&mut self, request: u64, change: Change) {
         self.asked.insert(request, Asked { change, floor: self.floor });
     }
 
-    /// A server applied something.
+    /// Notes a change that a server applied.
     pub(in crate::simulation::cluster) fn on_applied(&mut self, applied: &Applied) -> Verdict {
         let index = applied.index.get();
         self.ceiling = self.ceiling.max(index);
@@ -56,7 +56,7 @@ impl Changes {
     fn note(&mut self, name: &str, index: u64, there: bool) -> Verdict {
         let history = self.history.entry(name.to_owned()).or_default();
         history.insert(index, there);
-        // Servers apply at different times, so only neighbours that are known can be compared.
+        // Servers apply changes at different times, so compare only with the neighbours that are known already.
         let around = [history.range(..index).next_back(), history.range(index + 1..).next()];
         let same = around.into_iter().flatten().find(|(_, other)| **other == there);
         match same {
@@ -66,7 +66,7 @@ impl Changes {
         }
     }
 
-    /// Somebody is answered.
+    /// Checks an answer.
     pub(in crate::simulation::cluster) fn on_answered(&mut self, request: u64, outcome: &ProposalOutcome) -> Verdict {
         let Some(Asked { change, floor }) = self.asked.remove(&request) else { return Ok(()) };
         let (name, there) = match &change {
@@ -91,12 +91,12 @@ impl Changes {
             }
             Err(ProposeError::Rejected(Rejection::StreamExists)) => self.check_was(name, floor, true),
             Err(ProposeError::Rejected(Rejection::StreamNotFound)) => self.check_was(name, floor, false),
-            // Others say nothing about names, or nothing at all.
+            // Other errors tell nothing about names.
             Err(_) => Ok(()),
         }
     }
 
-    /// At some moment since `floor` the name was there, or was not.
+    /// Checks that at some moment since `floor` the name existed, or did not.
     fn check_was(&self, name: &str, floor: u64, there: bool) -> Verdict {
         let none = BTreeMap::new();
         let history = self.history.get(name).unwrap_or(&none);
@@ -105,10 +105,10 @@ impl Changes {
         if at_first == there || later {
             return Ok(());
         }
-        Err(format!("somebody was told that `{name}` is there: {there}; from {floor} on it was never so"))
+        Err(format!("a client was told that `{name}` is there: {there}; from {floor} on it was never so"))
     }
 
-    /// What is there in the end.
+    /// Checks the streams at the end of the run.
     pub(in crate::simulation::cluster) fn check_end(&self, state: &ClusterState) -> Verdict {
         for (name, history) in &self.history {
             let expected = history.values().next_back().copied().unwrap_or_default();

@@ -1,12 +1,12 @@
-//! Rule: nothing is acknowledged under `ALL`, confirmed to a leader or shown to readers that is not on the medium of who does so.
-//! Only where a sync comes before each promise.
+//! Rule: a server acknowledges under `ALL`, confirms to a leader and shows to readers only records that are durable
+//! on its own disk. This applies if the log is synced before each acknowledgement.
 
 use liftbridge_types::Offset;
 
 use super::Verdict;
 use crate::simulation::cluster::words::{PartitionKey, Vouching};
 
-/// A server vouches for everything before `end`, and its medium has what comes before `durable_end`.
+/// Checks a promise of a server that it has everything before `end`. Its disk has the records before `durable_end`.
 pub(in crate::simulation::cluster) fn check_vouched(
     server: u64,
     partition: PartitionKey,

@@ -1,4 +1,5 @@
-//! Rule: at one epoch a consumer group is the same wherever it is looked at, and every partition of what it reads has one reader.
+//! Rule: in one epoch, a consumer group is the same on all servers, and each partition that it reads has one
+//! reader.
 
 use std::collections::BTreeMap;
 
@@ -7,18 +8,18 @@ use liftbridge_types::{GroupEpoch, GroupId, PartitionId, StreamName};
 
 use super::Verdict;
 
-/// Every group as it was at each epoch somebody saw it at.
+/// Each group as it was in each epoch that was seen.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct GroupEpochs {
     seen: BTreeMap<(GroupId, GroupEpoch), Group>,
 }
 
 impl GroupEpochs {
-    /// A server knows these groups.
+    /// Checks the groups that a server knows.
     pub(in crate::simulation::cluster) fn on_known(&mut self, server: u64, state: &ClusterState) -> Verdict {
         for group in state.groups().iter() {
             check_readers(group, state)?;
-            // Reports come and go within an epoch.
+            // Reports about the coordinator change within an epoch.
             let group = Group { reports: CoordinatorReports::default(), ..Group::clone(group) };
             let (id, epoch) = (group.id.clone(), group.epoch);
             let first = self.seen.entry((id, epoch)).or_insert_with(|| group.clone());

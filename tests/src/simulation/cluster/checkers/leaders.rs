@@ -1,4 +1,4 @@
-//! Rule: in one leader epoch of a partition one server leads, in one of its lives.
+//! Rule: in one leader epoch of a partition there is one leader, in one of its incarnations.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use liftbridge_types::{BrokerIncarnation, LeaderEpoch};
 use super::Verdict;
 use crate::simulation::cluster::words::{Leadership, PartitionKey};
 
-/// Who has led what.
+/// The leader of each partition in each epoch.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct Leaders {
     leaders: BTreeMap<(PartitionKey, LeaderEpoch), (u64, BrokerIncarnation)>,
 }
 
 impl Leaders {
-    /// A server takes the lead.
+    /// Checks a server that begins to lead.
     pub(in crate::simulation::cluster) fn on_leads(
         &mut self,
         partition: PartitionKey,
@@ -30,7 +30,7 @@ impl Leaders {
         }
     }
 
-    /// How many leaderships there were.
+    /// The number of leaderships.
     pub(in crate::simulation::cluster) fn count(&self) -> usize {
         self.leaders.len()
     }

@@ -1,4 +1,5 @@
-//! Rule: once a later member has committed a position, nobody commits it any more whose membership had ended by then.
+//! Rule: once a later member has committed a position, a consumer whose membership had ended by then can no longer
+//! commit one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, Offset};
 
 use super::{GroupPlace, Verdict};
 
-/// One stay of a consumer in its group, since the group's epoch.
+/// One membership of a consumer in a group, with the group's epoch in which it began.
 pub(in crate::simulation::cluster) type Stay = (GroupId, ConsumerId, GroupEpoch);
 
 /// The members of all groups.
@@ -20,18 +21,18 @@ pub(in crate::simulation::cluster) fn members(state: &ClusterState) -> BTreeSet<
     state.groups().iter().flat_map(of_group).collect()
 }
 
-/// Who was in which group, and whose commits were taken.
+/// All memberships, and the commits that were accepted.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct Memberships {
     known_up_to: LogIndex,
-    /// Everybody's stay, with an epoch by which it had ended, if it has.
+    /// All memberships. The value is an epoch by which the membership had ended; `None` = it has not ended.
     stays: BTreeMap<Stay, Option<GroupEpoch>>,
-    /// By where in the log of positions they stand: of which epoch the committing members knew.
+    /// The accepted commits, by their offset in the log of positions. The value is the epoch that the member knew.
     taken: BTreeMap<GroupPlace, BTreeMap<Offset, GroupEpoch>>,
 }
 
 impl Memberships {
-    /// These are the members of all groups as of an index.
+    /// Notes the members of all groups as of an index.
     pub(in crate::simulation::cluster) fn on_known(&mut self, index: LogIndex, members: &BTreeSet<Stay>) {
         if index <= self.known_up_to {
             return;
@@ -47,8 +48,8 @@ impl Memberships {
         }
     }
 
-    /// A member's commit was stored, at this offset of the log of positions. It has been one since `since`, as far as it knows, and has
-    /// heard of the group's `epoch`.
+    /// Checks a commit that was stored at this offset of the log of positions. As far as the consumer knows, it has
+    /// been a member since `since`, and the group has the epoch `epoch`.
     pub(in crate::simulation::cluster) fn on_committed(
         &mut self,
         place: &GroupPlace,
@@ -62,8 +63,8 @@ impl Memberships {
         match ended.zip(latest).filter(|(ended, latest)| ended <= latest) {
             None => Ok(()),
             Some((ended, latest)) => Err(format!(
-                "{consumer} commits {place} as a member since {since}, which it was not any more at {ended}, and somebody \
-                 has committed as of {latest}"
+                "{consumer} commits {place} as a member since {since}, which it was not any more at {ended}, and a \
+                 consumer has committed as of {latest}"
             )),
         }
     }
@@ -76,9 +77,9 @@ mod tests {
     use super::*;
     use crate::simulation::cluster::words::PartitionKey;
 
-    /// `a` joined at 5 and was put out at 8, `b` joined at 6.
+    /// `a` joined in epoch 5 and was put out in epoch 8. `b` joined in epoch 6.
     #[test]
-    fn who_commits_behind_its_successor_is_noticed_and_who_was_in_time_is_not() {
+    fn a_late_commit_of_a_replaced_member_is_noticed_and_a_timely_one_is_not() {
         let (group, a, b) = (GroupId::new("g").unwrap(), ConsumerId::new("a").unwrap(), ConsumerId::new("b").unwrap());
         let partition = PartitionKey { stream: StreamId::new(3), partition: PartitionId::default() };
         let place = GroupPlace { group: group.clone(), partition };

@@ -1,5 +1,5 @@
-//! Rule: offsets are dense and unique: a log has each of its offsets once, in order, but for what was compacted, and a message in one
-//! place.
+//! Rule: a log has each of its offsets once and in order, except for records that compaction has removed. A message
+//! is stored at one offset only.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,15 @@ use liftbridge_types::Offset;
 use super::{Contents, Verdict};
 use crate::simulation::cluster::words::PartitionKey;
 
-/// Where each message was acknowledged to be, under any policy.
+/// The offset of each acknowledged message, under any policy.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct Offsets {
     acked: BTreeMap<Vec<u8>, (PartitionKey, Offset)>,
 }
 
 impl Offsets {
-    /// A publisher was told where its message is; the log of whoever said so has `stored` there, if that can be read.
+    /// Checks the offset of an acknowledged message. `stored` is the value at this offset in the leader's log, if
+    /// it can be read.
     pub(in crate::simulation::cluster) fn on_ack(
         &mut self,
         partition: PartitionKey,
@@ -32,7 +33,7 @@ impl Offsets {
         }
     }
 
-    /// Judges a whole log.
+    /// Checks a whole log.
     pub(in crate::simulation::cluster) fn check(partition: PartitionKey, contents: &Contents) -> Verdict {
         let mut values = BTreeMap::new();
         let mut next = contents.offsets.start;

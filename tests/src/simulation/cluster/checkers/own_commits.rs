@@ -1,4 +1,4 @@
-//! Rule: what a consumer has committed it is not given again, unless its group is moved.
+//! Rule: a consumer does not get a message again after it has committed it, unless its group is moved.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use liftbridge_types::{ConsumerId, Offset};
 
 use super::{GroupPlace, Verdict};
 
-/// What each consumer was told that it has committed. Questions are numbered in the order they were asked.
+/// The commits that were confirmed to each consumer. Requests are numbered in their order.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct OwnCommits {
     committed: BTreeMap<(GroupPlace, ConsumerId), Vec<(u64, Offset)>>,
@@ -14,7 +14,7 @@ pub(in crate::simulation::cluster) struct OwnCommits {
 }
 
 impl OwnCommits {
-    /// A consumer is told that it has committed everything before `next`, when `count` questions had been asked.
+    /// Notes a confirmed commit of everything before `next`. There had been `count` requests by then.
     pub(in crate::simulation::cluster) fn on_committed(
         &mut self,
         place: &GroupPlace,
@@ -26,12 +26,13 @@ impl OwnCommits {
         self.committed.entry((place.clone(), consumer.clone())).or_default().push((count, next));
     }
 
-    /// How many commits there were.
+    /// The number of commits.
     pub(in crate::simulation::cluster) fn count(&self) -> usize {
         self.count
     }
 
-    /// A consumer that has found out by question `asked` where to begin is given the message at `offset`.
+    /// Checks the message at `offset`, which a consumer gets. The consumer found out with request `asked` where to
+    /// begin.
     pub(in crate::simulation::cluster) fn on_given(
         &self,
         place: &GroupPlace,
@@ -48,7 +49,7 @@ impl OwnCommits {
         }
     }
 
-    /// The group was moved.
+    /// Forgets the commits for this partition: the group was moved.
     pub(in crate::simulation::cluster) fn on_moved(&mut self, place: &GroupPlace) {
         self.committed.retain(|(of, _), _| of != place);
     }

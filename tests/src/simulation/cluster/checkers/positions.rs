@@ -1,4 +1,4 @@
-//! Rule: how far a consumer group has come in a partition never goes back, whoever says so, unless somebody moves the group.
+//! Rule: the position of a consumer group never goes back, whichever server answers, unless the group is moved.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use liftbridge_types::Offset;
 
 use super::{GroupPlace, Verdict};
 
-/// What was said of positions. Questions are numbered in the order they were asked.
+/// The positions that servers have answered. Requests are numbered in their order.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct Positions {
     places: BTreeMap<GroupPlace, Told>,
@@ -14,14 +14,15 @@ pub(in crate::simulation::cluster) struct Positions {
 
 #[derive(Debug, Default)]
 struct Told {
-    /// How many questions had been asked when this was said.
+    /// The positions, each with the number of requests by then.
     said: Vec<(u64, Offset)>,
-    /// The same when the group was moved last. What was asked before may be answered as it was then.
+    /// The number of requests when the group was last moved. An earlier request may get an answer from before the
+    /// move.
     moved_at: u64,
 }
 
 impl Positions {
-    /// Somebody who asked question `asked` is told that the group goes on at `next`; by now `count` were asked.
+    /// Checks the answer to request `asked`: the group goes on at `next`. There have been `count` requests by now.
     pub(in crate::simulation::cluster) fn on_told(
         &mut self,
         place: &GroupPlace,
@@ -39,7 +40,7 @@ impl Positions {
         Ok(())
     }
 
-    /// Somebody is told that this is committed.
+    /// Notes a commit that was confirmed.
     pub(in crate::simulation::cluster) fn on_committed(
         &mut self,
         place: &GroupPlace,
@@ -52,12 +53,12 @@ impl Positions {
         }
     }
 
-    /// The group was moved there.
+    /// Notes that the group was moved to `next`.
     pub(in crate::simulation::cluster) fn on_moved(&mut self, place: &GroupPlace, count: u64, next: Offset) {
         self.places.insert(place.clone(), Told { said: vec![(count, next)], moved_at: count });
     }
 
-    /// Where groups are.
+    /// The latest position of each group.
     pub(in crate::simulation::cluster) fn places(&self) -> impl Iterator<Item = (&GroupPlace, Offset)> {
         self.places.iter().filter_map(|(place, told)| Some((place, told.said.last()?.1)))
     }

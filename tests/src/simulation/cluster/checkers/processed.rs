@@ -1,5 +1,5 @@
-//! Rule: nothing is skipped. Whatever lies before the position of a consumer group was processed by a member since the group was moved
-//! there last, or was gone.
+//! Rule: a consumer group skips no message. Every message before its position was processed by a member since the
+//! group was last moved, or had been removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -8,7 +8,7 @@ use liftbridge_types::Offset;
 
 use super::{GroupPlace, Verdict};
 
-/// What the members of groups have processed.
+/// The messages that the members of groups have processed.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct Processed {
     places: BTreeMap<GroupPlace, Done>,
@@ -16,14 +16,14 @@ pub(in crate::simulation::cluster) struct Processed {
 
 #[derive(Debug, Default)]
 struct Done {
-    /// Everything before is done.
+    /// All messages before this offset are processed.
     end: Offset,
-    /// What is done behind that.
+    /// The processed messages after that.
     beyond: BTreeSet<Offset>,
 }
 
 impl Processed {
-    /// A member has processed these, or was shown that they are gone.
+    /// Notes messages that a member has processed, or that had been removed when it read.
     pub(in crate::simulation::cluster) fn on_processed(&mut self, place: &GroupPlace, offsets: Range<Offset>) {
         let done = self.places.entry(place.clone()).or_default();
         done.beyond.extend((offsets.start.get()..offsets.end.get()).map(Offset::new));
@@ -33,13 +33,13 @@ impl Processed {
         done.beyond = done.beyond.split_off(&done.end);
     }
 
-    /// The group goes on at `next`, whoever reads.
+    /// Checks that all messages before the group's position are processed.
     pub(in crate::simulation::cluster) fn check(&self, place: &GroupPlace, next: Offset) -> Verdict {
         let end = self.places.get(place).map_or(Offset::ZERO, |done| done.end);
-        if next <= end { Ok(()) } else { Err(format!("{place} is at {next}, and nobody has processed {end}")) }
+        if next <= end { Ok(()) } else { Err(format!("{place} is at {next}, and no consumer has processed {end}")) }
     }
 
-    /// The group was moved there: what follows is to be processed anew.
+    /// Notes that the group was moved: the messages from `next` on have to be processed again.
     pub(in crate::simulation::cluster) fn on_moved(&mut self, place: &GroupPlace, next: Offset) {
         self.places.insert(place.clone(), Done { end: next, beyond: BTreeSet::new() });
     }

@@ -1,4 +1,4 @@
-//! Rule: nothing a consumer has read disappears or changes.
+//! Rule: a message that a consumer has read is never lost or changed.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use liftbridge_types::{LeaderEpoch, Offset};
 use super::{Contents, Kept, Verdict, check_kept};
 use crate::simulation::cluster::words::PartitionKey;
 
-/// Everything that was read so far.
+/// All messages that consumers have read.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct ReadMessages {
     partitions: BTreeMap<PartitionKey, Kept>,
 }
 
 impl ReadMessages {
-    /// Somebody read this from a server that knows of leadership `epoch`.
+    /// Notes a message that a consumer has read. Its server knew of leadership `epoch`.
     pub(in crate::simulation::cluster) fn on_read(
         &mut self,
         partition: PartitionKey,
@@ -28,7 +28,8 @@ impl ReadMessages {
         if before == value { Ok(()) } else { Err(format!("offset {offset} of {partition} is read twice and differs")) }
     }
 
-    /// A server takes the lead in epoch `before`, or, without one, all is over: its log has to have everything.
+    /// Checks a log when its server begins to lead in epoch `before`, or at the end of the run (`None`): it must
+    /// have all messages.
     pub(in crate::simulation::cluster) fn check(
         &self,
         partition: PartitionKey,

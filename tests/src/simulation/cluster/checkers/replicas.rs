@@ -1,4 +1,4 @@
-//! Rule: below the high watermark all replicas hold the same, for good.
+//! Rule: below the high watermark, all replicas have the same records at all times.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use liftbridge_types::Offset;
 use super::Verdict;
 use crate::simulation::cluster::words::PartitionKey;
 
-/// Everything that was ever shown as committed, by whoever showed it first.
+/// All records that a server has shown as committed, with the first server that did.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct Replicas {
     partitions: BTreeMap<PartitionKey, BTreeMap<Offset, (u64, Vec<u8>)>>,
 }
 
 impl Replicas {
-    /// A server shows this record as committed.
+    /// Checks a record that a server shows as committed.
     pub(in crate::simulation::cluster) fn on_committed(
         &mut self,
         partition: PartitionKey,

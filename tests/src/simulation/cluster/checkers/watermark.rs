@@ -1,4 +1,4 @@
-//! Rule: the high watermark never goes back while a server has a log open.
+//! Rule: the high watermark of a server's log never goes back while the log is open.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use liftbridge_types::Offset;
 use super::Verdict;
 use crate::simulation::cluster::words::PartitionKey;
 
-/// The high watermarks as they were shown.
+/// The last high watermark of each log.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct Watermarks {
     shown: BTreeMap<(u64, PartitionKey), Offset>,
 }
 
 impl Watermarks {
-    /// A server shows another one; the one before is answered.
+    /// Checks a new high watermark, and returns the last one.
     pub(in crate::simulation::cluster) fn on_shown(
         &mut self,
         server: u64,
@@ -30,18 +30,18 @@ impl Watermarks {
         Ok(before)
     }
 
-    /// A server closed a log: it keeps the partition no more, or a failure to sync took the end that was not durable, and what
-    /// it shows next it has fetched again.
+    /// Forgets a log that was closed. Either the server no longer keeps the partition, or a failed sync has cut off
+    /// the records that were not durable. Then the server fetches them again before it shows them.
     pub(in crate::simulation::cluster) fn on_closed(&mut self, server: u64, partition: PartitionKey) {
         self.shown.remove(&(server, partition));
     }
 
-    /// A server's life is over.
+    /// Forgets a server whose process has ended.
     pub(in crate::simulation::cluster) fn forget(&mut self, server: u64) {
         self.shown.retain(|(of, _), _| *of != server);
     }
 
-    /// Nothing is known to be committed of this by a reader that was shown nothing.
+    /// Checks the end of a read: a reader must not get records beyond the high watermark.
     pub(in crate::simulation::cluster) fn check_read(
         &self,
         server: u64,

@@ -1,20 +1,19 @@
-//! Getting the cluster to agree: to the controller, again while nothing was proposed, never again once something may have been.
+//! Proposes changes to the controller. The broker's rules decide which server proposes, and when it is tried again.
 
 use std::time::Duration;
 
-use liftbridge_broker::WantedChange;
-use liftbridge_metadata_raft::{Command, Part, ProposalOutcome, ProposalReply, ProposeError, Unavailable};
+use liftbridge_broker::{AfterAttempt, Attempts, Proposer, RequestedChange, proposer};
+use liftbridge_metadata_raft::{Command, ProposalOutcome, ProposalReply, Unavailable};
 
 use super::{Asked, Process};
 use crate::simulation::cluster::words::{Call, Said, server};
 
-/// How long the controller is looked for and waited for.
+/// How long to look for the controller and wait for its answer.
 const PATIENCE: Duration = Duration::from_secs(5);
-const RETRY: Duration = Duration::from_millis(50);
-/// How often leaderships are given back.
+/// How often leaderships are given back to their preferred brokers.
 const GIVING_BACK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Something to be agreed on.
+/// A change to propose.
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
     command: Command,
@@ -22,54 +21,57 @@ pub(super) struct Wanted {
     try_number: u64,
     under_way: bool,
     retry_at: Duration,
-    give_up_at: Duration,
+    attempts: Attempts,
 }
 
-/// What for.
+/// The reason for a change.
 #[derive(Clone, Debug)]
 enum Why {
     Registration,
-    /// Somebody asked this server for it.
+    /// A client of this server has asked for it.
     Request(u64),
-    /// A partition wishes for it.
-    Wish(Box<WantedChange>),
-    /// Another broker is meant to lead.
+    /// A partition has asked for it.
+    MetadataChange(Box<RequestedChange>),
+    /// The preferred leader is another broker.
     GivingBack,
     /// A consumer has fallen silent.
     PuttingOut,
 }
 
 impl Process {
-    /// Somebody asks this server for a change of the metadata.
+    /// Takes a client's request for a change of the metadata.
     pub(in crate::simulation::cluster) fn request(&mut self, request: u64, command: Command) {
         self.want(command, Why::Request(request));
     }
 
     pub(super) fn want_registration(&mut self) {
-        self.want(self.registration(), Why::Registration);
+        if let Some(registration) = &self.registration {
+            self.want(registration.command(), Why::Registration);
+        }
     }
 
-    /// A consumer has fallen silent and is to leave its group.
+    /// Removes a silent consumer from its group.
     pub(super) fn want_put_out(&mut self, command: Command) {
         self.want(command, Why::PuttingOut);
     }
 
     fn want(&mut self, command: Command, why: Why) {
-        let give_up_at = self.now + PATIENCE;
+        let attempts = Attempts::until(self.now + PATIENCE);
         let (try_number, retry_at) = (0, self.now);
-        self.wanted.push(Wanted { command, why, try_number, under_way: false, retry_at, give_up_at });
+        self.wanted.push(Wanted { command, why, try_number, under_way: false, retry_at, attempts });
     }
 
-    /// What partitions wish for is wanted.
-    pub(super) fn pursue_wishes(&mut self) {
+    /// Proposes the changes that partitions have asked for.
+    pub(super) fn pursue_requests(&mut self) {
         let Some(metadata) = &self.metadata else { return };
         let wanted = self.partitions.take_wanted(&metadata.state());
         for wanted in wanted {
-            self.want(wanted.command.clone(), Why::Wish(Box::new(wanted)));
+            self.want(wanted.command.clone(), Why::MetadataChange(Box::new(wanted)));
         }
     }
 
-    /// Leaderships go back to whoever was meant to have them, and replicas of paused partitions are brought up to date.
+    /// Gives leaderships back to their preferred brokers, and lets paused partitions bring their replicas up to
+    /// date.
     pub(super) fn give_back(&mut self) {
         let Some(metadata) = self.metadata.as_ref().filter(|_| self.now >= self.next_giving_back) else { return };
         let moves = metadata.state().strayed_leaderships(&self.id);
@@ -80,16 +82,12 @@ impl Process {
         }
     }
 
-    /// Goes on with everything that is wanted.
+    /// Goes on with all open proposals.
     pub(super) fn pursue_wanted(&mut self) {
-        let given_up: Vec<Wanted> = self.wanted.extract_if(.., |wanted| self.now >= wanted.give_up_at).collect();
-        for wanted in given_up {
-            let why = if wanted.under_way {
-                Unavailable::LeadershipLost
-            } else {
-                Unavailable::NotController { controller: None }
-            };
-            self.conclude(wanted, Err(why.into()));
+        let is_over = |wanted: &mut Wanted| wanted.under_way && self.now >= wanted.attempts.end();
+        let unanswered: Vec<Wanted> = self.wanted.extract_if(.., is_over).collect();
+        for wanted in unanswered {
+            self.conclude(wanted, Err(Unavailable::LeadershipLost.into()));
         }
         let due = |wanted: &&mut Wanted| !wanted.under_way && self.now >= wanted.retry_at;
         let mut tries = Vec::new();
@@ -104,16 +102,17 @@ impl Process {
     }
 
     fn try_once(&mut self, try_number: u64, command: Command) {
-        let standing = self.standing();
-        let is_here = standing.as_ref().is_some_and(|standing| standing.part == Part::Controller || standing.alone);
-        let controller = standing.and_then(|standing| standing.controller);
-        if is_here {
-            let answers = self.collected.answers.clone();
-            self.propose(command, move |outcome| answers.lock().own.push((try_number, outcome)));
-        } else if let Some(controller) = controller {
-            self.call(server(&controller.broker), Call::Propose(command), Asked::Propose { try_number });
-        } else {
-            self.on_decided(try_number, Err(Unavailable::NotController { controller: None }.into()));
+        let not_proposed = || Err(Unavailable::NotController { controller: None }.into());
+        let Some(standing) = self.standing() else { return self.on_decided(try_number, not_proposed()) };
+        match proposer(&standing) {
+            Proposer::Here => {
+                let answers = self.collected.answers.clone();
+                self.propose(command, move |outcome| answers.lock().own.push((try_number, outcome)));
+            }
+            Proposer::Controller(controller) => {
+                self.call(server(controller), Call::Propose(command), Asked::Propose { try_number });
+            }
+            Proposer::Unknown => self.on_decided(try_number, not_proposed()),
         }
     }
 
@@ -124,26 +123,24 @@ impl Process {
 
     pub(super) fn on_decided(&mut self, try_number: u64, outcome: ProposalOutcome) {
         let Some(at) = self.wanted.iter().position(|wanted| wanted.try_number == try_number) else { return };
-        if matches!(outcome, Err(ProposeError::Unavailable(Unavailable::NotController { .. }))) {
-            let now = self.now;
-            let wanted = &mut self.wanted[at];
-            (wanted.under_way, wanted.retry_at) = (false, now + RETRY);
-            return;
+        match self.wanted[at].attempts.after(outcome, self.now) {
+            AfterAttempt::Again(retry_at) => {
+                let wanted = &mut self.wanted[at];
+                (wanted.under_way, wanted.retry_at) = (false, retry_at);
+            }
+            AfterAttempt::Done(outcome) => {
+                let wanted = self.wanted.remove(at);
+                self.conclude(wanted, outcome);
+            }
         }
-        let wanted = self.wanted.remove(at);
-        self.conclude(wanted, outcome);
     }
 
     fn conclude(&mut self, wanted: Wanted, outcome: ProposalOutcome) {
         match wanted.why {
-            Why::Registration => match outcome {
-                Ok(index) => self.on_registered(index),
-                Err(ProposeError::Unavailable(_)) => self.want_registration(),
-                Err(ProposeError::Rejected(_)) => self.outbox.say(Said::Expelled),
-            },
+            Why::Registration => self.on_registration_proposed(outcome),
             Why::GivingBack | Why::PuttingOut => {}
             Why::Request(request) => self.outbox.say(Said::Decided { request, outcome }),
-            Why::Wish(wanted) => {
+            Why::MetadataChange(wanted) => {
                 if let Err(error) = outcome {
                     self.partitions.on_refused(&wanted, &error);
                 }

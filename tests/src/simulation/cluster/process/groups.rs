@@ -1,5 +1,6 @@
-//! What a server does for consumers: it coordinates groups, keeps their positions, and lets one member read a partition. What is decided
-//! there is the broker's own; the asking and waiting around it is done here as the broker's async code does it.
+//! A server's work for consumers: it coordinates groups, keeps their positions, and gives partitions to members.
+//! The decisions are made by the broker's own code. Here is a model of the async code around it, which asks and
+//! waits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,37 +24,37 @@ use crate::simulation::cluster::words::{AboutPosition, CURSORS, Call, PartitionK
 
 /// How long a consumer may be silent.
 pub(in crate::simulation::cluster) const CONSUMER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a question about a position may wait, and another server for the end of a log.
+/// How long a request about a position may wait, and how long it waits for another server to tell the end of a log.
 const PATIENCE: Duration = Duration::from_secs(5);
 const LOG_END_PATIENCE: Duration = Duration::from_secs(1);
-/// Bytes read at once: small, so that reading positions takes several steps.
+/// How many bytes to read at once. This is little, so that reading positions takes several steps.
 const READ_BYTES: usize = 600;
 
-/// What one life of a server knows of groups.
+/// The state of consumer groups in one process.
 #[derive(Debug)]
 pub(super) struct Groups {
     coordinator: Coordinator,
     readers: Arc<GroupReaders>,
     keepers: BTreeMap<PartitionKey, Arc<Mutex<CursorKeeper>>>,
     waiting: Vec<Waiting>,
-    /// What became of positions that were to be stored, by question.
+    /// The outcomes of storing positions, by request.
     stored: Arc<Mutex<BTreeMap<u64, PublishOutcome>>>,
     next_look: Duration,
 }
 
-/// A question about a position.
+/// A request about a position.
 #[derive(Debug)]
 struct Waiting {
     request: u64,
     about: AboutPosition,
     give_up_at: Duration,
-    /// The leadership that was found when it came.
+    /// The leadership when the request came.
     under: Option<LeaderEpoch>,
     log_end: LogEnd,
     is_storing: bool,
 }
 
-/// Where the partition ends that a position is in.
+/// The end of the partition that a position is in.
 #[derive(Clone, Copy, Debug)]
 enum LogEnd {
     NotAsked,
@@ -73,13 +74,13 @@ impl Groups {
         }
     }
 
-    /// A partition is led elsewhere.
+    /// Drops the readers and positions of a partition that another server leads now.
     pub(super) fn let_go(&mut self, key: PartitionKey) {
         self.readers.send_away((key.stream, key.partition));
         self.keepers.remove(&key);
     }
 
-    /// Another server has said where a log ends.
+    /// Takes another server's answer about the end of a log.
     pub(super) fn on_log_end(&mut self, request: u64, log_end: Option<Offset>) {
         if let Some(waiting) = self.waiting.iter_mut().find(|waiting| waiting.request == request) {
             waiting.log_end = LogEnd::Known(log_end);
@@ -88,7 +89,7 @@ impl Groups {
 }
 
 impl Process {
-    /// A group has changed, or, without one, any may have.
+    /// Applies a change of a group; `None` = any group may have changed.
     pub(super) fn follow_groups(&mut self, group: Option<&GroupId>) {
         let Some(state) = self.state() else { return };
         match group {
@@ -98,16 +99,16 @@ impl Process {
         self.groups.readers.follow(&state, group);
     }
 
-    /// A member asks what to read.
+    /// Tells a member which partitions to read.
     pub(in crate::simulation::cluster) fn fetch_assignments(
         &self,
         fetch: &FetchAssignments,
     ) -> Result<GroupAssignment, FetchAssignmentsError> {
         let state = self.state().ok_or(FetchAssignmentsError::NotCoordinator)?;
-        self.groups.coordinator.answer(self.now, &state, self.lapsed, fetch)
+        self.groups.coordinator.answer(self.now, &state, self.partitions.is_session_lapsed(), fetch)
     }
 
-    /// A member wants to read a partition; which one that is, and its place there, if it is let.
+    /// Lets a member read a partition, if it may. Returns the partition and the member's place there.
     pub(in crate::simulation::cluster) fn begin_reading(
         &self,
         reader: &GroupReader,
@@ -119,22 +120,26 @@ impl Process {
         let stream_id = agreed_stream.id;
         let key = PartitionKey { stream: stream_id, partition: id };
         let is_led = self.partitions.look((stream_id, id))?.leads;
-        // Who is cut off cannot know how far others have got.
-        if self.lapsed || !is_led || !self.leads(agreed(&state, key)?) || !reader.is_assigned(&state, stream, id) {
+        // A server that is cut off cannot know how far other members have read.
+        if self.partitions.is_session_lapsed()
+            || !is_led
+            || !self.leads(agreed(&state, key)?)
+            || !reader.is_assigned(&state, stream, id)
+        {
             return None;
         }
         let place = self.groups.readers.take((stream_id, id), &agreed_stream.name, reader.clone()).ok()?;
         Some((key, place))
     }
 
-    /// Somebody asks about a position that is kept here.
+    /// Takes a request about a position that this server keeps.
     pub(in crate::simulation::cluster) fn ask_about_position(&mut self, request: u64, about: AboutPosition) {
         let give_up_at = self.now + PATIENCE;
         let (under, log_end) = (None, LogEnd::NotAsked);
         self.groups.waiting.push(Waiting { request, about, give_up_at, under, log_end, is_storing: false });
     }
 
-    /// Puts the silent out and goes on with every question.
+    /// Removes silent members from their groups, and goes on with all open requests.
     pub(super) fn look_after_groups(&mut self) {
         if self.now >= self.groups.next_look
             && let Some(state) = self.state()
@@ -158,9 +163,9 @@ impl Process {
         }
     }
 
-    /// Where the log of a partition ends that is led here.
+    /// The end of a partition's log, if this server leads the partition.
     pub(super) fn led_log_end(&self, key: PartitionKey) -> Option<Offset> {
-        let state = self.state().filter(|_| !self.lapsed)?;
+        let state = self.state().filter(|_| !self.partitions.is_session_lapsed())?;
         let sight = self.partitions.look((key.stream, key.partition))?;
         (sight.leads && self.leads(agreed(&state, key)?)).then_some(sight.log_end)
     }
@@ -169,7 +174,7 @@ impl Process {
         agreed.leader.as_ref() == Some(&self.id)
     }
 
-    /// Takes a question as far as it goes now; `None` = it has to wait.
+    /// Goes on with a request as far as possible. `None` = it has to wait.
     fn pursue(&mut self, waiting: &mut Waiting) -> Result<Option<PositionTold>, CursorError> {
         if waiting.is_storing {
             let outcome = self.groups.stored.lock().remove(&waiting.request);
@@ -197,7 +202,8 @@ impl Process {
                 found.map(|position| (Some(FoundCursor { position, stream: around.stream }), None))
             }
             AboutPosition::Set(set) => {
-                // Everybody here says who commits, so that it does not matter what was given to whom.
+                // All consumers in this simulation name the member that commits. So the broker does not need to
+                // know which messages a member got.
                 let extent = log_end.map(|log_end| PartitionExtent { log_end, given: None });
                 keeper.lock().decide(set, extent.as_ref(), &around).map(|message| (None, message))
             }
@@ -219,7 +225,7 @@ impl Process {
         }
     }
 
-    /// Stores a position. The turn ends when it is known what became of that.
+    /// Stores a position. The turn ends when the outcome is known.
     fn store_position(
         &self,
         request: u64,
@@ -244,18 +250,18 @@ impl Process {
         });
     }
 
-    /// The partition that a position is kept in, and under which leadership, if that is one of this server.
+    /// The partition that keeps a position, and the epoch of its leadership, if this server leads it.
     fn kept_here(&self, state: &ClusterState, name: &CursorName) -> Result<(PartitionKey, LeaderEpoch), CursorError> {
         let stream = state.streams().get(CURSORS).ok_or(CursorError::NoStream)?;
         let number = u32::try_from(name.kept_in(stream.partitions.len())).unwrap_or(u32::MAX);
         let partition = PartitionId::new(number).ok_or(CursorError::NoStream)?;
         let key = PartitionKey { stream: stream.id, partition };
-        let agreed = agreed(state, key).filter(|agreed| self.leads(agreed) && !self.lapsed);
+        let agreed = agreed(state, key).filter(|agreed| self.leads(agreed) && !self.partitions.is_session_lapsed());
         let agreed = agreed.filter(|_| self.replicas.contains_key(&key)).ok_or(CursorError::NotLeader { partition })?;
         Ok((key, agreed.leader_epoch))
     }
 
-    /// Where the partition ends that a position is in that is to be set; `None` = that is not known yet.
+    /// The end of the partition that a new position is in. `None` = not known yet.
     fn log_end_for(&mut self, waiting: &mut Waiting, state: &ClusterState) -> Option<Option<Offset>> {
         let AboutPosition::Set(SetCursor { name, position: 0.., .. }) = &waiting.about else { return Some(None) };
         let log_end = match waiting.log_end {
@@ -282,7 +288,8 @@ impl Process {
         Some(log_end)
     }
 
-    /// The positions of a partition that is led here, as of what is committed now; `None` while that cannot be said.
+    /// The positions in a partition that this server leads, with all committed records taken in. `None` = not
+    /// available yet.
     fn positions_as_of_now(&mut self, key: PartitionKey) -> Option<Arc<Mutex<CursorKeeper>>> {
         let new = || Arc::new(Mutex::new(CursorKeeper::new(key.partition)));
         let shared = Arc::clone(self.groups.keepers.entry(key).or_insert_with(new));
@@ -305,7 +312,7 @@ impl Process {
                     keeper.pass_damage(offsets.end);
                     self.partitions.on_damage((key.stream, key.partition), offsets);
                 }
-                // The disk fails: it is tried again.
+                // The disk fails, so the request has to wait for another attempt.
                 Err(_) => return None,
             }
         }

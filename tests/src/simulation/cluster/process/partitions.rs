@@ -1,9 +1,10 @@
-//! The partitions of one life of a server, which are the broker's: what they are told, and what they are seen to do.
+//! The broker's partitions in one process: the calls to them, and the reports about their state.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use liftbridge_broker::{PartitionSight, partition_directory};
+use liftbridge_commitlog::LogView;
 use liftbridge_metadata_raft::{Partition, Stream};
 use liftbridge_types::{AckPolicy, Compression, Message, Offset, PartitionId};
 
@@ -12,13 +13,13 @@ use crate::simulation::cluster::replica::Replica;
 use crate::simulation::cluster::words::{PartitionKey, Publish, Said, Vouching, key_of};
 
 impl Process {
-    /// A message arrives for a partition that this server takes for its own to lead.
+    /// Publishes a message to a partition, if this server takes itself for its leader.
     pub(in crate::simulation::cluster) fn publish(&mut self, partition: PartitionKey, publish: Publish) {
         let Some(replica) = self.replicas.get(&partition) else { return };
         let Some(leadership) = replica.leadership() else { return };
         let key = Some(Bytes::copy_from_slice(&[key_of(&publish.value)]));
         let request = liftbridge_broker::Publish {
-            // Whoever finds the partition by its name has done so.
+            // The partition is known already, so its name is not needed.
             stream: "".into(),
             partition: 0,
             message: Message { key, value: Bytes::from(publish.value.clone()), ..Message::default() },
@@ -38,12 +39,12 @@ impl Process {
         });
     }
 
-    /// A reader met damage.
+    /// Reports a damaged range that a reader has found.
     pub(in crate::simulation::cluster) fn note_damage(&mut self, key: PartitionKey, offsets: Range<Offset>) {
         self.partitions.on_damage((key.stream, key.partition), offsets);
     }
 
-    /// Keeps a partition from now on, if it is not kept already.
+    /// Opens a partition, unless it is open.
     pub(super) fn open(&mut self, stream: &Stream, id: PartitionId, agreed: &Partition) {
         let key = PartitionKey { stream: stream.id, partition: id };
         let (Some(metadata), Some(incarnation)) = (&self.metadata, self.incarnation) else { return };
@@ -62,11 +63,12 @@ impl Process {
             incarnation,
             sight: PartitionSight::default(),
             leadership_told: None,
+            log_start: None,
         };
         self.replicas.insert(key, replica);
     }
 
-    /// Has a partition take its part as is agreed; whether it is kept here.
+    /// Gives a partition its new assignment. Returns whether the partition is on this server.
     pub(super) fn assign(&mut self, key: PartitionKey, agreed: &Partition) -> bool {
         let (Some(metadata), Some(replica)) = (&self.metadata, self.replicas.get_mut(&key)) else { return false };
         if agreed.epoch >= replica.epoch {
@@ -79,7 +81,7 @@ impl Process {
         self.partitions.assign(&metadata.state(), (key.stream, key.partition), agreed)
     }
 
-    /// Has the partitions do what they were told and what is due, and tells what is seen of that.
+    /// Lets the partitions do their work, and reports the changes of their state.
     pub(in crate::simulation::cluster) fn work(&mut self) {
         self.partitions.work();
         let keys: Vec<PartitionKey> = self.replicas.keys().copied().collect();
@@ -93,11 +95,19 @@ impl Process {
     fn watch(&mut self, partition: PartitionKey, sight: PartitionSight) {
         let Some(replica) = self.replicas.get_mut(&partition) else { return };
         let before = std::mem::replace(&mut replica.sight, sight);
-        if replica.sight.is_vacant {
+        let log_start = replica.view().filter(|_| !replica.is_offline()).map(LogView::log_start);
+        if let (Some(start), Some(end)) = (std::mem::replace(&mut replica.log_start, log_start), log_start)
+            && start < end
+        {
+            // A follower whose log ends where its leader's log begins, or before, may start anew there.
+            let may_be_reset = end >= before.log_end && !replica.sight.leads;
+            self.outbox.say(Said::LetGo { partition, offsets: start..end, may_be_reset });
+        }
+        if replica.sight.is_released {
             replica.leadership_told = None;
-            // It begins anew, should it be kept here again.
+            // If the partition returns to this server, its log begins anew.
             (replica.sight.log_end, replica.sight.high_watermark) = (Offset::ZERO, Offset::ZERO);
-            if !before.is_vacant {
+            if !before.is_released {
                 self.outbox.say(Said::Vacated { partition });
             }
             return;
@@ -115,7 +125,7 @@ impl Process {
         if let Some(leadership) = leadership.filter(|_| leadership != leadership_told) {
             self.outbox.say(Said::Leads { partition, leadership });
         }
-        // What is shown of a log that was opened again is news, also if it is the same.
+        // After a log was opened again, report its high watermark even if it is the same.
         let is_back = before.offline.is_some() && replica.sight.offline.is_none();
         if end != before.high_watermark || is_back {
             self.witness.on_vouched(partition, Vouching::Showing, end);

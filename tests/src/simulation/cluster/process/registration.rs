@@ -1,53 +1,47 @@
-//! Registering this life of the broker, as often as more turns out to be lost; then its partitions are opened.
+//! Registers the process as the broker's new incarnation, and then opens its partitions. If more logs turn out to
+//! be lost, it registers again.
 
-use std::collections::BTreeSet;
-
-use liftbridge_metadata_raft::{Command, FEATURE_LEVEL, LogIndex, Member, RegisterBroker};
+use liftbridge_broker::RegistrationStep;
+use liftbridge_metadata_raft::{ProposalOutcome, ProposeError};
 use liftbridge_types::BrokerIncarnation;
 
 use super::Process;
+use crate::simulation::cluster::words::Said;
 
 impl Process {
-    pub(super) fn registration(&self) -> Command {
-        Command::RegisterBroker(RegisterBroker {
-            id: self.id.clone(),
-            host: "localhost".to_owned(),
-            port: 9292,
-            member: Some(Member {
-                raft_id: self.raft_id,
-                directory: self.beginning.directory.clone(),
-                peer_address: Some(format!("h:{}", self.beginning.number)),
-                rack: None,
-                feature_level: FEATURE_LEVEL,
-                kept_log: self.partitions.kept_log(),
-                in_sync_min: None,
-                session_timeout: None,
-                lost: self.partitions.lost().clone(),
-            }),
-        })
-    }
-
-    /// Looks for logs that were begun here and are gone; whether there are more than before.
-    pub(super) fn look_for_lost(&mut self) -> Result<bool, String> {
-        let Some(metadata) = &self.metadata else { return Ok(false) };
+    /// Looks for logs that this server once began and that are gone, and goes on with the registration.
+    pub(super) fn look_for_lost(&mut self) -> Result<(), String> {
+        let (Some(metadata), Some(registration)) = (&self.metadata, &mut self.registration) else { return Ok(()) };
         let agreed = (metadata.applied(), metadata.state().streams().iter().cloned().collect());
-        self.partitions.look_for_lost(agreed).map_err(|error| error.to_string())
+        let step = registration.on_looked(self.partitions.look_for_lost(agreed).map_err(|error| error.to_string())?);
+        self.take_registration_step(step);
+        Ok(())
     }
 
-    /// The cluster has registered it.
-    pub(super) fn on_registered(&mut self, index: LogIndex) {
-        self.registered = Some(index);
+    pub(super) fn on_registration_proposed(&mut self, outcome: ProposalOutcome) {
+        let is_alone = self.standing().is_some_and(|standing| standing.alone);
+        let Some(registration) = &mut self.registration else { return };
+        let step = registration.on_proposed(outcome, is_alone);
+        self.take_registration_step(step);
     }
 
-    /// Opens the partitions as soon as this server is as far as its registration, and nothing is lost that this does not name.
+    /// Goes on with the registration once this server has applied it.
     pub(super) fn maybe_begin_to_serve(&mut self) {
         let applied = self.applied();
-        let Some(index) = self.registered.take_if(|index| applied >= *index) else { return };
-        match self.look_for_lost() {
-            Ok(false) => self.begin_to_serve(BrokerIncarnation::new(index.get())),
-            Ok(true) => self.want_registration(),
-            // Its disk fails: another life tries again.
-            Err(_) => self.metadata_failed = true,
+        if self.registered.take_if(|index| applied >= *index).is_some() && self.look_for_lost().is_err() {
+            // The disk fails. The next process tries again.
+            self.metadata_failed = true;
+        }
+    }
+
+    fn take_registration_step(&mut self, step: RegistrationStep) {
+        match step {
+            RegistrationStep::Propose => self.want_registration(),
+            RegistrationStep::LookForLost(index) => self.registered = Some(index),
+            RegistrationStep::Serve(incarnation) => self.begin_to_serve(incarnation),
+            RegistrationStep::Fail(ProposeError::Rejected(_)) => self.outbox.say(Said::Expelled),
+            // The next process tries again.
+            RegistrationStep::Fail(ProposeError::Unavailable(_)) => self.metadata_failed = true,
         }
     }
 
@@ -59,9 +53,9 @@ impl Process {
         for stream in streams.iter() {
             self.open_stream(stream);
         }
-        self.opened_at = Some(applied);
+        self.serves = true;
+        self.changes.on_opened(applied);
+        self.remove_orphans(applied);
         self.follow_groups(None);
-        let agreed: BTreeSet<_> = streams.iter().map(|stream| stream.id).collect();
-        self.unremoved.extend(self.partitions.remove_orphans(applied, &agreed));
     }
 }

@@ -1,4 +1,4 @@
-//! What happens to servers, disks, clocks and the network.
+//! The accidents of servers, disks, clocks and the network.
 
 use std::io;
 use std::time::Duration;
@@ -18,18 +18,20 @@ use crate::simulation::cluster::server::Server;
 use crate::simulation::cluster::words::{PartitionKey, broker};
 use crate::simulation::rot;
 
-/// Most operations of a volume before a planned fault strikes, and the time after which a planned power cut strikes anyhow.
+/// The most storage operations before a planned fault, and the time after which a planned power cut takes effect in
+/// any case.
 const FAULT_DISTANCE_MAX: u64 = 30;
 const POWER_LASTS_MAX: Duration = Duration::from_millis(300);
-/// Most bytes that a disk running full still has.
+/// The most free bytes of a disk that is about to become full.
 const FREE_BYTES_MAX: u64 = 1500;
-/// How far a clock is set, in nanoseconds.
+/// The furthest that a clock is set, in nanoseconds.
 const CLOCK_STEP_MAX: i64 = 60_000_000_000;
-/// The longest that nothing happens, in milliseconds.
+/// The longest wait, in milliseconds.
 const WAIT_MAX: u64 = 3000;
 
 impl World {
     pub(super) fn happen(&mut self, accident: Accident) -> Step {
+        let closeness = self.clocks.closeness();
         match accident {
             Accident::Publish => self.publish(),
             Accident::Read => self.read(),
@@ -74,7 +76,7 @@ impl World {
             Accident::FlipBit => Ok(self.flip_bit()),
             Accident::SetClock => Ok(self.with_disk(|server, dice| {
                 let step = i64::try_from(dice.below(CLOCK_STEP_MAX.unsigned_abs())).expect("it is small");
-                server.clock_off = step - CLOCK_STEP_MAX / 2;
+                server.clock_off = (step - CLOCK_STEP_MAX / 2) / closeness;
             })),
             Accident::LoseDisk => Ok(self.lose_disk()),
             Accident::LoseFiles => Ok(self.lose_files()),
@@ -89,7 +91,7 @@ impl World {
     }
 
     fn with_running(&mut self, act: impl FnOnce(&mut Self, u64)) -> String {
-        let Some(number) = self.one_of(|server| server.process.is_some()) else { return "nobody runs".to_owned() };
+        let Some(number) = self.one_of(|server| server.process.is_some()) else { return "no server runs".to_owned() };
         act(self, number);
         format!("server {number}")
     }
@@ -100,14 +102,15 @@ impl World {
         self.with_disk_of(number, act)
     }
 
-    /// Like `with_disk`, for what may take away what was written and not synced.
+    /// Like `with_disk`, for faults that may lose data that was written and not synced.
     fn with_failing_disk(&mut self, act: impl FnOnce(&mut Server, &mut Dice)) -> String {
         let numbers = self.numbers(|_| true);
         let number = numbers[self.dice.index(numbers.len())];
         if self.may_forget(number) { self.with_disk_of(number, act) } else { "one at a time".to_owned() }
     }
 
-    /// Whether a server may lose what it has not synced: where that was promised, only ever the same one.
+    /// Whether a server may lose data that it has not synced. If the servers do not sync before each
+    /// acknowledgement, only one server of a world may.
     fn may_forget(&mut self, number: u64) -> bool {
         !self.is_lossy() || *self.forgetful.get_or_insert(number) == number
     }
@@ -126,7 +129,7 @@ impl World {
     }
 
     fn resume(&mut self) -> String {
-        let Some(number) = self.one_of(|server| server.paused) else { return "nobody stands still".to_owned() };
+        let Some(number) = self.one_of(|server| server.paused) else { return "no server is paused".to_owned() };
         self.set_paused(number, false);
         format!("server {number}")
     }
@@ -163,7 +166,7 @@ impl World {
         String::new()
     }
 
-    /// Machines whose power is off are down.
+    /// Ends the processes on machines whose power has failed.
     pub(super) fn finish_power_cuts(&mut self) {
         let now = self.now;
         let is_due = |server: &Server| server.power.is_off() || server.power_fails_at.is_some_and(|at| now >= at);
@@ -178,9 +181,9 @@ impl World {
     }
 
     fn stop(&mut self) -> Step {
-        let Some(number) = self.one_of(Server::is_moving) else { return Ok("nobody runs".to_owned()) };
+        let Some(number) = self.one_of(Server::is_moving) else { return Ok("no server runs".to_owned()) };
         let process = self.servers.get_mut(&number).and_then(|server| server.process.take());
-        // What it says while it ends concerns nobody any more.
+        // Its last messages are ignored.
         process.into_iter().for_each(Process::stop);
         self.end(number);
         Ok(format!("server {number}"))
@@ -193,7 +196,7 @@ impl World {
         Ok(format!("server {number}"))
     }
 
-    /// A process with something broken is started anew, its disk mended or not.
+    /// Restarts a process of which a part has failed. Its disk may still have faults.
     fn restart_lame(&mut self) -> Step {
         let is_lame = |server: &Server| server.is_moving() && server.process.as_ref().is_some_and(Process::is_lame);
         let Some(number) = self.one_of(is_lame) else { return Ok("all run".to_owned()) };
@@ -205,7 +208,7 @@ impl World {
         Ok(format!("server {number} anew"))
     }
 
-    /// Whoever was expelled comes back with nothing, as somebody new.
+    /// A server that was expelled comes back as a new one, with an empty disk.
     pub(super) fn renew_if_expelled(&mut self, number: u64) {
         let seed = self.dice.number();
         let Some(server) = self.servers.get_mut(&number).filter(|server| server.expelled) else { return };
@@ -222,7 +225,7 @@ impl World {
     fn cut_one_way(&mut self) -> String {
         let numbers = self.numbers(|_| true);
         let from = numbers[self.dice.index(numbers.len())];
-        let to = self.somebody_else(from);
+        let to = self.another_server(from);
         self.network.cut(from, to);
         format!("from server {from} to {to}")
     }
@@ -247,16 +250,16 @@ impl World {
         told + &self.with_failing_disk(|server, _| server.power.volume.fail_operation(after, kind))
     }
 
-    /// Whether others may be relied on to have what one server loses.
+    /// Whether the other servers certainly have the data that one server loses.
     fn can_afford_loss(&self) -> bool {
-        // A few may not know who has the only copy by now.
+        // If only a few servers run, they may not know yet which one has the only copy.
         let moving = self.servers.values().filter(|server| server.is_moving()).count();
         !self.is_lossy() && !self.is_daring && moving * 2 > self.servers.len()
     }
 
     fn flip_bit(&mut self) -> String {
         let Some((number, key)) = self.some_replica(|replica| !replica.is_offline()) else { return String::new() };
-        // Two servers that lose data at once may hold all there is of it.
+        // Two servers that lose data may have had the only copies.
         let others_are_whole = self.lost_files.is_empty() && self.servers.values().all(|server| server.disks == 1);
         if !self.can_afford_loss() || self.rotten.is_some_and(|rotten| rotten != number) || !others_are_whole {
             return "one at a time".to_owned();
@@ -286,8 +289,8 @@ impl World {
                 && !server.is_to_be_removed
                 && !server.expelled
         });
-        // Of two that vote neither can be done without. That a third one votes counts as soon as one of the others has applied
-        // it: before, none of them knows that it can be elected without the lost one.
+        // Of two voters, none can be missing. A third voter counts only after one of the other voters has applied
+        // its admission. Before that, none of them knows that it can be elected without the lost one.
         let can_agree = self.servers.values().filter(|server| server.number != number).any(|server| {
             let Some(state) = server.process.as_ref().and_then(Process::state) else { return false };
             let votes = state.nodes().of_broker(&broker(server.number)).is_some_and(|(_, node)| node.voter);
@@ -307,12 +310,12 @@ impl World {
     fn lose_files(&mut self) -> String {
         let Some(state) = self.furthest_state() else { return String::new() };
         let numbers = self.numbers(|_| true);
-        // Two servers that lose data at once may hold all there is of it.
+        // Two servers that lose data may have had the only copies.
         if !self.can_afford_loss()
             || self.rotten.is_some()
             || self.servers.values().any(|server| server.disks > 1 || server.expelled)
         {
-            return "nobody can afford it".to_owned();
+            return "the cluster cannot afford the loss".to_owned();
         }
         let number = numbers[self.dice.index(numbers.len())];
         let id = broker(number);
@@ -340,10 +343,10 @@ impl World {
         format!("server {number} those of {key}")
     }
 
-    /// The operator has former selves removed, until that is done.
+    /// Lets the operator remove old entries of servers with a new disk, until that is done.
     pub(super) fn pursue_removals(&mut self) -> Result<(), String> {
         for server in self.servers.values_mut() {
-            // Let in with the disk it has: the answer got lost.
+            // The server has joined with its new disk, and only the answer was lost.
             let serves = server.process.as_ref().is_some_and(Process::serves);
             server.is_to_be_removed &= !serves;
         }
@@ -358,7 +361,7 @@ impl World {
                 self.removals.insert(number, self.requests);
             }
         }
-        // An answer that whoever was asked took with it does not come.
+        // If the server that was asked has ended, its answer never comes. So ask again now and then.
         if self.dice.percent(1) {
             self.removals.clear();
         }
@@ -386,7 +389,7 @@ impl World {
         }
     }
 
-    /// What only this server has whole is given up.
+    /// Gives up the partitions of which only this server has a complete copy.
     fn excuse(&mut self, number: u64) {
         let Some(state) = self.furthest_state() else { return };
         for stream in state.streams().iter() {
@@ -414,7 +417,7 @@ impl World {
     fn resign(&mut self) -> Step {
         let controls =
             |server: &Server| server.is_moving() && server.process.as_ref().is_some_and(|process| process.controls());
-        let Some(number) = self.one_of(controls) else { return Ok("nobody controls".to_owned()) };
+        let Some(number) = self.one_of(controls) else { return Ok("no controller runs".to_owned()) };
         self.with(number, |process| process.resign())?;
         Ok(format!("server {number}"))
     }
@@ -429,9 +432,9 @@ impl World {
     }
 }
 
-/// Whether nobody else is known to have everything of this partition.
+/// Whether no other server is known to have everything of this partition.
 fn has_the_only_copy(agreed: &Partition, id: &BrokerId) -> bool {
     let mut electable = agreed.isr.iter().chain(agreed.eligible.iter());
-    // Whoever is about to leave may have removed its files a moment later.
+    // A server that is about to leave may remove its files at any moment.
     electable.clone().any(|other| other == id) && !electable.any(|other| other != id && !agreed.leaving.contains(other))
 }

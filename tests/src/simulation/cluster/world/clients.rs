@@ -1,4 +1,4 @@
-//! Clients: publishers, consumers, and who creates and deletes streams.
+//! Clients: publishers, consumers, and clients that create, change and delete streams.
 
 use liftbridge_metadata_raft::{
     Command, CreateStream, DeleteStream, MoveLeader, PartitionName, PauseStream, ReplicaCount, ResumeStream,
@@ -13,18 +13,18 @@ use crate::simulation::cluster::replica::Replica;
 use crate::simulation::cluster::server::Server;
 use crate::simulation::cluster::words::{PartitionKey, Publish};
 
-/// Names of streams: few, so that they are used again.
+/// The number of different stream names. This is low, so that names are used again.
 const NAMES: u64 = 4;
-/// Messages that arrive together, and bytes of one, at most.
+/// The most messages that arrive together, and the most bytes of a value.
 const TOGETHER_MAX: u64 = 5;
 const VALUE_BYTES_MAX: usize = 120;
 
 impl World {
-    /// Messages arrive at somebody who takes the lead of a partition for its own.
+    /// Sends messages to a server that takes itself for the leader of a partition.
     pub(super) fn publish(&mut self) -> Step {
         let leads = |replica: &Replica| replica.leadership().is_some() && replica.is_for_clients();
         let Some((number, key)) = self.some_replica(leads) else {
-            return Ok("nobody leads".to_owned());
+            return Ok("no partition for clients has a leader".to_owned());
         };
         let publishes: Vec<Publish> =
             (0..=self.dice.below(TOGETHER_MAX)).map(|_| self.new_message(number, key)).collect();
@@ -35,6 +35,7 @@ impl World {
 
     pub(super) fn new_message(&mut self, number: u64, key: PartitionKey) -> Publish {
         self.published += 1;
+        self.published_at.push(self.now);
         let mut value = self.published.to_be_bytes().to_vec();
         value.resize(8 + self.dice.index(VALUE_BYTES_MAX), b'.');
         let ack_policy = match self.dice.below(10) {
@@ -48,10 +49,10 @@ impl World {
         Publish { value, ack_policy, expected_offset }
     }
 
-    /// A consumer reads what some server shows.
+    /// A consumer reads committed records from a server.
     pub(super) fn read(&mut self) -> Step {
         let Some((number, key)) = self.some_replica(|replica| replica.is_readable() && replica.is_for_clients()) else {
-            return Ok("nobody can be read from".to_owned());
+            return Ok("no replica can be read".to_owned());
         };
         let process = self.servers[&number].process.as_ref();
         let Some(replica) = process.and_then(|process| process.replicas().get(&key)) else { return Ok(String::new()) };
@@ -87,6 +88,7 @@ impl World {
             _ => ReplicaCount::Exactly(3),
         };
         let (compact_enabled, encryption) = (self.dice.percent(40), self.dice.percent(25));
+        let retention_max_age = self.clocks.age_of_messages();
         let command = Command::CreateStream(CreateStream {
             name: StreamName::new(&name).expect("a legal name"),
             subject: Subject::new(&name).expect("a legal subject"),
@@ -96,6 +98,9 @@ impl World {
             overrides: SettingOverrides {
                 compact_enabled: compact_enabled.then_some(true),
                 encryption: encryption.then_some(true),
+                retention_max_age,
+                // Messages are then removed for their age only.
+                retention_max_messages: retention_max_age.map(|_| 0),
                 ..SettingOverrides::default()
             },
             at: self.servers[&1].wall(self.now),
@@ -115,7 +120,7 @@ impl World {
         self.ask(Command::PauseStream(PauseStream { name, partitions: Vec::new(), resume_all, at }), None)
     }
 
-    /// Somebody needs what is closed.
+    /// Resumes a paused partition.
     pub(super) fn resume_stream(&mut self) -> Step {
         let Some(state) = self.furthest_state() else { return Ok(String::new()) };
         let paused = state.streams().iter().find_map(|stream| {
@@ -144,7 +149,7 @@ impl World {
 
     pub(super) fn move_leader(&mut self) -> Step {
         let Some((number, key)) = self.some_replica(|replica| replica.leadership().is_some()) else {
-            return Ok("nobody leads".to_owned());
+            return Ok("no partition has a leader".to_owned());
         };
         let Some(state) = self.furthest_state() else { return Ok(String::new()) };
         let Some(stream) = state.streams().iter().find(|stream| stream.id == key.stream) else {
@@ -153,7 +158,7 @@ impl World {
         let Some(partition) = stream.partition(key.partition) else { return Ok(String::new()) };
         let electable: Vec<_> = partition.isr.iter().chain(partition.eligible.iter()).collect();
         if electable.is_empty() {
-            return Ok(format!("nobody has all of {key}"));
+            return Ok(format!("no replica has all of {key}"));
         }
         let to = electable[self.dice.index(electable.len())].clone();
         let (name, epoch) = (stream.name.clone(), partition.epoch);
@@ -162,11 +167,11 @@ impl World {
         Ok(told + &self.ask(Command::MoveLeader(MoveLeader { partition, epoch, to, leaves: false }), None)?)
     }
 
-    /// Somebody has a leader remove the beginning of its partition, as far as that knows it to be committed.
+    /// Asks a leader to remove the beginning of its partition, up to its high watermark at most.
     pub(super) fn trim(&mut self) -> Step {
         let leads = |replica: &Replica| replica.leadership().is_some() && replica.is_for_clients();
         let Some((number, key)) = self.some_replica(leads) else {
-            return Ok("nobody leads".to_owned());
+            return Ok("no partition for clients has a leader".to_owned());
         };
         let process = self.servers[&number].process.as_ref();
         let replica = process.and_then(|process| process.replicas().get(&key));
@@ -180,10 +185,10 @@ impl World {
         self.ask(Command::TrimPartition(TrimPartition { partition, start }), None)
     }
 
-    /// Somebody asks any server for a change.
+    /// Asks any server for a change of the metadata.
     pub(super) fn ask(&mut self, command: Command, change: Option<Change>) -> Step {
         let serves = |server: &Server| server.is_moving() && server.process.as_ref().is_some_and(Process::serves);
-        let Some(number) = self.one_of(serves) else { return Ok("nobody to ask".to_owned()) };
+        let Some(number) = self.one_of(serves) else { return Ok("no server takes requests".to_owned()) };
         self.requests += 1;
         let (request, told) = (self.requests, format!("{command:?} at server {number}"));
         if let Some(change) = change {
@@ -193,7 +198,7 @@ impl World {
         Ok(told)
     }
 
-    /// Two servers that have applied the same have the same state.
+    /// Compares the states of servers that have applied the same index.
     pub(super) fn compare(&mut self) -> Step {
         let mut compared = 0;
         let processes: Vec<(u64, &Process)> = self
@@ -214,7 +219,7 @@ impl World {
         Ok(format!("{compared} pairs"))
     }
 
-    /// A replica of some server that moves.
+    /// A random replica on a running server.
     pub(super) fn some_replica(&mut self, which: impl Fn(&Replica) -> bool) -> Option<(u64, PartitionKey)> {
         let mut found = Vec::new();
         for server in self.servers.values().filter(|server| server.is_moving()) {

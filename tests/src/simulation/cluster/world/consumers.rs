@@ -1,5 +1,5 @@
-//! Members of consumer groups: they join, hear what to read, leave, freeze, die and come again. Owns their being members; what they
-//! read is in `reading`.
+//! The members of consumer groups: they join, get their assignment, leave, freeze, die and come back. `reading` has
+//! the way they read.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,24 +16,24 @@ use crate::simulation::cluster::process::{CONSUMER_TIMEOUT, Process};
 use crate::simulation::cluster::server::Server;
 use crate::simulation::cluster::words::{CURSORS, server};
 
-/// Groups, and consumers of each: few, so that they meet.
+/// The numbers of groups and of consumers in each. They are low, so that members compete.
 const GROUPS: u64 = 2;
 const CONSUMERS: u64 = 3;
-/// How often one that moves does something in a beat.
+/// The percentage of steps in which a consumer does something.
 const PACE_PERCENT: u64 = 25;
-/// Between two questions to the coordinator, and before one that was not answered is asked again.
+/// The time between two requests to the coordinator, and before an unanswered one is repeated.
 const FETCH_INTERVAL: Duration = Duration::from_millis(250);
 const FETCH_RETRY: Duration = Duration::from_millis(40);
-/// How long the answer to a request for membership is waited for.
+/// How long to wait for the answer to a request to join.
 const PATIENCE: Duration = Duration::from_secs(6);
-/// After this time without an answer a coordinator is reported, and so long a report counts.
+/// The time without an answer after which a coordinator is reported, and how long a report counts.
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(2);
 const REPORTS_LAST: Duration = Duration::from_secs(5);
-/// The longest that a consumer freezes, or stays away, in timeouts.
+/// How long a consumer is frozen or away at most, in timeouts.
 const STILL_MAX: u32 = 4;
 
-/// Everybody who may become a member.
-pub(super) fn everybody() -> Vec<Consumer> {
+/// All consumers.
+pub(super) fn all() -> Vec<Consumer> {
     let numbered = (0..GROUPS).flat_map(|group| (0..CONSUMERS).map(move |consumer| (group, consumer)));
     let new = |(group, consumer)| {
         let group = GroupId::new(&format!("g{group}")).expect("a legal name");
@@ -43,7 +43,7 @@ pub(super) fn everybody() -> Vec<Consumer> {
 }
 
 impl World {
-    /// Consumers go on with what they do.
+    /// Lets the consumers go on with their work.
     pub(super) fn let_consumers_work(&mut self) -> Result<(), String> {
         let mut consumers = std::mem::take(&mut self.consumers);
         for consumer in &mut consumers {
@@ -56,7 +56,7 @@ impl World {
         Ok(())
     }
 
-    /// A consumer freezes, dies, or leaves its group in order.
+    /// Makes a consumer freeze, die or leave its group.
     pub(super) fn disturb_consumer(&mut self) -> Step {
         let at = self.dice.index(self.consumers.len());
         let timeout = u64::try_from(CONSUMER_TIMEOUT.as_millis()).expect("it is short");
@@ -93,14 +93,14 @@ impl World {
             Membership::In(since) if self.now >= consumer.next_fetch => self.hear_what_to_read(consumer, since)?,
             Membership::Out | Membership::In(_) => {}
         }
-        // Whoever was put out and does not know it goes on reading and committing.
+        // A member that was put out and does not know it goes on reading and committing.
         self.read_as(consumer)
     }
 
     fn join_group(&mut self, consumer: &mut Consumer) -> Result<(), String> {
-        let Some(state) = self.state_of_somebody() else { return Ok(()) };
+        let Some(state) = self.state_of_any_server() else { return Ok(()) };
         if state.streams().get(CURSORS).is_none() {
-            // A lone replica that forgets would lose positions for good.
+            // Positions need a second replica if a server may lose data.
             let is_safe = !self.is_lossy() || state.brokers().count() > 1;
             return if is_safe { self.make_cursors() } else { Ok(()) };
         }
@@ -115,7 +115,7 @@ impl World {
         Ok(())
     }
 
-    /// As whoever controls a cluster does.
+    /// Creates the stream for positions, as a controller does.
     fn make_cursors(&mut self) -> Result<(), String> {
         let overrides = SettingOverrides {
             retention_max_messages: Some(0),
@@ -135,10 +135,10 @@ impl World {
         self.ask(command, None).map(drop)
     }
 
-    /// Asks the coordinator, whoever that is as any server knows.
+    /// Asks the coordinator that any server names.
     fn hear_what_to_read(&mut self, consumer: &mut Consumer, since: GroupEpoch) -> Result<(), String> {
         consumer.next_fetch = self.now + FETCH_RETRY;
-        let Some(state) = self.state_of_somebody() else { return Ok(()) };
+        let Some(state) = self.state_of_any_server() else { return Ok(()) };
         let known = state.groups().get(consumer.group.as_str()).cloned();
         let Some((epoch, coordinator)) = known.and_then(|group| Some((group.epoch, group.coordinator.clone()?))) else {
             consumer.membership = Membership::Out;
@@ -169,7 +169,8 @@ impl World {
         Ok(())
     }
 
-    /// Gives up what is read by somebody else from now on, or was begun in an earlier membership, and begins what is new.
+    /// Gives up partitions that have another reader now, or that were begun in an earlier membership. Begins the
+    /// new ones.
     fn follow_assignment(
         &mut self,
         consumer: &mut Consumer,
@@ -186,7 +187,7 @@ impl World {
         }
         for key in assigned {
             let reading = readings.entry(key).or_insert_with(|| Reading::new(since, assignment.epoch));
-            // What is not begun is begun with what is known by then: the stream may have been made anew.
+            // Begin with the newest epoch, because the stream may have been deleted and created again.
             if reading.source.is_none() && reading.asked.is_none() && reading.epoch != assignment.epoch {
                 (reading.epoch, reading.begun_by) = (assignment.epoch, None);
             }
@@ -195,8 +196,8 @@ impl World {
         Ok(())
     }
 
-    /// What any server that serves knows, which may be long ago.
-    pub(super) fn state_of_somebody(&mut self) -> Option<ClusterState> {
+    /// The metadata of any server that serves. It may be old.
+    pub(super) fn state_of_any_server(&mut self) -> Option<ClusterState> {
         let serves = |server: &Server| server.is_moving() && server.process.as_ref().is_some_and(Process::serves);
         let number = self.one_of(serves)?;
         self.servers[&number].process.as_ref()?.state()

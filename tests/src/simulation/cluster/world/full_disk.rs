@@ -1,5 +1,5 @@
-//! One full disk in a cluster that is well otherwise. Owns the rule for it: it holds nobody up for long, and nothing but its
-//! room has to come back for all to be well again.
+//! One full disk in a cluster that works otherwise. Rule: it stops no partition for long, and the cluster recovers
+//! as soon as the disk has free space again.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ use super::World;
 use crate::simulation::cluster::server::Server;
 use crate::simulation::cluster::words::PartitionKey;
 
-/// Within this time every partition takes messages again; less than a replica may lag.
+/// The time within which every partition takes messages again. It is shorter than an in-sync replica may lag.
 const ACKED_AGAIN_MAX: Duration = Duration::from_secs(2);
 /// How long the disk is full.
 const FULL_FOR: Duration = Duration::from_secs(5);
-/// From so many replicas on, one can be done without.
+/// The least number of replicas with which a partition can do without one.
 const REPLICAS_MIN: usize = 3;
-/// Of so many beats one brings a message.
+/// A message is published in one of this many steps.
 const BEATS_PER_PUBLISH: u64 = 2;
 
 impl World {
-    /// Fills the disk of one server for a while; `false` where that cannot be asked for.
+    /// Makes the disk of one server full for a while. Returns `false` if this world does not allow the test.
     pub(super) fn try_full_disk(&mut self) -> Result<bool, String> {
-        // A replica that cannot be read from may be the one that is left.
+        // With a damaged disk, the remaining replica may be the unreadable one.
         let keys = self.replicated_enough();
         if self.rotten.is_some() || keys.is_empty() {
             return Ok(false);
@@ -49,7 +49,7 @@ impl World {
         Ok(true)
     }
 
-    /// The partitions that one replica less does not stop.
+    /// The partitions that can do without one replica.
     fn replicated_enough(&self) -> Vec<PartitionKey> {
         let Some(state) = self.furthest_state() else { return Vec::new() };
         let mut keys = Vec::new();
@@ -62,7 +62,7 @@ impl World {
         keys
     }
 
-    /// How a partition stands on every server.
+    /// The state of a partition on all servers, as text.
     fn shown(&self, key: PartitionKey) -> String {
         let replica = |server: &Server| Some(server.process.as_ref()?.replicas().get(&key)?.shown());
         let standing =

@@ -1,4 +1,4 @@
-//! The end of the accidents: everything is mended, and has to become well by itself, with nothing lost.
+//! The end of a run: all faults are repaired, and the cluster has to recover by itself, without losing anything.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,29 +12,31 @@ use crate::simulation::cluster::process::Process;
 use crate::simulation::cluster::server::Server;
 use crate::simulation::cluster::words::{PartitionKey, broker, server};
 
-/// How long publishers go on, and how long it may take from there.
+/// How long publishers go on, and how long the recovery may take after that.
 const PUBLISHING: Duration = Duration::from_secs(4);
 const HEALING_MAX: Duration = Duration::from_secs(180);
-/// Of so many beats one brings a message while publishers go on.
+/// While publishers go on, a message is published in one of this many steps.
 const BEATS_PER_PUBLISH: u64 = 8;
-/// How long consumers are disturbed, and in one of how many beats one is.
+/// How long consumers are disturbed, and in one of how many steps.
 const DISTURBING: Duration = Duration::from_secs(10);
 const BEATS_PER_DISTURBANCE: u64 = 60;
 
 impl World {
-    /// Mends everything, waits until all is well, and looks at everything.
+    /// Ends all faults, waits until the cluster has recovered, and checks everything.
     pub(in crate::simulation::cluster) fn heal(&mut self) -> Result<(), String> {
         self.trace.tell(format!("{:?} everything is mended", self.now));
-        self.healing = true;
+        (self.healing, self.mended_at) = (true, self.now);
         self.network.mend();
         self.network.weather = Weather::FAIR;
         for server in self.servers.values_mut() {
             server.paused = false;
             server.mend_volume();
         }
+        self.set_clocks_right();
         self.become_well()?;
         self.disturb_consumers_only()?;
         self.become_well()?;
+        self.let_messages_grow_old()?;
         if self.try_full_disk()? {
             self.become_well()?;
         }
@@ -44,7 +46,8 @@ impl World {
         self.check_end()
     }
 
-    /// Consumers freeze and others take over, in a cluster that is well otherwise: amid accidents hardly anybody commits behind its successor.
+    /// Disturbs only the consumers, so that others take over. During other accidents, a consumer hardly ever
+    /// commits after its successor.
     fn disturb_consumers_only(&mut self) -> Result<(), String> {
         let end = self.now + DISTURBING;
         self.healing = false;
@@ -62,7 +65,7 @@ impl World {
         Ok(())
     }
 
-    /// Publishers go on for a while, and then everything comes to rest.
+    /// Lets publishers go on for a while, and then waits until the cluster has recovered.
     fn become_well(&mut self) -> Result<(), String> {
         let (publishing_end, end) = (self.now + PUBLISHING, self.now + HEALING_MAX);
         loop {
@@ -87,7 +90,7 @@ impl World {
         }
     }
 
-    /// Whatever is down or damaged is started anew, and whatever is closed to somebody is opened.
+    /// Restarts servers that are down or have failed, and opens partitions that are paused or read-only.
     fn keep_running(&mut self) -> Result<(), String> {
         if self.dice.percent(5) {
             self.resume_stream()?;
@@ -111,8 +114,8 @@ impl World {
         Ok(())
     }
 
-    /// Where servers forget, all replicas of a partition may have: one what it had not synced, another one before its log was begun. Who
-    /// leads then an operator has to say.
+    /// If servers may lose data, all replicas of a partition may have lost some: one its unsynced records, another
+    /// one its records from before its log was begun. Then an operator has to choose the leader.
     fn give_up_forgotten(&mut self) {
         let Some(state) = self.furthest_state().filter(|_| self.is_lossy()) else { return };
         for stream in state.streams().iter() {
@@ -123,7 +126,7 @@ impl World {
         }
     }
 
-    /// What is not as it should be; `None` when all is well.
+    /// The first obstacle to a full recovery; `None` if there is none.
     pub(super) fn what_is_amiss(&self) -> Option<String> {
         let state = self.furthest_state()?;
         for server in self.servers.values() {
@@ -165,7 +168,7 @@ impl World {
         let Some(leader) = &agreed.leader else { return Some(format!("{key} has no leader: {agreed:?}")) };
         let log = |number: u64| self.servers.get(&number)?.process.as_ref()?.replicas().get(&key);
         let Some(led) = log(server(leader)) else { return Some(format!("{key} is not open on server {leader}")) };
-        // Whoever lost a part of the only whole copy cannot give it to others.
+        // A leader that lost a part of the only complete copy cannot give it to others.
         if self.rotten == Some(server(leader)) && !led.is_offline() {
             return None;
         }
@@ -191,14 +194,14 @@ impl World {
     }
 
     fn check_end(&mut self) -> Result<(), String> {
-        let Some(state) = self.furthest_state() else { return Err("nobody knows what was agreed on".to_owned()) };
+        let Some(state) = self.furthest_state() else { return Err("no server knows what was agreed on".to_owned()) };
         self.rules.changes.check_end(&state)?;
         self.rules.activity.check_end(&state)?;
         self.check_states(&state)?;
         for stream in state.streams().iter() {
             for (id, partition) in stream.numbered_partitions() {
                 let key = PartitionKey { stream: stream.id, partition: id };
-                // Who follows somebody whose log is damaged may lack what is.
+                // A follower of a leader with a damaged log may lack the damaged records.
                 let leader = partition.leader.as_ref().map(server);
                 let follows_rot = self.rotten.is_some() && self.rotten == leader;
                 for id in partition.replicas.iter().filter(|id| !follows_rot || Some(server(id)) == leader) {
@@ -219,7 +222,7 @@ impl World {
         Ok(())
     }
 
-    /// In the end all of a log is committed, and the same everywhere.
+    /// Checks that at the end all records of a log are committed, and are the same on all servers.
     fn check_committed(&mut self, number: u64, key: PartitionKey) -> Result<(), String> {
         if self.excused.contains(&key) {
             return Ok(());

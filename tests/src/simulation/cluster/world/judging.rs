@@ -1,4 +1,4 @@
-//! What servers say, brought before the rules. Owns reading the logs it takes for that.
+//! Passes the servers' reports to the rules, and reads the logs for that.
 
 use std::ops::Range;
 
@@ -20,8 +20,11 @@ impl World {
             Said::Acked { partition, .. } if self.excused.contains(&partition) => Ok(()),
             Said::Acked { partition, leadership, publish, offset } => {
                 let stored = self.stored(number, partition, offset..offset.next())?;
-                let stored = stored.as_ref().and_then(|found| found.seen.first()).map(|seen| &seen.value[..]);
-                self.rules.offsets.on_ack(partition, offset, &publish.value, stored)?;
+                let stored = stored.as_ref().and_then(|found| found.seen.first());
+                self.rules.offsets.on_ack(partition, offset, &publish.value, stored.map(|seen| &seen.value[..]))?;
+                if let Some(seen) = stored {
+                    self.note_age(partition, seen);
+                }
                 if publish.expected_offset.is_some_and(|expected| expected != offset) {
                     return Err(format!("a message that was to be at {:?} is at {offset}", publish.expected_offset));
                 }
@@ -31,7 +34,7 @@ impl World {
                 }
                 Ok(())
             }
-            // Damaged batches do not tell where they end.
+            // The end of a damaged batch is not known.
             Said::Vouched { .. } if self.rotten == Some(number) => Ok(()),
             Said::Vouched { partition, vouching, end, durable_end } => {
                 check_vouched(number, partition, vouching, end, durable_end)
@@ -54,6 +57,9 @@ impl World {
             Said::Cut { partition, log } => {
                 self.trace.tell(format!("{:?} server {number} cuts {log:?} off {partition}", self.now));
                 Ok(())
+            }
+            Said::LetGo { partition, offsets, may_be_reset } => {
+                self.on_let_go(number, partition, offsets, may_be_reset)
             }
             Said::Applied(applied) => {
                 self.rules.agreed.on_applied(number, &applied)?;
@@ -93,30 +99,35 @@ impl World {
         let Leadership { epoch, .. } = leadership;
         self.trace.tell(format!("{:?} server {number} leads {partition} in epoch {epoch}", self.now));
         self.rules.leaders.on_leads(partition, leadership)?;
-        // It may begin to lead, and has to find out that others have more.
+        // With its older files it may begin to lead, and then has to find out that others have more.
         if self.set_back == Some(number) {
             return Ok(());
         }
         self.check_kept(number, partition, Some(epoch))
     }
 
-    /// Of some streams' logs other things are true than of the others'.
+    /// Notes the streams for which other rules apply.
     fn note_streams(&mut self, events: &[ClusterEvent]) {
         for event in events {
             match event {
-                // Positions are set to the same again.
+                // The stream for positions may have the same value more than once.
                 ClusterEvent::StreamCreated(stream) if stream.name.as_str() == CURSORS => {
                     self.cursors = Some(stream.id);
                 }
-                ClusterEvent::StreamCreated(stream) if stream.overrides.compact_enabled == Some(true) => {
-                    self.compacted.insert(stream.id);
+                ClusterEvent::StreamCreated(stream) => {
+                    if stream.overrides.compact_enabled == Some(true) {
+                        self.compacted.insert(stream.id);
+                    }
+                    if stream.overrides.retention_max_age.is_some() {
+                        self.aging.insert(stream.id);
+                    }
                 }
                 _ => {}
             }
         }
     }
 
-    /// A log has to have what was acknowledged and what was read.
+    /// Checks that a log has all messages that were acknowledged or read.
     pub(super) fn check_kept(
         &mut self,
         number: u64,
@@ -133,7 +144,7 @@ impl World {
         Offsets::check(partition, &contents).map_err(of_server)
     }
 
-    /// All that a log holds; `None` where it cannot be read.
+    /// The contents of a log; `None` if it cannot be read.
     pub(super) fn contents(&self, number: u64, partition: PartitionKey) -> Result<Option<Contents>, String> {
         let Some(found) = self.stored(number, partition, Offset::ZERO..Offset::MAX)? else { return Ok(None) };
         let replica = self.servers[&number].process.as_ref().and_then(|process| process.replicas().get(&partition));
@@ -144,7 +155,7 @@ impl World {
         Ok(Some(Contents { offsets, records, damaged: found.damaged, is_compacted }))
     }
 
-    /// What a server's log holds in a range; `None` where that cannot be read because its power failed.
+    /// The records of a server's log in a range; `None` if they cannot be read because the power has failed.
     pub(super) fn stored(
         &self,
         number: u64,
@@ -161,7 +172,7 @@ impl World {
             return Ok(None);
         }
         let found = found.map_err(|nonsense| format!("{partition} on server {number}: {nonsense}"))?;
-        // What a failed sync took back was never committed.
+        // Records that a failed sync has cut off were never committed.
         match found.damaged.iter().find(|damaged| damaged.start < replica.high_watermark()) {
             Some(damaged) if self.rotten != Some(number) => {
                 Err(format!("{partition} on server {number} is damaged at {damaged:?}, and nothing flipped a bit"))

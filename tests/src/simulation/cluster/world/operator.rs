@@ -1,4 +1,4 @@
-//! What an operator asks for: other replicas, other minimums.
+//! The requests of an operator: moving replicas, and changing the minimum of in-sync replicas.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use liftbridge_types::{BrokerId, SettingOverrides, StreamName, StreamSetting};
 use super::{Step, World};
 
 impl World {
-    /// Other servers are to keep a partition, a stream, what one server keeps, or whatever is kept unevenly.
+    /// Moves the replicas of a partition, of a stream or of one server, or balances them over all servers.
     pub(super) fn move_replicas(&mut self) -> Step {
         let Some(state) = self.furthest_state().filter(|state| state.brokers().iter().len() > 0) else {
-            return Ok("there is nobody yet".to_owned());
+            return Ok("no server has joined yet".to_owned());
         };
         let command = match self.dice.below(6) {
             0 => Command::RebalanceReplicas,
@@ -23,7 +23,7 @@ impl World {
                 Command::DrainBroker(DrainBroker { id, drained: self.dice.percent(40) })
             }
             2 => {
-                // The one that is left may have lost its files a moment ago.
+                // The server that keeps the last replica may just have lost its files.
                 let fewest = if self.has_lost_nothing() { 1 } else { 2 };
                 let count = fewest + u32::try_from(self.dice.below(3)).expect("it is small");
                 Command::SetReplicaCount(SetReplicaCount { name: self.some_stream(), count })
@@ -50,11 +50,12 @@ impl World {
         Some(Command::AssignReplicas(AssignReplicas { partition, replicas }))
     }
 
-    /// A stream needs more in-sync replicas than before, or fewer. With one that may forget what it promised one is not enough.
+    /// Changes how many in-sync replicas a stream needs. One is not enough if a server may lose acknowledged
+    /// records.
     pub(super) fn alter_stream(&mut self) -> Step {
         let name = self.some_stream();
         let (mut changes, mut unset) = (SettingOverrides::default(), Vec::new());
-        // More than there are replicas would never be there.
+        // Do not ask for more in-sync replicas than there are replicas.
         match self.dice.below(3) {
             0 => unset.push(StreamSetting::MinIsr),
             1 if self.is_daring || self.has_lost_nothing() => {
@@ -71,7 +72,8 @@ impl World {
         !self.is_lossy() && self.rotten.is_none() && self.lost_files.is_empty() && are_whole
     }
 
-    /// A stream that wants more in-sync replicas than it has goes by the configuration again: nothing would ever be committed there.
+    /// Resets the minimum of a stream that asks for more in-sync replicas than it has replicas. Otherwise nothing
+    /// would ever be committed there.
     pub(super) fn relax_minimum(&mut self) -> Step {
         let Some(state) = self.furthest_state() else { return Ok(String::new()) };
         let is_strict = |stream: &&Arc<Stream>| stream.overrides.min_isr.is_some_and(|min| min > stream.replica_count);

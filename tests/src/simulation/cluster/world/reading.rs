@@ -1,5 +1,5 @@
-//! What consumers do with the partitions they read: find out where to begin, read, process, commit. And what they are told about
-//! positions, brought before the rules.
+//! The consumers' work with their partitions: find out where to begin, read, process and commit. Also checks the
+//! answers about positions.
 
 use std::time::Duration;
 
@@ -12,20 +12,20 @@ use crate::simulation::cluster::consumer::{Asked, Consumer, Membership, Reading,
 use crate::simulation::cluster::server::Server;
 use crate::simulation::cluster::words::{AboutPosition, CURSORS, PartitionKey, PositionTold, server};
 
-/// How long an answer is waited for, and messages got at once at most.
+/// How long to wait for an answer, and the most messages that a consumer gets at once.
 const PATIENCE: Duration = Duration::from_secs(6);
 const MESSAGES_MAX: u64 = 6;
-/// How often what was processed is committed at once. One consumer of each group does it seldom: when it has fallen silent, others have
-/// committed a part of what it commits then.
+/// How often processed messages are committed at once. One consumer of each group commits rarely. So after it has
+/// fallen silent, others have already committed a part of what it commits later.
 const COMMIT_PERCENT: u64 = 35;
 const SELDOM_PERCENT: u64 = 2;
 const COMMITS_SELDOM: &str = "c2";
-/// The same when all is to become well soon.
+/// The most messages at once during the recovery at the end.
 const MESSAGES_MAX_HEALING: u64 = 100;
-/// Position of a group that begins with the first message there ever was.
+/// The position of a group that begins with the first message ever.
 const BEFORE_THE_FIRST: i64 = -2;
 
-/// A question about a position that was not answered yet.
+/// An open request about a position.
 #[derive(Clone, Debug)]
 pub(super) struct Question {
     group: GroupId,
@@ -35,7 +35,7 @@ pub(super) struct Question {
 
 #[derive(Clone, Debug)]
 enum What {
-    /// Where to begin.
+    /// Asks where to begin.
     Find,
     Commit {
         stream: StreamId,
@@ -44,7 +44,7 @@ enum What {
         since: GroupEpoch,
         epoch: GroupEpoch,
     },
-    /// The group is moved, while it has no members.
+    /// Moves a group that has no members.
     Move {
         stream: StreamId,
         next: Offset,
@@ -54,7 +54,7 @@ enum What {
 type Key = (StreamName, PartitionId);
 
 impl World {
-    /// Goes on with one of the partitions.
+    /// Goes on with one of the consumer's partitions.
     pub(super) fn read_as(&mut self, consumer: &mut Consumer) -> Result<(), String> {
         if consumer.readings.is_empty() {
             return Ok(());
@@ -103,14 +103,17 @@ impl World {
 
     fn ask_where_to_begin(&mut self, consumer: &Consumer, key: &Key, reading: &mut Reading) -> Result<(), String> {
         let name = name_of(&consumer.group, key);
-        let about =
-            AboutPosition::Fetch(FetchCursor { name, reader: Some(consumer.reader(reading.epoch)), came_on: None });
+        let about = AboutPosition::Fetch(FetchCursor {
+            name,
+            reader: Some(consumer.reader(reading.epoch)),
+            connection_id: None,
+        });
         let question = Question { group: consumer.group.clone(), partition: key.1, what: What::Find };
         reading.asked = self.ask_about(about, question, None)?;
         Ok(())
     }
 
-    /// Commits what was processed, if that is news.
+    /// Commits the processed messages, if there are new ones.
     pub(super) fn commit(&mut self, consumer: &Consumer, key: &Key, reading: &mut Reading) -> Result<(), String> {
         let Reading { processed: next, since, epoch, .. } = *reading;
         let Some(stream) = reading.stream.filter(|_| reading.committed < next) else { return Ok(()) };
@@ -120,7 +123,7 @@ impl World {
             stream: Some(stream),
             reset: false,
             member: Some(consumer.reader(epoch)),
-            came_on: None,
+            connection_id: None,
         };
         let what = What::Commit { stream, next, consumer: consumer.id.clone(), since, epoch };
         let question = Question { group: consumer.group.clone(), partition: key.1, what };
@@ -128,7 +131,7 @@ impl World {
         Ok(())
     }
 
-    /// Somebody moves a group that has no members, while one that was may be frozen.
+    /// Moves a group without members. A former member may be frozen.
     pub(super) fn move_group(&mut self) -> Step {
         let Some(state) = self.furthest_state() else { return Ok(String::new()) };
         let is_about_to_read = |group: &GroupId| {
@@ -153,9 +156,9 @@ impl World {
             stream: Some(id),
             reset: true,
             member: None,
-            came_on: None,
+            connection_id: None,
         };
-        // Until the answer is known, and if it never is, nobody can say where the group is.
+        // Until there is an answer, the position of the group is not known.
         let question = Question { group, partition, what: What::Move { stream: id, next } };
         if self.ask_about(AboutPosition::Set(set), question, None)?.is_some() {
             self.moving.insert(place.clone());
@@ -163,14 +166,14 @@ impl World {
         Ok(format!("{place} to {next}"))
     }
 
-    /// Asks whoever keeps a position, as far as any server knows.
+    /// Sends a request to the server that keeps a position, as far as any server knows.
     fn ask_about(
         &mut self,
         about: AboutPosition,
         question: Question,
         next: Option<Offset>,
     ) -> Result<Option<Asked>, String> {
-        let Some(state) = self.state_of_somebody() else { return Ok(None) };
+        let Some(state) = self.state_of_any_server() else { return Ok(None) };
         let Some(cursors) = state.streams().get(CURSORS) else { return Ok(None) };
         let keeper = cursors.partitions.get(about.name().kept_in(cursors.partitions.len()));
         let Some(keeper) = keeper.and_then(|partition| partition.leader.as_ref()).map(server) else { return Ok(None) };
@@ -185,7 +188,7 @@ impl World {
     }
 
     fn begin_reading(&mut self, consumer: &Consumer, key: &Key, reading: &mut Reading) -> Result<(), String> {
-        let Some(state) = self.state_of_somebody() else { return Ok(()) };
+        let Some(state) = self.state_of_any_server() else { return Ok(()) };
         let partition = state.streams().get(key.0.as_str()).and_then(|stream| stream.partition(key.1));
         let Some(leader) = partition.and_then(|partition| partition.leader.as_ref()).map(server) else { return Ok(()) };
         let Some(life) = self.servers.get(&leader).filter(|server| server.is_moving()).map(|server| server.lives)
@@ -195,7 +198,7 @@ impl World {
         let (reader, mut begun) = (consumer.reader(reading.epoch), None);
         self.with(leader, |process| begun = process.begin_reading(&reader, key.0.as_str(), key.1))?;
         reading.source = begun.map(|(partition, place)| Source { server: leader, life, partition, place });
-        // It is asked again where the group is: it may take a while until this is read.
+        // It may take a while until the consumer can read, so it asks for the position again.
         if reading.source.is_none() {
             reading.begun_by = None;
         }
@@ -224,12 +227,12 @@ impl World {
             self.with(server, |process| process.note_damage(partition, damaged.clone()))?;
         }
         if !found.damaged.is_empty() {
-            // Another one is about to lead that has it whole.
+            // Another server is about to lead, whose copy is not damaged.
             return Ok(());
         }
         let is_compacted = self.compacted.contains(&partition.stream);
         let Some((first, last)) = found.seen.first().zip(found.seen.last()) else {
-            // Later messages have their keys.
+            // All these messages were removed because later ones have their keys.
             reading.in_hand = Some(end).filter(|end| is_compacted && *end > next);
             return Ok(());
         };
@@ -241,9 +244,9 @@ impl World {
         Ok(())
     }
 
-    /// Which consumer has not read and committed everything; `None` = all have.
+    /// A consumer that has not read and committed everything; `None` = all have.
     pub(super) fn who_lags_behind(&self) -> Option<String> {
-        // What cannot be read is not read to its end.
+        // Unreadable messages keep consumers from reaching the end.
         if !self.excused.is_empty() || self.rotten.is_some() {
             return None;
         }
@@ -257,7 +260,7 @@ impl World {
                 let replica = process.replicas().get(&source.partition)?;
                 Some((replica.view()?.log_start(), replica.log_end()))
             };
-            // What was removed before it was read is not waited for.
+            // Messages that were removed before they were read do not count.
             let is_behind = |reading: &Reading| {
                 let ends = reading.source.as_ref().and_then(ends);
                 ends.is_none_or(|(log_start, log_end)| reading.committed.max(log_start) < log_end)
@@ -267,13 +270,14 @@ impl World {
         })
     }
 
-    /// Whether nobody can say how far a group is to be in a partition: messages or positions were given up, or it is being moved.
+    /// Whether the right position of a group in a partition is not known: messages or positions were given up, or
+    /// the group is being moved.
     fn is_excused(&self, place: &GroupPlace) -> bool {
         let gave_up_positions = self.excused.iter().any(|key| Some(key.stream) == self.cursors);
         gave_up_positions || self.excused.contains(&place.partition) || self.moving.contains(place)
     }
 
-    /// Somebody is told about a position.
+    /// Checks the answer to a request about a position.
     pub(super) fn on_told(&mut self, request: u64, told: PositionTold) -> Result<(), String> {
         let Some(Question { group, partition, what }) = self.questions.remove(&request) else { return Ok(()) };
         let place = |stream| GroupPlace { group: group.clone(), partition: PartitionKey { stream, partition } };
@@ -316,7 +320,7 @@ impl World {
     }
 }
 
-/// Whether a position that was not set will not turn out to be.
+/// Whether a refused position is certainly not stored.
 fn is_certain(refusal: &CursorError) -> bool {
     !matches!(refusal, CursorError::Late { .. } | CursorError::Publish(_))
 }
@@ -326,7 +330,7 @@ fn on_answer(reading: &mut Reading, asked: Asked, told: &PositionTold) {
     match (told, asked.next) {
         (PositionTold::Found(found), _) => {
             let next = next_after(found.position);
-            // What was read of an earlier stream says nothing of this one.
+            // Messages of an earlier stream of the same name do not count for this one.
             if reading.stream != found.stream {
                 (reading.stream, reading.processed, reading.committed) = (found.stream, next, next);
             }
@@ -343,7 +347,7 @@ fn name_of(group: &GroupId, (stream, partition): &Key) -> CursorName {
     CursorName { cursor: cursor_of_group(group.as_str()), stream: stream.to_string(), partition: partition.to_wire() }
 }
 
-/// The offset a group goes on with, by the position that is kept of it, and the other way round.
+/// The offset at which a group with this position goes on.
 fn next_after(position: i64) -> Offset {
     u64::try_from(position).map_or(Offset::ZERO, |last| Offset::new(last).next())
 }

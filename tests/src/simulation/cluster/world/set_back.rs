@@ -1,5 +1,6 @@
-//! One server whose files are set back while all are down, in a cluster that is well otherwise: an older copy of its partitions was
-//! restored, or its disk had forgotten what it confirmed. Owns how it comes to that; the rules for the end are those for any other.
+//! One server gets older files while all servers are down, in a cluster that works otherwise. This is like
+//! restoring a backup of its partitions, or a disk that has lost data after confirming a sync. At the end, the
+//! usual rules apply.
 
 use std::io::IoSlice;
 use std::time::Duration;
@@ -10,15 +11,16 @@ use liftbridge_commitlog::{FaultyVolume, MemoryVolume, Volume};
 use super::World;
 use crate::simulation::cluster::words::broker;
 
-/// How long messages are stored that the older files do not have.
+/// How long messages are published that the older files do not have.
 const PUBLISHING: Duration = Duration::from_secs(1);
-/// Between the starts of two servers, at most, in milliseconds.
+/// The longest time between the starts of two servers, in milliseconds.
 const START_DISTANCE_MAX: u64 = 400;
 
 impl World {
-    /// Sets back the partitions of one server that others keep as well; `false` where that cannot be asked for.
+    /// Gives one server older files of the partitions that have other replicas. Returns `false` if this world does
+    /// not allow the test.
     pub(super) fn try_set_back(&mut self) -> Result<bool, String> {
-        // Whoever lacks something as well may be the one that the others go by.
+        // Another replica that lacks records may become the one that the others follow.
         if self.rotten.is_some() || self.is_lossy() || !self.excused.is_empty() {
             return Ok(false);
         }
@@ -50,7 +52,8 @@ impl World {
         Ok(true)
     }
 
-    /// What is on a server's medium of each partition that is not its alone. Where one replica is enough to commit, whoever leads is believed.
+    /// The files of a server's partitions that also have other replicas. Leaves out streams that need only one
+    /// in-sync replica: there, the others follow any leader, even one that lacks records.
     fn copies_of(&self, number: u64) -> Vec<(String, MemoryVolume)> {
         let Some(state) = self.furthest_state() else { return Vec::new() };
         let volume = &self.servers[&number].power.volume;

@@ -1,4 +1,4 @@
-//! How an exported message looks. Owns the three forms; `message_view` has what they share with `subscribe`.
+//! The three formats of exported messages. `message_view` has the parts that `subscribe` also uses.
 
 use clap::ValueEnum;
 use liftbridge_commitlog::Record;
@@ -16,11 +16,12 @@ pub(super) enum Form {
     Json,
     /// Each value and a line feed.
     Values,
-    /// A record of CSV with offset, timestamp, key, value and headers; what is not text is in base64, with that in front.
+    /// A record of CSV with offset, timestamp, key, value and headers; what is not text is in base64, with that in
+    /// front.
     Csv,
 }
 
-/// A message that says which stream it is of.
+/// A message with the name of its stream.
 #[derive(Debug, Serialize)]
 struct NamedView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -30,7 +31,8 @@ struct NamedView<'a> {
 }
 
 impl Form {
-    /// Writes what stands before the first message. With names each message says of which partition it is.
+    /// Writes the header line, if the format has one. If `has_names`, each message also names its stream and
+    /// partition.
     pub(super) fn write_header(self, has_names: bool, output: &mut Output) -> Result<(), Failure> {
         let names = if has_names { "stream,partition," } else { "" };
         match self {
@@ -52,7 +54,7 @@ impl Form {
     }
 }
 
-/// With its line feed.
+/// A CSV record with its line feed.
 fn csv_record(view: &MessageView<'_>, name: Option<&LogName>) -> Result<Vec<u8>, Failure> {
     let (key, value) = view.texts();
     let headers = if view.headers.is_empty() && view.headers_base64.is_empty() {

@@ -1,5 +1,4 @@
-//! What `log verify` tells of many logs: a line for each, details of those that are damaged, a total. Owns the counting and the text;
-//! never the judgement of one log.
+//! The output of `log verify` for many logs: a line for each log, details of the damaged ones, and a total.
 
 use serde::Serialize;
 
@@ -10,7 +9,7 @@ use crate::output::{Format, Output, table};
 
 const COLUMNS: [&str; 6] = ["STREAM", "PARTITION", "OFFSETS", "RECORDS", "BYTES", "RESULT"];
 
-/// A verdict and which log it is about, for programs.
+/// The result for one log with the name of the log, as JSON.
 #[derive(Debug, Serialize)]
 pub(super) struct VerifiedLog<'a> {
     directory: String,
@@ -29,7 +28,7 @@ impl<'a> VerifiedLog<'a> {
     }
 }
 
-/// The logs so far.
+/// The sum over the logs so far.
 #[derive(Debug, Default)]
 pub(super) struct Summary {
     rows: Vec<Vec<String>>,
@@ -63,7 +62,7 @@ impl Summary {
         Ok(())
     }
 
-    /// One that could not be read, which is told already.
+    /// Counts a log that could not be read. The error is already reported.
     pub(super) fn add_unread(&mut self, log: &FoundLog) {
         self.unread_logs += 1;
         let [unknown, result] = ["?", "cannot be read"].map(str::to_owned);
@@ -74,7 +73,7 @@ impl Summary {
         self.rows.push(log.name.cells().into_iter().chain(cells).collect());
     }
 
-    /// Tells everything that was not told yet, and how many ranges of offsets are damaged.
+    /// Prints the details and the total. Returns the number of damaged ranges.
     pub(super) fn finish(self, output: &mut Output) -> Result<usize, Failure> {
         if output.format() == Format::Table {
             output.line(&self.text())?;

@@ -24,7 +24,7 @@ struct Partition {
     path: PathBuf,
 }
 
-/// Some 9 records to a segment.
+/// About 9 records fit into a segment.
 const OPTIONS: fn() -> LogOptions =
     || LogOptions { segment_bytes_max: 1000, index_interval_bytes: 200, ..LogOptions::default() };
 
@@ -36,7 +36,7 @@ impl Partition {
         Self { data, path }
     }
 
-    /// 40 synced records, one to a batch, and a server that was stopped cleanly.
+    /// A partition of 40 synced records, each in its own batch. The server was stopped cleanly.
     fn stopped() -> Self {
         let partition = Self::new();
         let mut log = partition.open();
@@ -45,7 +45,7 @@ impl Partition {
         partition
     }
 
-    /// The same, of a server that was killed before it came to write a checkpoint.
+    /// The same partition, but the server was killed before it wrote a checkpoint.
     fn killed() -> Self {
         let partition = Self::new();
         append(&mut partition.open(), 40);
@@ -57,7 +57,7 @@ impl Partition {
         CommitLog::open(storage, OPTIONS()).unwrap().0
     }
 
-    /// The log files, ascending.
+    /// The log files in ascending order.
     fn log_files(&self) -> Vec<PathBuf> {
         let files = fs::read_dir(&self.path).unwrap().map(|entry| entry.unwrap().path());
         let mut files: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|end| end == "log")).collect();
@@ -69,7 +69,7 @@ impl Partition {
         self.log_files().pop().unwrap()
     }
 
-    /// The offset a log file begins at.
+    /// The first offset of a log file.
     fn base(&self, number: usize) -> u64 {
         self.log_files()[number].file_stem().unwrap().to_str().unwrap().parse().unwrap()
     }
@@ -85,7 +85,7 @@ impl Partition {
         content
     }
 
-    /// What `judge` says, which changes nothing: its text, and the offsets that are damaged.
+    /// Verifies the log and checks that this changes no file. Returns the text and the damaged offsets.
     #[track_caller]
     fn judged(&self) -> (String, Vec<(u64, u64)>) {
         let before = self.content();
@@ -99,7 +99,7 @@ impl Partition {
         (verdict.text(), damage)
     }
 
-    /// It is whole, and these words are said.
+    /// Checks that the log is undamaged and that the text contains these words.
     #[track_caller]
     fn check_whole(&self, words: &[&str]) -> String {
         let (text, damage) = self.judged();
@@ -110,7 +110,7 @@ impl Partition {
         text
     }
 
-    /// Exactly these offsets cannot be read any more.
+    /// Checks that exactly these offsets cannot be read.
     #[track_caller]
     fn check_damaged(&self, offsets: &[(u64, u64)]) -> String {
         let (text, damage) = self.judged();
@@ -140,14 +140,14 @@ fn append_bytes(path: &Path, bytes: &[u8]) {
     OpenOptions::new().append(true).open(path).unwrap().write_all(bytes).unwrap();
 }
 
-/// Bytes of a batch of one record; they are all alike.
+/// The size of a batch with one record. All batches have the same size.
 fn batch_bytes(partition: &Partition) -> usize {
     let records = usize::try_from(partition.base(1)).unwrap();
     fs::read(&partition.log_files()[0]).unwrap().len() / records
 }
 
 #[test]
-fn what_is_whole_is_said_to_be() {
+fn a_log_without_damage_is_reported_in_one_line() {
     let text = Partition::stopped().check_whole(&["40 records, offsets from 0 to before 40"]);
     assert_eq!(text.lines().count(), 1, "{text}");
     Partition::killed().check_whole(&["40 records, offsets from 0 to before 40"]);
@@ -245,7 +245,7 @@ fn rot_before_a_torn_tail_is_damage_without_the_tail() {
 }
 
 #[test]
-fn what_a_crash_brought_back_behind_a_sealed_segment_is_of_nobody() {
+fn bytes_that_a_crash_brought_back_behind_a_sealed_segment_are_ignored() {
     let partition = Partition::stopped();
     let files = partition.log_files();
     let ghost = fs::read(&files[1]).unwrap()[..batch_bytes(&partition)].to_vec();
@@ -255,7 +255,7 @@ fn what_a_crash_brought_back_behind_a_sealed_segment_is_of_nobody() {
 }
 
 #[test]
-fn what_a_server_is_just_writing_is_no_damage_and_that_there_is_one_is_said_first() {
+fn a_half_written_batch_is_no_damage_and_a_running_server_is_mentioned_first() {
     let partition = Partition::killed();
     change(&partition.newest(), |bytes| bytes.truncate(bytes.len() - 9));
     for directory in [partition.data.path(), &partition.path] {

@@ -1,5 +1,5 @@
-//! What a log is worth. Owns how what the server would find at its next start and what a walk over every byte finds become one list,
-//! and how it is told; never where either comes from.
+//! The result of verifying one log. It combines what a server would find when it next opens the log with what a
+//! check of every byte finds.
 
 use liftbridge_client::Offset;
 use liftbridge_commitlog::scan::{LogFile, ScanItem};
@@ -8,13 +8,13 @@ use serde::Serialize;
 
 use crate::output::table;
 
-/// Damaged ranges that are listed; more are only counted.
+/// The most damaged ranges in the list. Further ones are only counted.
 const RANGES_LISTED_MAX: usize = 10_000;
 
-/// What a log is worth.
+/// The result of verifying one log.
 #[derive(Debug, Serialize)]
 pub(super) struct Verdict {
-    /// Whether a server was using it, so that this is how it was at one moment.
+    /// Whether a server was using the log. Then the result only describes one moment.
     in_use: bool,
     files: usize,
     bytes: u64,
@@ -24,24 +24,26 @@ pub(super) struct Verdict {
     start: u64,
     /// The offset the next record gets.
     end: u64,
-    /// Bytes at the end that were never acknowledged. The next start cuts them; of a log in use they are a batch that was being written.
+    /// The number of bytes at the end that were never acknowledged. The next start of a server removes them. If a
+    /// server is using the log, it was just writing these bytes.
     unacknowledged_bytes: u64,
-    /// Files that can be derived from others, are missing or wrong, and are made anew by the next start.
+    /// Files that are missing or wrong but can be derived from others, such as indexes. The next start of a
+    /// server creates them again.
     made_anew: Vec<String>,
     damaged_ranges: usize,
     damage: Vec<DamageView>,
-    /// What opening finds damaged and no walk has come across yet.
+    /// Damage that opening the log finds, and that the check of the bytes has not reached yet.
     #[serde(skip)]
     unseen: Damage,
 }
 
 #[derive(Debug, Serialize)]
 struct DamageView {
-    /// The first offset that cannot be read.
+    /// The first unreadable offset.
     first_offset: u64,
-    /// The offset after the last one that cannot be read.
+    /// The offset after the last unreadable one.
     next_good_offset: u64,
-    /// Where the bytes are; nowhere when they are gone.
+    /// The file with the damaged bytes. `None` if the bytes are gone.
     file: Option<String>,
     file_position: Option<u64>,
     bytes: u64,
@@ -49,7 +51,7 @@ struct DamageView {
 }
 
 impl Verdict {
-    /// That of a log whose bytes have not been looked at yet.
+    /// The result before any bytes are checked.
     pub(super) fn new(rehearsal: &Rehearsal, in_use: bool) -> Self {
         let (offsets, report) = (rehearsal.offsets(), rehearsal.report());
         Self {
@@ -68,7 +70,7 @@ impl Verdict {
         }
     }
 
-    /// Begins to look at the bytes of a file.
+    /// Begins to check the bytes of a file.
     pub(super) fn begin<'a>(&'a mut self, file: &'a LogFile, next: Option<&LogFile>) -> Walk<'a> {
         self.files += 1;
         self.bytes += file.bytes;
@@ -76,7 +78,7 @@ impl Verdict {
         Walk { is_sealed: next.is_some(), end, file, verdict: self }
     }
 
-    /// All bytes were looked at.
+    /// Completes the result after all bytes were checked.
     pub(super) fn finish(mut self) -> Self {
         while let Some(gone) = self.unseen.first().cloned() {
             self.add(DamageView {
@@ -109,12 +111,12 @@ impl Verdict {
         self.bytes
     }
 
-    /// As other commands show ranges of offsets.
+    /// The offsets of the log, in the form that other commands use.
     pub(super) fn offsets_text(&self) -> String {
         format!("{}..{}", self.start, self.end)
     }
 
-    /// What is damaged, as a table.
+    /// The damaged ranges as a table.
     pub(super) fn damage_text(&self) -> String {
         let rows = self.damage.iter().map(DamageView::row);
         table(&["DAMAGED FROM", "GOOD AGAIN AT", "FILE", "AT BYTE", "BYTES", "REASON"], rows)
@@ -142,7 +144,7 @@ impl Verdict {
             }
         }
         if !self.made_anew.is_empty() {
-            // A server writes them only now and then.
+            // A server writes these files only from time to time.
             let missing = if self.in_use { "not written yet" } else { "missing" };
             text += &format!("\n{missing} or wrong, and made anew by the next start: {}", self.made_anew.join(", "));
         }
@@ -173,18 +175,19 @@ impl DamageView {
     }
 }
 
-/// A walk over the bytes of one file.
+/// The check of one file, byte by byte.
 #[derive(Debug)]
 pub(super) struct Walk<'a> {
     verdict: &'a mut Verdict,
     file: &'a LogFile,
-    /// Where what is of the log ends in it.
+    /// The end of the records in this file that belong to the log.
     end: Offset,
     is_sealed: bool,
 }
 
 impl Walk<'_> {
-    /// Counts an item and says how many bytes it is; `None` when it, and what follows it, is not of the log any more.
+    /// Counts an item and returns its size in bytes. `None` if the item and everything after it are no longer part
+    /// of the log.
     pub(super) fn take(&mut self, item: ScanItem) -> Option<u64> {
         match item {
             ScanItem::Batch { batch, .. } => {
@@ -196,7 +199,8 @@ impl Walk<'_> {
                 self.verdict.records += u64::from(header.record_count);
                 Some(u64::from(header.bytes))
             }
-            // A crash undid the cut behind a segment that reaches the next one.
+            // The log was once cut here, and a crash undid a part of the cut. These bytes lie after the last record
+            // of a segment that already reaches up to the next segment.
             ScanItem::Damaged { first, .. } if self.is_sealed && first >= self.end => None,
             ScanItem::Damaged { file_position, bytes, first, resume, error } => {
                 let next_good = resume.map_or(self.end, |offset| offset.min(self.end));

@@ -1,6 +1,7 @@
 use liftbridge_commitlog::scan::log_files;
 
 use super::*;
+use crate::commands::log::directory::storage;
 use crate::commands::log::testing::Busy;
 
 #[test]
@@ -24,7 +25,7 @@ fn files_that_are_replaced_under_a_walk_are_not_damaged() {
 }
 
 #[test]
-fn what_is_damaged_is_met_once_and_counted() {
+fn damage_is_met_once_and_counted() {
     let busy = Busy::new();
     let files = log_files(&*storage(busy.path()).unwrap()).unwrap();
     let path = busy.path().join(&files[3].name);
@@ -42,7 +43,7 @@ fn what_is_damaged_is_met_once_and_counted() {
 }
 
 #[test]
-fn what_was_in_files_that_are_gone_is_counted_where_it_is_wanted() {
+fn missing_files_are_counted_from_the_offset_where_the_walk_begins() {
     let busy = Busy::new();
     let files = log_files(&*storage(busy.path()).unwrap()).unwrap();
     let count = |from| Walk::new(busy.path(), None, Offset::new(from)).run(|_, _| Ok(())).unwrap();

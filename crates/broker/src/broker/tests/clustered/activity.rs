@@ -1,11 +1,11 @@
-//! What happens while the server is lost that publishes it.
+//! What happens to the activity stream when the server that publishes it is lost.
 
 use liftbridge_metadata_raft::Part;
 
 use super::*;
 use crate::broker::tests::activity::{PUBLISHED, of_streams};
 
-/// What this broker shows of the stream, which may be nothing while leaderships move.
+/// The events that this broker has, which may be none while the leadership moves.
 async fn shown(broker: &Broker) -> Vec<String> {
     let request = Subscribe { read_isr_replica: true, ..reading("__activity", 0) };
     let mut values = Vec::new();
@@ -27,7 +27,7 @@ async fn no_event_is_lost_with_the_controller() {
     }
     cluster.until("all keep the events", |broker| in_sync(broker, "__activity") == 3).await;
     let names: Vec<String> = (0..20).map(|number| format!("s{number:02}")).collect();
-    let controls = |broker: &&Broker| broker.node.standing.borrow().part == Part::Controller;
+    let controls = |broker: &&Broker| broker.node.member.standing.borrow().part == Part::Controller;
     let lost = cluster.brokers.iter().find(controls).unwrap().id().clone();
     let survivors: Vec<&Broker> = cluster.brokers.iter().filter(|broker| *broker.id() != lost).collect();
     for name in &names[..10] {

@@ -1,8 +1,8 @@
-//! One full disk of three.
+//! A cluster of three in which one disk is full.
 
 use super::*;
 
-/// Less than what counts as room, and more than these tests store.
+/// Less free space than a server needs, but more than these tests store.
 const HARDLY_ANY_ROOM: u64 = 1024 * 1024;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -35,7 +35,7 @@ async fn a_follower_whose_disk_gets_full_is_not_waited_for_by_the_next_publish()
     let leader = leader(&cluster.brokers[0], "orders").unwrap();
     let at = cluster.brokers.iter().position(|broker| *broker.id() != leader).unwrap();
     cluster.volumes[at].limit_free_bytes(Some(HARDLY_ANY_ROOM));
-    cluster.until("it is out of sync before anybody publishes", |broker| in_sync(broker, "orders") == 2).await;
+    cluster.until("it is out of sync before any client publishes", |broker| in_sync(broker, "orders") == 2).await;
     cluster.volumes[at].limit_free_bytes(None);
     cluster.until("all are in sync again", |broker| in_sync(broker, "orders") == 3).await;
     cluster.stop().await;

@@ -1,10 +1,10 @@
-//! What comes through subscriptions while leaderships move.
+//! Messages that come through subscriptions while the leadership moves.
 
 use super::super::subjects::on;
 use super::*;
-use crate::listeners::{Listener, ListenerPublisher};
+use crate::publish::{Listener, ListenerPublisher};
 
-/// What becomes of a message that comes for this listener.
+/// Publishes a message for this listener and returns the outcome.
 async fn outcome(broker: &Broker, listener: &Listener, value: &'static str) -> PublishOutcome {
     let mut publisher = ListenerPublisher::new(broker.clone());
     let (reply, outcome) = PublishReply::one();
@@ -13,9 +13,9 @@ async fn outcome(broker: &Broker, listener: &Listener, value: &'static str) -> P
     tokio::time::timeout(Duration::from_secs(20), outcome).await.expect("it is answered").unwrap()
 }
 
-/// Whoever led in between had a subscription of its own, and has stored the same.
+/// The leader in between had its own subscription and has stored the same message.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_comes_under_a_leadership_that_was_lost_is_not_stored_by_anybody() {
+async fn a_message_that_comes_under_a_lost_leadership_is_not_stored_even_if_the_broker_leads_again() {
     let cluster = Cluster::of(3).await;
     cluster.create_on_all("orders").await;
     let lost = cluster.leader(&cluster.brokers[0], "orders").unwrap();
@@ -30,7 +30,7 @@ async fn what_comes_under_a_leadership_that_was_lost_is_not_stored_by_anybody() 
     cluster.network.cut_off(&lost);
     let is_led_elsewhere = |broker: &Broker| leader(broker, "orders").is_some_and(|leader| leader != lost);
     cluster.until("another one leads", is_led_elsewhere).await;
-    // The server that was cut off does not know it yet.
+    // The server that was cut off does not know yet that its leadership is over.
     let late = tokio::join!(outcome(old, &listener, "late"), async { cluster.network.let_back(&lost) }).0;
     assert_eq!(late.map(|acked| acked.offset), Err(PublishError::NotLeader));
 

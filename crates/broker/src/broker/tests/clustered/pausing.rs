@@ -1,4 +1,4 @@
-//! Paused partitions of several replicas, while servers come and go.
+//! Paused partitions with several replicas, while servers stop and start.
 
 use super::*;
 

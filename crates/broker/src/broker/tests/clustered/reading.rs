@@ -1,8 +1,8 @@
-//! Reading from leaders that may lack what others have.
+//! Reading from replicas that may lack records.
 
 use super::*;
 
-/// All were down, and the first to lead has not heard yet how far the others' logs go.
+/// All brokers were down. The first leader does not know yet how far the logs of the other replicas go.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_compares_its_log_with_others_is_not_read_from() {
     let mut cluster = Cluster::of(3).await;
@@ -20,7 +20,7 @@ async fn a_leader_that_compares_its_log_with_others_is_not_read_from() {
     };
     let (first, second, third) = tokio::join!(start(0), start(1), start(2));
     cluster.brokers.extend([first.unwrap(), second.unwrap(), third.unwrap()]);
-    cluster.until("somebody leads", |broker| leader(broker, "orders").is_some()).await;
+    cluster.until("a server leads", |broker| leader(broker, "orders").is_some()).await;
 
     for broker in &cluster.brokers {
         for read_isr_replica in [false, true] {
@@ -39,16 +39,16 @@ async fn a_leader_that_compares_its_log_with_others_is_not_read_from() {
     cluster.stop().await;
 }
 
-/// Begins to read at this offset, from any replica.
+/// Begins to read at this offset, from any in-sync replica.
 async fn begin(broker: &Broker, offset: i64) -> Result<(), SubscribeError> {
     let (start, stop) = (StartPosition::Offset(offset), StopPosition::OnCancel);
     let request = Subscribe { start, stop, read_isr_replica: true, ..reading("orders", 0) };
     broker.subscribe(Authorized::internal(request)).await.map(drop)
 }
 
-/// A cut-off replica believes for a while that it is in sync.
+/// A replica that is cut off takes itself for in sync for a while.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_has_read_further_than_a_replica_got_is_not_shown_its_last_messages_again() {
+async fn a_subscriber_that_has_read_further_than_a_replica_is_not_shown_its_last_messages_again() {
     let cluster = Cluster::of(3).await;
     cluster.create_on_all("orders").await;
     publish_ok(&cluster.brokers[0], "orders", 0, "a").await;

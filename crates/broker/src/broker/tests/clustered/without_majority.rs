@@ -1,9 +1,9 @@
-//! Two of three brokers are gone, and the third is asked, or started.
+//! Two of three brokers are gone. The third gets requests, or is started.
 
 use liftbridge_metadata_raft::Standing;
 
 use super::*;
-use crate::administration::{Obstacle, TroubledPage};
+use crate::admin::{Obstacle, TroubledPage};
 
 /// Longer than a start or an election takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -12,11 +12,11 @@ fn internal() -> Authorized<()> {
     Authorized::internal(())
 }
 
-/// A cluster that is down, with a message on all three volumes, and who leads that partition.
+/// A stopped cluster with a message on all three volumes. Also returns the last leader of the message's partition.
 async fn stopped() -> (Cluster, BrokerId) {
     let mut cluster = Cluster::of(3).await;
     cluster.create_on_all("orders").await;
-    cluster.until("everybody knows of it", |broker| leader(broker, "orders").is_some()).await;
+    cluster.until("all servers know of it", |broker| leader(broker, "orders").is_some()).await;
     publish_ok(&cluster.brokers[0], "orders", 0, "before").await;
     cluster.until("all are in sync", |broker| in_sync(broker, "orders") == 3).await;
     let led_by = cluster.leader(&cluster.brokers[0], "orders").unwrap();
@@ -28,17 +28,17 @@ async fn stopped() -> (Cluster, BrokerId) {
     (cluster, led_by)
 }
 
-/// The brokers that clients of this one are told of.
+/// The brokers that this one names to clients.
 fn listed(by: &Broker) -> Vec<BrokerId> {
     by.describe_brokers(&internal()).into_iter().map(|broker| broker.id).collect()
 }
 
-/// Asserts that the broker refuses what it cannot promise, and why.
+/// Asserts that the broker refuses every request that needs a leader, with this reason.
 async fn assert_takes_nothing(broker: &Broker, why: &NoMajority) {
-    let nobody_leads = PublishError::NoMajority(why.clone());
-    assert_eq!(publish(broker, to("orders", 0, "x")).await.unwrap_err(), nobody_leads);
-    assert_eq!(publish(broker, to("made in the meantime", 0, "x")).await.unwrap_err(), nobody_leads);
-    assert_eq!(publish_to_subject(broker, "orders", "x").await.unwrap_err(), nobody_leads);
+    let no_leader_error = PublishError::NoMajority(why.clone());
+    assert_eq!(publish(broker, to("orders", 0, "x")).await.unwrap_err(), no_leader_error);
+    assert_eq!(publish(broker, to("made in the meantime", 0, "x")).await.unwrap_err(), no_leader_error);
+    assert_eq!(publish_to_subject(broker, "orders", "x").await.unwrap_err(), no_leader_error);
     for name in ["orders", "made in the meantime"] {
         let from_replica = Subscribe { read_isr_replica: true, ..reading(name, 0) };
         let read = broker.subscribe(Authorized::internal(from_replica)).await.map(drop);
@@ -47,7 +47,7 @@ async fn assert_takes_nothing(broker: &Broker, why: &NoMajority) {
     assert_eq!(broker.describe_partition(&internal(), "orders", 0).map(drop), Err(DescribeError::NotLeader));
 }
 
-/// Asserts that a change is refused while whoever wants it still listens, and why.
+/// Asserts that a change of the metadata is refused with this reason before the client's deadline.
 async fn assert_decides_nothing(broker: &Broker, why: &NoMajority) {
     let listens_until = tokio::time::Instant::now() + Duration::from_secs(1);
     let creating = broker.answering_by(Some(listens_until));
@@ -64,15 +64,15 @@ async fn a_broker_that_is_started_alone_says_what_it_knows_and_takes_nothing_in_
     cluster.network.gone.lock().remove(&led_by);
     let (broker, start) = Broker::begin(cluster.config(at, &cluster.volumes[at], Vec::new(), false)).await.unwrap();
     let finishing = tokio::spawn(start.finish());
-    tokio::time::timeout(PATIENCE, broker.kept_waiting()).await.expect("it notices that nobody comes");
+    tokio::time::timeout(PATIENCE, broker.kept_waiting()).await.expect("it notices that no other server comes");
 
     let why = NoMajority { missing: others.iter().map(|at| id(*at)).collect() };
     assert_eq!(broker.ready(), Err(format!("not registered with the cluster yet: {why}")));
     assert_eq!(in_sync(&broker, "orders"), 3);
     assert_eq!(listed(&broker), [led_by]);
-    let told = broker.describe_cluster(&internal(), TroubledPage { skipped: 0, count_max: 1 });
+    let told = broker.admin().describe_cluster(&internal(), TroubledPage { skipped: 0, count_max: 1 });
     assert_eq!((told.members.len(), told.controller, told.is_cut_off), (3, None, true));
-    let told = broker.explain_partition(&internal(), "orders", 0, false).await.unwrap();
+    let told = broker.admin().explain_partition(&internal(), "orders", 0, false).await.unwrap();
     assert_eq!(told.obstacles, [Obstacle::Starting { why: Some(why.clone()) }]);
     assert_takes_nothing(&broker, &why).await;
     assert_decides_nothing(&broker, &why).await;
@@ -88,7 +88,7 @@ async fn a_broker_that_is_started_alone_says_what_it_knows_and_takes_nothing_in_
     let published = loop {
         cluster.until("all are in sync again", |broker| in_sync(broker, "orders") == 3).await;
         match publish(&broker, to("orders", 0, "after")).await {
-            // On a busy machine one of them may seem to be gone for a moment.
+            // On a busy machine, one of the brokers may seem to be gone for a moment.
             Err(PublishError::TooFewInSync { .. }) => {}
             outcome => break outcome.unwrap(),
         }
@@ -102,7 +102,7 @@ async fn a_broker_that_is_left_alone_says_who_is_missing_before_its_caller_gives
     let cluster = Cluster::of(3).await;
     let why = NoMajority { missing: vec![id(1), id(2)] };
     why.missing.iter().for_each(|id| cluster.network.cut_off(id));
-    let mut standing = cluster.brokers[0].node.standing.clone();
+    let mut standing = cluster.brokers[0].node.member.standing.clone();
     let has_none = |standing: &Standing| standing.controller.is_none();
     tokio::time::timeout(PATIENCE, standing.wait_for(has_none)).await.expect("it loses the controller").unwrap();
     assert_decides_nothing(&cluster.brokers[0], &why).await;

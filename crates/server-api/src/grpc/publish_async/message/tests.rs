@@ -8,7 +8,7 @@ fn read(bytes: &[u8]) -> Result<PublishMessage, Malformed> {
     PublishReader::new().read(Bytes::copy_from_slice(bytes))
 }
 
-/// What the generated code makes of the same bytes.
+/// What the generated code reads from the same bytes.
 fn generated(bytes: &[u8]) -> Option<PublishMessage> {
     let wire = api::PublishRequest::decode(bytes).ok()?;
     let mut headers: Vec<Header> =
@@ -44,7 +44,7 @@ fn requests() -> impl Strategy<Value = api::PublishRequest> {
     )
 }
 
-/// Bytes that begin like fields more often than chance would have it.
+/// Random bytes that often start like a valid field.
 fn fields() -> impl Strategy<Value = Vec<u8>> {
     let field =
         (1_u8..12, 0_u8..6, proptest::collection::vec(any::<u8>(), 0..6)).prop_map(|(field, wire_type, rest)| {
@@ -78,7 +78,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_comes_reads_as_the_generated_code_reads_it(bytes in fields()) {
+    fn any_message_is_read_as_the_generated_code_reads_it(bytes in fields()) {
         prop_assert_eq!(read(&bytes).ok(), generated(&bytes));
     }
 }

@@ -1,0 +1,40 @@
+//! Compares servers that are already running, under the same load and in the same rounds.
+//!
+//! The order of the servers changes from round to round, and the disk is quiet before each part. Each round also
+//! measures what the machine can do at most. `docs/performance.md` describes the method.
+
+mod arguments;
+mod contender;
+mod counters;
+mod jetstream;
+mod kafka;
+mod liftbridge;
+mod limits;
+mod load;
+mod markdown;
+mod proc_files;
+mod report;
+mod rounds;
+mod spread;
+
+use tokio::runtime::Runtime;
+
+pub use arguments::VersusArguments;
+pub use report::Report;
+
+use crate::Failure;
+use crate::versus::limits::Limits;
+use crate::versus::load::Load;
+
+/// Runs all rounds.
+///
+/// # Errors
+/// If a server cannot be reached or refuses, or if messages are missing when they are read back.
+pub fn measure(arguments: &VersusArguments) -> Result<Report, Failure> {
+    let runtime = Runtime::new()?;
+    let load = Load::random(arguments.messages, arguments.size);
+    let mut contenders = arguments.contenders(runtime.handle(), &load)?;
+    let limits = Limits::new(arguments.limits_directory.as_deref())?;
+    let rounds = rounds::run(&mut contenders, &limits, arguments.rounds, &arguments.server_processes)?;
+    Ok(Report::new(&load, &rounds))
+}

@@ -1,0 +1,122 @@
+//! Tests for all `log` commands: they refuse directories of other programs, and one unreadable log does not keep
+//! them from reading the others.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use clap::Parser;
+use liftbridge_commitlog::{BatchBuilder, CommitLog, LogOptions};
+use liftbridge_types::{LeaderEpoch, Timestamp};
+use tempfile::TempDir;
+
+use super::*;
+use crate::commands::log::directory::storage;
+use crate::output::Format;
+
+const FILE: &str = "00000000000000000000.log";
+
+const COMMANDS: [&[&str]; 6] =
+    [&["verify"], &["stats"], &["dump"], &["export"], &["repair"], &["repair", "--write", "--yes"]];
+
+#[derive(Debug, Parser)]
+struct CommandLine {
+    #[command(subcommand)]
+    command: LogCommand,
+    #[command(flatten)]
+    connection: ConnectionArguments,
+}
+
+async fn run_in(directory: &Path, command: &[&str]) -> Result<(), Failure> {
+    let arguments = ["log"].iter().chain(command).map(Path::new).chain([directory]);
+    let line = CommandLine::try_parse_from(arguments).unwrap();
+    run(&line.command, &line.connection, &mut Output::new(Format::Json)).await
+}
+
+/// A directory with these files.
+fn directory_of(files: &[(&str, &[u8])]) -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    for (path, content) in files {
+        let path = directory.path().join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+    directory
+}
+
+fn files_below(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = BTreeMap::new();
+    for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            files.extend(files_below(&path));
+        } else {
+            files.insert(path.clone(), fs::read(&path).unwrap());
+        }
+    }
+    files
+}
+
+/// Checks that every command refuses the directory for this reason and changes nothing in it.
+async fn check_refused(files: &[(&str, &[u8])], place: &str, expected: &str) {
+    let directory = directory_of(files);
+    let before = files_below(directory.path());
+    for command in COMMANDS {
+        match run_in(&directory.path().join(place), command).await {
+            Err(Failure::BadInput { reason, .. }) => assert!(reason.contains(expected), "{command:?}: {reason}"),
+            other => panic!("{command:?}: {other:?}"),
+        }
+        assert!(files_below(directory.path()) == before, "{command:?} changed something");
+    }
+}
+
+#[tokio::test]
+async fn files_of_other_programs_are_refused_and_stay_as_they_are() {
+    // Both files begin with offset 0.
+    let records = [&[0; 8][..], &[0x17; 200]].concat();
+    let log = |directory: &str| format!("{directory}/{FILE}");
+    let go_partition = log("streams/foo/0");
+    let go: [(&str, &[u8]); 4] = [
+        (&go_partition, &records),
+        ("streams/foo/0/leader-epoch-checkpoint", b"0\n0\n"),
+        ("streams/foo/0/replication-offset-checkpoint", b"1"),
+        ("raft/raft.db", b"bolt"),
+    ];
+    for place in ["", "streams", "streams/foo", "streams/foo/0"] {
+        check_refused(&go, place, "written in Go").await;
+    }
+    check_refused(&[(&log("foo/0"), b""), ("raft/raft.db", b"bolt")], "", "written in Go").await;
+    check_refused(&[(&log("a-0"), &records), ("a-0/leader-epoch-checkpoint", b"0")], "", "Kafka").await;
+    check_refused(&[(FILE, &records)], "", "no log file of a Liftbridge server").await;
+    check_refused(&[(FILE, b"notes")], "", "no log file of a Liftbridge server").await;
+}
+
+/// Creates the log of a partition with one message. If `torn`, the last bytes of the message are missing.
+fn make_log(directory: &Path, torn: bool) {
+    fs::create_dir_all(directory).unwrap();
+    let (mut log, _) = CommitLog::open(storage(directory).unwrap(), LogOptions::default()).unwrap();
+    let mut builder = BatchBuilder::new();
+    builder.push(None, b"value", &[]).unwrap();
+    log.append(&mut builder, LeaderEpoch::new(1), Timestamp::EPOCH).unwrap();
+    drop(log);
+    if torn {
+        let content = fs::read(directory.join(FILE)).unwrap();
+        fs::write(directory.join(FILE), &content[..content.len() - 3]).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_partition_that_cannot_be_read_keeps_no_other_from_being_looked_at() {
+    let data = tempfile::tempdir().unwrap();
+    let partition = |name: &str| data.path().join("streams").join(name).join("0");
+    fs::create_dir_all(data.path().join("streams/1-a")).unwrap();
+    std::os::unix::fs::symlink(data.path().join("no such disk"), partition("1-a")).unwrap();
+    fs::create_dir_all(partition("2-b")).unwrap();
+    fs::write(partition("2-b").join(FILE), b"notes").unwrap();
+    make_log(&partition("3-c"), true);
+    for command in COMMANDS {
+        let result = run_in(data.path(), command).await;
+        assert!(matches!(result, Err(Failure::NotAllRead { damaged: 0, broken_off: 2 })), "{command:?}: {result:?}");
+    }
+    assert_eq!(fs::read(partition("3-c").join(FILE)).unwrap(), b"", "what a crash left of an append is cut");
+    assert_eq!(fs::read(partition("2-b").join(FILE)).unwrap(), b"notes");
+}

@@ -1,0 +1,73 @@
+//! The settings of what clients connect to: addresses, limits and metrics.
+
+use super::declaration::{MIB, unset, works};
+use crate::config::key::{Key, Kind};
+
+pub(super) const KEYS: &[Key] = &[
+    unset(
+        "listen",
+        Kind::Text,
+        "Address the API is served on: `host:port`, with an IPv6 address in brackets; `:port` is every interface. \
+         Missing parts come from `host` (else 127.0.0.1) and `port`.",
+    ),
+    unset(
+        "host",
+        Kind::Text,
+        "Host that clients are told to reach this server at. Without it, or with a wildcard such as `0.0.0.0`, that of \
+         `listen`, else the one at which other servers reach it, else `localhost`.",
+    ),
+    works(
+        "port",
+        Kind::Integer(0, 65535),
+        "9292",
+        "Port of the API where `listen` has none, and the one clients are told. 0 lets the system choose.",
+    ),
+    works(
+        "http.listen",
+        Kind::Text,
+        "127.0.0.1:9293",
+        "Address of `/health`, `/ready` and `/metrics`, written like `listen`; `off` for none.",
+    ),
+    unset(
+        "http.tls",
+        Kind::OneOf(&["none", "server", "mutual"]),
+        "Which HTTP requests use TLS: `none` = nothing. `server` = everything, and clients need no certificate. \
+         `mutual` = everything, and all paths but `/health` and `/ready` require a client certificate. Unset = \
+         `mutual` with `tls.client.auth.enabled`, else `server` with `tls.cert`, else `none`.",
+    ),
+    works(
+        "limits.connections",
+        Kind::Integer(1, 1_000_000),
+        "10000",
+        "Most connections to the API at once; more are turned away. Never more than half of the files the process may \
+         have open, so that logs can be opened.",
+    ),
+    works(
+        "limits.subscriptions",
+        Kind::Integer(1, 10_000_000),
+        "65536",
+        "Most subscriptions at once; more are refused with UNAVAILABLE, after which clients try again for a while.",
+    ),
+    works(
+        "limits.admission.bytes",
+        Kind::Size(MIB, i64::MAX),
+        "64MiB",
+        "Most bytes of messages that wait to be stored, over all partitions; publishers beyond it wait. Messages that \
+         other servers forward have a limit of the same size.",
+    ),
+    works(
+        "limits.read.bytes",
+        Kind::Size(MIB, i64::MAX),
+        "128MiB",
+        "Most bytes of messages that were read for subscriptions and wait to be delivered, over all of them; beyond it \
+         each subscription reads only a few messages at a time, at least one.",
+    ),
+    works(
+        "metrics.streams",
+        Kind::OneOf(&["auto", "all", "none"]),
+        "auto",
+        "Which streams have lines of their own on `/metrics`: `all`, `none`, or with `auto` all, but no traffic or \
+         replication lag once the server has kept 2,000 partitions. Values without a line of their own are counted in \
+         the line without labels.",
+    ),
+];

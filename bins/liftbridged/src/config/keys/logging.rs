@@ -1,0 +1,15 @@
+//! The settings of the log output and of reports about usage.
+
+use super::declaration::{COUNT, idle, works};
+use crate::config::key::{Key, Kind, Status};
+
+const SILENT: Status = Status::NoEffect("nothing is ever sent anywhere");
+
+pub(super) const KEYS: &[Key] = &[
+    works("logging.level", Kind::OneOf(&["debug", "info", "warn", "error"]), "info", "How much is logged."),
+    works("logging.recovery", Kind::Flag, "false", "Log in detail how partitions are opened."),
+    works("logging.raft", Kind::Flag, "false", "Log in detail how metadata is agreed on."),
+    works("logging.nats", Kind::Flag, "false", "Log in detail what happens between NATS and streams."),
+    idle("telemetry.enabled", Kind::Flag, "false", SILENT, "Report usage."),
+    idle("telemetry.interval.seconds", COUNT, "86400", SILENT, "How often usage is reported."),
+];

@@ -1,0 +1,23 @@
+//! What the operators of a cluster ask for: descriptions, troubles, metrics, moves of replicas and leaders.
+
+mod administration;
+mod describe;
+mod describe_cluster;
+mod elect_leader;
+mod explain_partition;
+mod master_keys;
+mod measure;
+mod metrics;
+mod move_replicas;
+mod partition_trouble;
+mod prefer_leader;
+mod storage_troubles;
+mod trim_partition;
+
+pub use administration::{
+    ClusterDescription, ExplainedFollower, ExplainedLog, ExplainedReplica, MemberDescription, MemberRegistration,
+    MemberState, Obstacle, PartitionCounts, PartitionExplanation, PartitionTrouble, RemoveMember, ReplicaStorage,
+    StorageTroubles, TroubledPage, TroubledPartition, TroubledReplica,
+};
+pub use master_keys::{ChangeKeysError, KeysReport};
+pub use move_replicas::ReplicaMove;

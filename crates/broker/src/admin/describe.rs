@@ -1,0 +1,129 @@
+//! Describes brokers, streams and partitions to clients. Combines the committed metadata with the positions of the
+//! partitions on this broker.
+
+use std::sync::Arc;
+
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft as metadata;
+use liftbridge_metadata_raft::{ChangeTimes, Partition as AgreedPartition, Stream};
+use liftbridge_partition::{EventTimes, RunState};
+use liftbridge_types::{AppliedSetting, BrokerId, PartitionId};
+
+use crate::broker::Broker;
+use crate::errors::DescribeError;
+use crate::requests::{BrokerDescription, PartitionDescription, StreamDescription};
+use crate::streams::{LocalStream, Purpose};
+
+impl Broker {
+    /// The brokers of the cluster that can be reached, this one first.
+    pub fn describe_brokers(&self, _request: &Authorized<()>) -> Vec<BrokerDescription> {
+        let node = &self.node;
+        let describe = |(id, broker): (&BrokerId, &metadata::Broker)| {
+            // This broker may have moved, and not have registered its new address yet.
+            let agreed = || (broker.host.clone(), broker.port);
+            let (host, port) = if *id == node.member.id { node.advertised.clone() } else { agreed() };
+            let (partition_count, leader_count) = (broker.load.hosted, broker.load.led);
+            BrokerDescription { id: id.clone(), host, port, partition_count, leader_count }
+        };
+        let is_there = |(id, broker): &(&BrokerId, &metadata::Broker)| !broker.fenced || **id == node.member.id;
+        let mut brokers: Vec<BrokerDescription> =
+            node.member.metadata.state().brokers().iter().filter(is_there).map(describe).collect();
+        // The controller fences silent brokers. When it is silent itself, only the links show which ones are gone.
+        if node.member.is_cut_off() {
+            brokers.retain(|broker| broker.id == node.member.id || node.member.peers.is_linked(&broker.id));
+        }
+        brokers.sort_by_key(|broker| broker.id != node.member.id);
+        brokers
+    }
+
+    /// All streams, ordered by name, including the reserved ones.
+    pub fn describe_all_streams(&self, _request: &Authorized<()>) -> Vec<StreamDescription> {
+        // Copy the list first, so that the metadata is not locked while the streams are described.
+        let streams: Vec<Arc<Stream>> = self.node.member.metadata.state().streams().iter().cloned().collect();
+        streams.iter().map(|stream| self.describe(stream)).collect()
+    }
+
+    /// One stream; `None` = no stream has this name.
+    pub fn describe_stream(&self, _request: &Authorized<()>, name: &str) -> Option<StreamDescription> {
+        let stream = self.agreed(name)?;
+        Some(self.describe(&stream))
+    }
+
+    /// The settings that apply to a stream on this broker; `None` = no stream has this name.
+    pub fn stream_settings(&self, _request: &Authorized<()>, name: &str) -> Option<Vec<AppliedSetting>> {
+        let stream = self.agreed(name)?;
+        Some(self.node.replicas.stream_defaults.applied_to(&stream.overrides))
+    }
+
+    /// One partition, from its leader.
+    ///
+    /// # Errors
+    /// Fails if the partition does not exist, or if this broker does not lead it at the moment. No broker counts as
+    /// the leader of a paused partition.
+    pub fn describe_partition(
+        &self,
+        _request: &Authorized<()>,
+        stream: &str,
+        partition: i32,
+    ) -> Result<PartitionDescription, DescribeError> {
+        let stream = self.agreed(stream).ok_or(DescribeError::NotFound)?;
+        let id = PartitionId::from_wire(partition).ok_or(DescribeError::NotFound)?;
+        let agreed = stream.partition(id).ok_or(DescribeError::NotFound)?;
+        let here = self.node.replicas.streams.get_with_id(&stream.name, stream.id).ok_or(DescribeError::NotLeader)?;
+        let leading = here.partition(id).and_then(|partition| partition.replica_for(Purpose::Answer));
+        match leading.ok_or(DescribeError::NotLeader)?.status().state {
+            RunState::Open | RunState::Offline { .. } => Ok(describe_partition(id, agreed, Some(&here))),
+            RunState::Paused | RunState::Released | RunState::Deleted | RunState::Stopped => {
+                Err(DescribeError::NotLeader)
+            }
+        }
+    }
+
+    pub(crate) fn agreed(&self, name: &str) -> Option<Arc<Stream>> {
+        self.node.member.metadata.state().streams().get(name).cloned()
+    }
+
+    /// One partition, and its name in the metadata.
+    pub(crate) fn agreed_partition(
+        &self,
+        stream: &str,
+        partition: i32,
+    ) -> Option<(metadata::PartitionName, AgreedPartition)> {
+        let (stream, partition) = (self.agreed(stream)?, PartitionId::from_wire(partition)?);
+        let agreed = stream.partition(partition)?.clone();
+        Some((metadata::PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition }, agreed))
+    }
+
+    fn describe(&self, stream: &Stream) -> StreamDescription {
+        let here = self.node.replicas.streams.get_with_id(&stream.name, stream.id);
+        let partitions = stream.numbered_partitions();
+        StreamDescription {
+            name: stream.name.clone(),
+            subject: stream.subject.clone(),
+            created_at: stream.created_at,
+            partitions: partitions.map(|(id, agreed)| describe_partition(id, agreed, here.as_deref())).collect(),
+        }
+    }
+}
+
+fn describe_partition(id: PartitionId, agreed: &AgreedPartition, here: Option<&LocalStream>) -> PartitionDescription {
+    let replica = here.and_then(|stream| stream.partition(id)).and_then(|partition| partition.replica());
+    let status = replica.map(|replica| replica.status());
+    PartitionDescription {
+        id,
+        leader: agreed.leader.clone(),
+        replicas: agreed.replicas.to_vec(),
+        isr: agreed.isr.to_vec(),
+        high_watermark: status.as_ref().map(|status| status.high_watermark),
+        log_end: status.as_ref().map(|status| status.log_end),
+        paused: agreed.paused,
+        readonly: agreed.readonly,
+        messages_received: status.map_or_else(EventTimes::default, |status| status.messages_received),
+        pause_changes: event_times(agreed.pause_changes),
+        readonly_changes: event_times(agreed.readonly_changes),
+    }
+}
+
+fn event_times(times: Option<ChangeTimes>) -> EventTimes {
+    EventTimes { first: times.map(|times| times.first), latest: times.map(|times| times.latest) }
+}

@@ -1,0 +1,156 @@
+//! Describes the members of the cluster and the partitions in trouble, and removes servers from the cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft as metadata;
+use liftbridge_metadata_raft::{Command, Node as MetadataNode, Rejection, Stream};
+use liftbridge_partition::MetadataUnavailable;
+use liftbridge_types::BrokerId;
+
+use crate::admin::administration::{
+    ClusterDescription, MemberDescription, MemberRegistration, MemberState, PartitionCounts, PartitionTrouble,
+    RemoveMember, TroubledPage, TroubledPartition,
+};
+use crate::broker::AdminCalls;
+use crate::errors::{NotAgreed, RemoveMemberError};
+use crate::streams::LocalReplicas;
+
+/// How long a caller waits for the removal of a server to take effect. The removal goes on after that.
+const REMOVAL_PATIENCE: Duration = Duration::from_secs(5);
+
+impl AdminCalls<'_> {
+    /// The members of the cluster, the partitions in trouble, and the problems of this broker's own storage.
+    pub fn describe_cluster(self, _request: &Authorized<()>, page: TroubledPage) -> ClusterDescription {
+        let node = self.node;
+        let (cluster_id, feature_level, members, streams) = {
+            let state = node.member.metadata.state();
+            let streams: Vec<Arc<Stream>> = state.streams().iter().cloned().collect();
+            (state.cluster_id().to_owned(), state.feature_level(), members(&state), streams)
+        };
+        let (counts, mut troubled) = node.replicas.troubled(&streams);
+        // The sort is stable: partitions of equal rank stay ordered by stream and number.
+        troubled.sort_by_key(|partition| partition.trouble.rank());
+        ClusterDescription {
+            cluster_id,
+            feature_level,
+            answered_by: node.member.id.clone(),
+            controller: node.member.controller(),
+            is_cut_off: node.member.is_cut_off(),
+            members,
+            counts,
+            troubled: troubled.into_iter().skip(page.skipped).take(page.count_max).collect(),
+            storage: node.storage_troubles(page),
+        }
+    }
+
+    /// Removes from the cluster a server that will never come back. Other servers take over its replicas.
+    ///
+    /// # Errors
+    /// See [`RemoveMemberError`].
+    pub async fn remove_member(self, request: Authorized<RemoveMember>) -> Result<(), RemoveMemberError> {
+        let RemoveMember { id, forced } = request.into_request();
+        if !self.node.member.lifecycle.is_running() {
+            return Err(RemoveMemberError::Metadata(MetadataUnavailable::ShuttingDown));
+        }
+        let not_found = RemoveMemberError::NotFound { id: id.clone() };
+        let Ok(id) = BrokerId::new(&id) else { return Err(not_found) };
+        let command = Command::RemoveBroker(metadata::RemoveBroker { id: id.clone(), forced });
+        self.broker.reach(command).await.map_err(|error| match error {
+            NotAgreed::Rejected(Rejection::BrokerNotFound) => not_found,
+            NotAgreed::Rejected(rejection) => RemoveMemberError::Refused(rejection),
+            NotAgreed::Unavailable(reason) => RemoveMemberError::Metadata(reason),
+        })?;
+        // The cluster can safely lose another server only when the removed one no longer counts for a majority.
+        let _ = tokio::time::timeout_at(self.broker.end_of(REMOVAL_PATIENCE), self.voting_without(&id)).await;
+        Ok(())
+    }
+
+    /// Waits until a majority of the other servers knows that the server `id` no longer votes.
+    async fn voting_without(self, id: &BrokerId) {
+        loop {
+            let carried_out = self.node.member.agreement.carried_out();
+            let (is_counted, feature_level) = {
+                let state = self.node.member.metadata.state();
+                (state.nodes().iter().any(|(_, node)| node.broker == *id), state.feature_level())
+            };
+            if !is_counted {
+                // A server that stores the next command has learned that the removal is committed. So send one more
+                // command. It changes nothing, and the metadata rejects it.
+                let _ = self.broker.reach(Command::SetFeatureLevel(feature_level)).await;
+                return;
+            }
+            if self.node.member.agreement.carried_out_after(carried_out).await.is_none() {
+                return;
+            }
+        }
+    }
+}
+
+impl LocalReplicas {
+    fn troubled(&self, streams: &[Arc<Stream>]) -> (PartitionCounts, Vec<TroubledPartition>) {
+        let mut counts = PartitionCounts { streams: streams.len(), ..PartitionCounts::default() };
+        let mut troubled = Vec::new();
+        for stream in streams {
+            for (partition, agreed) in stream.numbered_partitions() {
+                let min_isr = self.min_isr(stream, agreed);
+                let trouble = PartitionTrouble::of(agreed, stream.replicas_wanted(), min_isr);
+                counts.add(agreed, trouble);
+                if trouble.is_any() {
+                    troubled.push(TroubledPartition {
+                        stream: stream.name.clone(),
+                        partition,
+                        trouble,
+                        leader: agreed.leader.clone(),
+                        replicas: agreed.replicas.to_vec(),
+                        in_sync: agreed.isr.to_vec(),
+                        in_sync_min: agreed.minimum_in_sync(min_isr),
+                    });
+                }
+            }
+        }
+        (counts, troubled)
+    }
+}
+
+/// All members: the registered brokers, and the servers of the raft group that have not registered.
+fn members(state: &metadata::ClusterState) -> Vec<MemberDescription> {
+    // A cluster of one has no table of nodes until this software registers its broker for the first time.
+    let is_alone = state.nodes().iter().len() == 0;
+    let registered = state.brokers().iter().map(|(id, broker)| {
+        let node = state.nodes().of_broker(id).map(|(_, node)| node);
+        MemberDescription {
+            id: id.clone(),
+            state: if broker.fenced { MemberState::Fenced } else { MemberState::Live },
+            is_voter: node.map_or(is_alone, |node| node.voter),
+            peer_address: node.and_then(|node| node.peer_address.clone()),
+            registration: Some(registration(broker)),
+        }
+    });
+    let is_unregistered = |node: &&MetadataNode| state.brokers().get(&node.broker).is_none();
+    let unregistered =
+        state.nodes().iter().map(|(_, node)| node).filter(is_unregistered).map(|node| MemberDescription {
+            id: node.broker.clone(),
+            state: if node.leaving { MemberState::Leaving } else { MemberState::Joining },
+            is_voter: node.voter,
+            peer_address: node.peer_address.clone(),
+            registration: None,
+        });
+    let mut members: Vec<MemberDescription> = registered.chain(unregistered).collect();
+    members.sort_by(|a, b| a.id.cmp(&b.id));
+    members
+}
+
+fn registration(broker: &metadata::Broker) -> MemberRegistration {
+    MemberRegistration {
+        host: broker.host.clone(),
+        port: broker.port,
+        rack: broker.rack.clone(),
+        incarnation: broker.incarnation,
+        feature_level_max: broker.feature_level,
+        hosted_count: broker.load.hosted,
+        led_count: broker.load.led,
+        is_drained: broker.drained,
+    }
+}

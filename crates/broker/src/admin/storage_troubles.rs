@@ -1,0 +1,79 @@
+//! Finds and lists the problems of the files on this broker: logs that failed, and offsets that cannot be read.
+
+use std::sync::Arc;
+
+use liftbridge_partition::Partition;
+
+use crate::admin::administration::{ReplicaStorage, StorageTroubles, TroubledPage, TroubledReplica};
+use crate::node::Node;
+use crate::streams::LocalReplicas;
+
+/// The most ranges of damaged offsets that are listed for one partition.
+const DAMAGED_RANGES_MAX: usize = 16;
+
+/// The replicas on this broker that are in trouble.
+#[derive(Default)]
+pub(crate) struct ReplicasInTrouble {
+    /// Replicas that can store nothing.
+    pub(crate) offline: Vec<Arc<Partition>>,
+    /// Replicas with offsets that cannot be read.
+    pub(crate) damaged: Vec<Arc<Partition>>,
+}
+
+impl Node {
+    /// The problems of this broker's storage, with one page of the affected partitions.
+    pub(crate) fn storage_troubles(&self, page: TroubledPage) -> StorageTroubles {
+        let ReplicasInTrouble { mut offline, mut damaged } = self.replicas.replicas_in_trouble();
+        let (offline_count, damaged_count) = (offline.len(), damaged.len());
+        sort(&mut offline);
+        damaged.retain(|replica| !replica.published_state().has_failed().0);
+        sort(&mut damaged);
+        let listed = offline.iter().chain(&damaged).skip(page.skipped).take(page.count_max);
+        let listed = listed.map(|replica| TroubledReplica {
+            stream: replica.route().stream.clone(),
+            partition: replica.route().partition,
+            storage: storage_of(replica),
+        });
+        StorageTroubles {
+            metadata_failure: self.member.metadata.failure().map(|failure| failure.to_string()),
+            damaged_metadata: self.member.metadata.damaged_files(),
+            full_disk: self.replicas.host.full_disk(),
+            shortages: self.replicas.host.shortages(),
+            clock_trouble: self.replicas.host.clock_trouble(),
+            network_trouble: self.audience.get().and_then(|audience| audience.trouble()),
+            offline_count,
+            damaged_count,
+            replicas: listed.collect(),
+        }
+    }
+}
+
+impl LocalReplicas {
+    /// The replicas on this broker that are in trouble, in no particular order.
+    pub(crate) fn replicas_in_trouble(&self) -> ReplicasInTrouble {
+        let mut found = ReplicasInTrouble::default();
+        for stream in self.streams.all() {
+            for replica in stream.replicas() {
+                let (is_offline, is_damaged) = replica.published_state().has_failed();
+                found.offline.extend(is_offline.then(|| Arc::clone(replica)));
+                found.damaged.extend(is_damaged.then(|| Arc::clone(replica)));
+            }
+        }
+        found
+    }
+}
+
+/// The state of a replica's files, for operators.
+pub(crate) fn storage_of(replica: &Partition) -> ReplicaStorage {
+    let (offline, damage) = replica.published_state().storage();
+    let ranges = damage.ranges();
+    let damaged = ranges.iter().take(DAMAGED_RANGES_MAX).cloned().collect();
+    ReplicaStorage { offline, damaged, damaged_range_count: ranges.len() }
+}
+
+fn sort(replicas: &mut [Arc<Partition>]) {
+    replicas.sort_by(|a, b| {
+        let (a, b) = (a.route(), b.route());
+        (&a.stream, a.partition).cmp(&(&b.stream, b.partition))
+    });
+}

@@ -1,0 +1,75 @@
+//! Removes the beginning of a partition on request. This file checks the request and has the change committed. Each
+//! replica then trims its own log.
+
+use std::sync::Arc;
+
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft as metadata;
+use liftbridge_metadata_raft::{Command, Rejection};
+use liftbridge_partition::{Partition, StartPosition};
+use liftbridge_types::Offset;
+
+use crate::broker::AdminCalls;
+use crate::errors::{NotAgreed, TrimError};
+use crate::requests::{TrimPartition, TrimPoint};
+use crate::streams::is_reserved;
+
+impl AdminCalls<'_> {
+    /// Removes all records before an offset from a partition. Only the leader can do that, because it knows what is
+    /// committed. When this returns, subscribers of the leader no longer see the removed records. The other replicas
+    /// follow as soon as they learn of the change. Returns the offset at which the partition begins. It is higher
+    /// than requested if the partition already began later.
+    ///
+    /// # Errors
+    /// See [`TrimError`].
+    pub async fn trim_partition(self, request: Authorized<TrimPartition>) -> Result<Offset, TrimError> {
+        let TrimPartition { stream, partition, before } = request.into_request();
+        if is_reserved(&stream) {
+            return Err(TrimError::Reserved);
+        }
+        let (partition, agreed) = self.broker.agreed_partition(&stream, partition).ok_or(TrimError::NotFound)?;
+        // This broker leads nothing before its partitions are open.
+        let leader = agreed.leader.filter(|leader| *leader != self.node.member.id || self.node.member.has_opened());
+        let leader = leader.ok_or(TrimError::NoLeader)?;
+        let replica = self.node.replicas.streams.replica(partition.stream_id, partition.partition);
+        let Some(replica) = replica.filter(|_| leader == self.node.member.id) else {
+            let address = self.address_of(&leader);
+            return Err(TrimError::NotLeader { leader, address });
+        };
+        if matches!(before, TrimPoint::Time(_)) && replica.is_pausing() {
+            self.resume_to_look_up(&partition).await?;
+        }
+        let start = first_kept(&replica, before).await?;
+        let command = Command::TrimPartition(metadata::TrimPartition { partition, start });
+        self.broker.reach(command).await.map_err(refused)?;
+        Ok(replica.status().log_start)
+    }
+
+    /// Resumes a paused partition, as a publish does. Its files are needed to find the offset of a time.
+    async fn resume_to_look_up(self, partition: &metadata::PartitionName) -> Result<(), TrimError> {
+        let stream = self
+            .node
+            .replicas
+            .streams
+            .get_with_id(&partition.stream, partition.stream_id)
+            .ok_or(TrimError::NotFound)?;
+        self.broker.resume(&stream, partition.partition).await.map_err(refused)
+    }
+}
+
+/// The offset of the first record to keep, if all records before it are committed.
+async fn first_kept(replica: &Arc<Partition>, before: TrimPoint) -> Result<Offset, TrimError> {
+    let start = match before {
+        TrimPoint::Offset(start) => start,
+        TrimPoint::Time(time) => replica.find(StartPosition::Timestamp(time)).await.map_err(TrimError::Lookup)?,
+    };
+    let high_watermark = replica.status().high_watermark;
+    if start > high_watermark { Err(TrimError::NotCommitted { start, high_watermark }) } else { Ok(start) }
+}
+
+fn refused(error: NotAgreed) -> TrimError {
+    error.translate(TrimError::Metadata, |rejection| match rejection {
+        Rejection::StreamNotFound | Rejection::PartitionNotFound => Some(TrimError::NotFound),
+        _ => None,
+    })
+}

@@ -1,0 +1,22 @@
+//! This server as a cluster member: the session with the controller, agreement on metadata, links to other servers.
+
+mod agreement;
+mod heartbeats;
+mod inbox;
+mod majority;
+mod member;
+mod moved_servers;
+mod patience;
+mod peer_frames;
+mod progress;
+mod propose;
+mod removal;
+mod replicate;
+
+pub(crate) use heartbeats::send_heartbeats;
+pub(crate) use inbox::{Inbox, answered};
+pub(crate) use member::ClusterMember;
+pub(crate) use patience::Patience;
+pub use peer_frames::{FrameInbox, PeerFrames};
+pub(crate) use progress::{Progress, ProgressReporter};
+pub(crate) use removal::{Question, ask_whether_removed};

@@ -1,0 +1,16 @@
+//! How long callers wait for answers.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// How long a caller waits for an answer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Patience {
+    /// The caller set no deadline.
+    Unsaid,
+    /// Until this moment, however many requests it makes.
+    Until(Instant),
+    /// This long for each request.
+    Each(Duration),
+}

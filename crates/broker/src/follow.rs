@@ -1,0 +1,19 @@
+//! Carries out on this server what was committed to the metadata log.
+
+mod follow_metadata;
+mod full_disk;
+mod handover;
+mod in_sync_minimum;
+mod metadata_requests;
+mod new_replicas;
+mod paused_replicas;
+mod scrub_rounds;
+
+pub(crate) use follow_metadata::MetadataFollower;
+pub(crate) use full_disk::make_way_when_full;
+pub(crate) use handover::give_back_leaderships;
+pub(crate) use in_sync_minimum::{in_sync_limit, in_sync_minimum};
+pub use metadata_requests::RequestedChange;
+pub(crate) use metadata_requests::carry_out_requests;
+pub(crate) use paused_replicas::{PausedReplicas, complete_paused};
+pub(crate) use scrub_rounds::scrub_in_rounds;

@@ -1,0 +1,270 @@
+//! Carries out the committed changes of the metadata on this server, in the order of the log, and reports how far it
+//! has come. [`CommittedChanges`] decides which work a change means.
+//!
+//! Files of deleted streams that cannot be removed now are removed later: with the next events, once a minute, or at
+//! the next start.
+
+mod alter;
+mod orphans;
+mod reassign;
+
+use std::pin::pin;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use liftbridge_metadata_raft::{Applied, ChangedPartitions, ClusterEvent, DeletedStream, LogIndex, Stream};
+use liftbridge_partition::{Completion, Partition};
+use tokio::sync::mpsc;
+
+use crate::cluster::ProgressReporter;
+use crate::node::Node;
+use crate::rules::{AllStreams, CommittedChanges, Work};
+use crate::start::directories;
+use crate::streams::LocalPartition;
+
+/// How often the removal of leftover files is tried again.
+const REMOVAL_RETRY: Duration = Duration::from_secs(60);
+
+/// Carries out the committed changes of the metadata.
+#[derive(Debug)]
+pub(crate) struct MetadataFollower {
+    /// A weak reference: the follower ends when the broker is gone.
+    node: Weak<Node>,
+    applied: mpsc::Receiver<Applied>,
+    carried_out: ProgressReporter,
+    changes: CommittedChanges,
+}
+
+/// What the follower has to do next.
+enum Next {
+    Applied(Applied),
+    RemoveAgain,
+    Closed,
+}
+
+impl MetadataFollower {
+    /// A follower of the events from `applied`. All earlier events are carried out, except for the removal of
+    /// `unremoved`. The partitions are not open yet.
+    pub(crate) fn new(
+        node: &Arc<Node>,
+        applied: mpsc::Receiver<Applied>,
+        carried_out: ProgressReporter,
+        unremoved: Vec<DeletedStream>,
+    ) -> Self {
+        let changes = CommittedChanges::new(node.member.id.clone(), unremoved);
+        Self { node: Arc::downgrade(node), applied, carried_out, changes }
+    }
+
+    /// Carries out events until `what` is done.
+    pub(crate) async fn catch_up_during<T>(&mut self, node: &Arc<Node>, what: impl Future<Output = T>) -> T {
+        let mut what = pin!(what);
+        loop {
+            tokio::select! {
+                done = &mut what => return done,
+                // Cancel safe: a dropped `recv` loses no event.
+                Some(applied) = self.applied.recv() => self.carry_out_all(node, applied).await,
+                else => return what.await,
+            }
+        }
+    }
+
+    /// Carries out events up to `index`.
+    pub(crate) async fn catch_up_to(&mut self, node: &Arc<Node>, index: LogIndex) {
+        while node.member.agreement.carried_out() < index {
+            let Some(applied) = self.applied.recv().await else { return };
+            self.carry_out_all(node, applied).await;
+        }
+    }
+
+    /// Notes that the partitions are open in the state that was committed at `index`. If this server has peers, it
+    /// may not have learned of every deletion. Then this removes the files of all streams that no longer exist.
+    pub(crate) async fn begin_after(&mut self, node: &Arc<Node>, index: LogIndex) {
+        self.changes.on_opened(index);
+        let has_peers = node.member.metadata.state().nodes().last_id() != liftbridge_metadata_raft::RaftId::FOUNDER;
+        if has_peers {
+            self.changes.keep_unremoved(orphans::remove_orphans(&node.replicas, index).await);
+        }
+    }
+
+    /// Carries out events until the metadata is closed or the broker is gone.
+    pub(crate) async fn run(mut self) {
+        loop {
+            let next = self.next().await;
+            let Some(node) = self.node.upgrade() else { return };
+            match next {
+                Next::Applied(applied) => self.carry_out_all(&node, applied).await,
+                Next::RemoveAgain => {
+                    self.remove_again(&node).await;
+                    self.report(&node);
+                }
+                Next::Closed => return,
+            }
+        }
+    }
+
+    async fn next(&mut self) -> Next {
+        let received = if self.changes.has_unremoved() {
+            // The timeout loses no event: it drops `recv` only while no event is received.
+            tokio::time::timeout(REMOVAL_RETRY, self.applied.recv()).await
+        } else {
+            Ok(self.applied.recv().await)
+        };
+        match received {
+            Ok(Some(applied)) => Next::Applied(applied),
+            Ok(None) => Next::Closed,
+            Err(_elapsed) => Next::RemoveAgain,
+        }
+    }
+
+    async fn carry_out_all(&mut self, node: &Arc<Node>, Applied { index, events }: Applied) {
+        self.remove_again(node).await;
+        for event in events {
+            log_event(&event);
+            for work in self.changes.work_for(index, event, || all_streams(node)) {
+                self.carry_out(node, work).await;
+            }
+        }
+        self.carried_out.report(index);
+        self.changes.on_carried_out(index);
+        self.report(node);
+    }
+
+    fn report(&mut self, node: &Node) {
+        if let Some(index) = self.changes.take_report() {
+            node.member.metadata.carried_out(index);
+        }
+    }
+
+    async fn remove_again(&mut self, node: &Arc<Node>) {
+        if !self.changes.has_unremoved() {
+            return;
+        }
+        let (volume, unremoved) = (Arc::clone(&node.replicas.volume), self.changes.take_unremoved());
+        let all = unremoved.clone();
+        let left = tokio::task::spawn_blocking(move || directories::remove_streams(&*volume, unremoved)).await;
+        self.changes.keep_unremoved(left.unwrap_or_else(|error| {
+            tracing::error!(%error, "removing deleted streams' files did not finish");
+            all
+        }));
+        if !self.changes.has_unremoved() {
+            tracing::info!("the files of all deleted streams are removed now");
+        }
+    }
+
+    async fn carry_out(&mut self, node: &Arc<Node>, work: Work) {
+        match work {
+            Work::Delete(stream) => {
+                if !delete(node, &stream).await {
+                    self.changes.keep_unremoved([stream]);
+                }
+            }
+            Work::Create(stream) => create(node, stream).await,
+            Work::Renew(stream) => reassign::renew(node, &stream).await,
+            Work::Alter(stream) => alter::alter(&node.replicas, &stream.name, stream.id, &stream.overrides).await,
+            Work::Reassign(reassigned) => reassign::reassign(node, reassigned).await,
+            Work::Trim(trimmed) => reassign::trim(node, trimmed).await,
+            Work::SetPaused(partitions, paused) => {
+                let begin = |replica: &Arc<Partition>| if paused { replica.pause() } else { replica.resume() };
+                change(node, &partitions, |partition| partition.note_paused(paused), begin).await;
+            }
+            Work::SetReadonly(partitions, readonly) => {
+                let note = |partition: &LocalPartition| partition.note_readonly(readonly);
+                change(node, &partitions, note, |replica| replica.set_readonly(readonly)).await;
+            }
+            Work::RenewLife(id) => reassign::renew_life(node, &id),
+            Work::FollowGroups(changed) => node.follow_groups(changed.as_ref()),
+            Work::FollowMembers => node.member.tell_peers(),
+            Work::RemoveOrphans(index) => {
+                self.changes.keep_unremoved(orphans::remove_orphans(&node.replicas, index).await)
+            }
+        }
+    }
+}
+
+/// The streams of the metadata and those that are known here.
+fn all_streams(node: &Node) -> AllStreams {
+    let (index, agreed) = node.member.metadata.streams();
+    tracing::info!(%index, streams = agreed.len(), "catching up from a full copy of the metadata");
+    let here = node.replicas.streams.all().into_iter();
+    let here = here.map(|stream| DeletedStream { id: stream.id, name: stream.name.clone() }).collect();
+    AllStreams { index, agreed, here }
+}
+
+/// Logs changes of the cluster's members.
+fn log_event(event: &ClusterEvent) {
+    match event {
+        ClusterEvent::NodeChanged { id, node } => {
+            tracing::info!(node = %id, broker = %node.broker, voter = node.voter, "server takes part");
+        }
+        ClusterEvent::NodeRemoved { id, broker } => {
+            tracing::info!(node = %id, %broker, "server takes no part any more");
+        }
+        ClusterEvent::BrokerRegistered { id, incarnation } => {
+            tracing::info!(broker = %id, %incarnation, "broker registered");
+        }
+        ClusterEvent::BrokerFenced(id) => tracing::warn!(broker = %id, "broker is fenced"),
+        ClusterEvent::BrokerUnfenced(id) => tracing::info!(broker = %id, "broker is live"),
+        ClusterEvent::BrokerRemoved(id) => tracing::info!(broker = %id, "broker removed"),
+        ClusterEvent::FeatureLevelRaised(level) => tracing::info!(level, "feature level raised"),
+        _ => {}
+    }
+}
+
+async fn create(node: &Arc<Node>, stream: Arc<Stream>) {
+    let opener = Arc::clone(node);
+    let opened = tokio::task::spawn_blocking(move || opener.replicas.open_stream(&stream)).await;
+    match opened {
+        Ok(stream) => node.replicas.adopt(stream),
+        Err(error) => tracing::error!(%error, "a stream was not opened"),
+    }
+}
+
+/// Closes a stream and removes its files. Returns `false` if some files are left.
+async fn delete(node: &Arc<Node>, deleted: &DeletedStream) -> bool {
+    if let Some(stream) = node.replicas.streams.get_with_id(&deleted.name, deleted.id) {
+        node.replicas.forget(&stream);
+        let ends: Vec<Completion> = stream.replicas().map(|replica| replica.delete()).collect();
+        for end in ends {
+            end.await;
+        }
+    }
+    let volume = Arc::clone(&node.replicas.volume);
+    let DeletedStream { id, name } = deleted.clone();
+    let removed = tokio::task::spawn_blocking(move || directories::remove_stream(&*volume, id, &name)).await;
+    match removed {
+        Ok(Ok(())) => return true,
+        Ok(Err(error)) => tracing::error!(stream = %deleted.name, %error, "a deleted stream's files were not removed"),
+        Err(error) => {
+            tracing::error!(stream = %deleted.name, %error, "removing a deleted stream's files did not finish")
+        }
+    }
+    false
+}
+
+/// Records a change of partitions with `note`, and starts `begin` on each of their replicas here. Then waits until
+/// all replicas have finished.
+async fn change(
+    node: &Node,
+    changed: &ChangedPartitions,
+    note: impl Fn(&LocalPartition),
+    begin: impl Fn(&Arc<Partition>) -> Completion,
+) {
+    let Some(stream) = node.replicas.streams.get_with_id(&changed.name, changed.stream) else { return };
+    if let Some(agreed) = node.member.metadata.state().streams().get(changed.name.as_str()) {
+        stream.resume_all.note(agreed);
+    }
+    let partitions = changed.partitions.iter().filter_map(|id| stream.partition(*id));
+    let begun: Vec<Completion> = partitions
+        .filter_map(|partition| {
+            note(partition);
+            partition.replica().map(&begin)
+        })
+        .collect();
+    for completion in begun {
+        completion.await;
+    }
+    node.replicas.listener_news.tell(changed.stream);
+}
+
+#[cfg(test)]
+mod tests;

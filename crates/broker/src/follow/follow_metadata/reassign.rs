@@ -1,0 +1,106 @@
+//! What new leaders, new replicas and new incarnations of brokers mean for the replicas on this server.
+
+use std::sync::Arc;
+
+use liftbridge_metadata_raft::{Partition as AgreedPartition, ReassignedPartitions, Stream};
+use liftbridge_partition::Completion;
+use liftbridge_types::BrokerId;
+
+use super::alter::alter;
+use crate::node::Node;
+use crate::read::read_ahead;
+use crate::streams::{LocalPartition, LocalStream, replica_assignment};
+
+/// Carries out that partitions of one stream have other leaders, replicas or in-sync replicas. Each replica takes its
+/// new role in its next turn. The follower does not wait for that, so a replica that is busy storing does not keep a
+/// thousand others from leading.
+pub(super) async fn reassign(node: &Arc<Node>, reassigned: ReassignedPartitions) {
+    let Some(stream) = node.replicas.streams.get_with_id(&reassigned.name, reassigned.stream) else { return };
+    for (id, agreed) in &reassigned.partitions {
+        if let Some(partition) = stream.partition(*id) {
+            drop(place(node, &stream, partition, agreed).await);
+        }
+    }
+    node.replicas.listener_news.tell(stream.id);
+}
+
+/// Carries out that partitions begin at a later offset. Returns when no subscriber here sees the removed records.
+pub(super) async fn trim(node: &Arc<Node>, trimmed: ReassignedPartitions) {
+    let Some(stream) = node.replicas.streams.get_with_id(&trimmed.name, trimmed.stream) else { return };
+    for (id, agreed) in &trimmed.partitions {
+        if let Some(partition) = stream.partition(*id)
+            && let Some(taken) = place(node, &stream, partition, agreed).await
+        {
+            taken.await;
+        }
+    }
+}
+
+/// Records the leader and the in-sync replicas of a partition, and gives the replica here its role. Opens a replica
+/// if this broker is to keep one and has none.
+async fn place(
+    node: &Arc<Node>,
+    stream: &Arc<LocalStream>,
+    partition: &Arc<LocalPartition>,
+    agreed: &AgreedPartition,
+) -> Option<Completion> {
+    if let Some(replica) = partition.former_replica() {
+        let taken = replica.set_assignment(node.replicas.assignment(&stream.name, agreed), node.member.incarnation());
+        partition.note_seats(replica_assignment(agreed));
+        if partition.leading_replica().is_none() {
+            let partition = (stream.id, partition.route().partition);
+            node.group_readers.send_away(partition);
+            node.cursors.forget(partition);
+        } else {
+            read_ahead(node, stream, partition);
+        }
+        return Some(taken);
+    }
+    if agreed.replicas.contains(&node.member.id) {
+        let (opener, of, route, as_agreed) =
+            (Arc::clone(node), Arc::clone(stream), Arc::clone(partition.route()), agreed.clone());
+        let opened = tokio::task::spawn_blocking(move || opener.replicas.open_replica(&of, &route, &as_agreed)).await;
+        match opened {
+            Ok(replica) => partition.keep(replica),
+            Err(error) => tracing::error!(%error, "a replica was not opened"),
+        }
+    }
+    partition.note_seats(replica_assignment(agreed));
+    None
+}
+
+/// Brings a stream that is already here to its committed state, whatever has changed.
+pub(super) async fn renew(node: &Arc<Node>, agreed: &Stream) {
+    let Some(here) = node.replicas.streams.get_with_id(&agreed.name, agreed.id) else { return };
+    let mut begun: Vec<Completion> = Vec::new();
+    here.resume_all.note(agreed);
+    for (partition, agreed) in here.partitions.iter().zip(&agreed.partitions) {
+        partition.note_readonly(agreed.readonly);
+        partition.note_paused(agreed.paused);
+        begun.extend(place(node, &here, partition, agreed).await);
+        if let Some(replica) = partition.replica() {
+            begun.push(replica.set_readonly(agreed.readonly));
+            begun.push(if agreed.paused { replica.pause() } else { replica.resume() });
+        }
+    }
+    for completion in begun {
+        completion.await;
+    }
+    alter(&node.replicas, &agreed.name, agreed.id, &agreed.overrides).await;
+    node.replicas.listener_news.tell(here.id);
+}
+
+/// A broker has a new incarnation. Replicas that share partitions with it must know which incarnation sends a
+/// message.
+pub(super) fn renew_life(node: &Arc<Node>, id: &BrokerId) {
+    let (_, agreed) = node.member.metadata.streams();
+    for stream in agreed {
+        let Some(here) = node.replicas.streams.get_with_id(&stream.name, stream.id) else { continue };
+        for (partition, agreed) in here.partitions.iter().zip(&stream.partitions) {
+            if let Some(replica) = partition.replica().filter(|_| agreed.replicas.contains(id)) {
+                // In the background: no task waits for this, and the assignment itself stays the same.
+                drop(replica.set_assignment(node.replicas.assignment(&stream.name, agreed), node.member.incarnation()));
+            }
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Moves leaderships to other brokers while clients publish, so that no publish fails. First, new messages wait in a
+//! queue. Then all accepted messages are committed. Only then another broker becomes the leader, and the queue is
+//! forwarded to it.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use liftbridge_metadata_raft::{Command, LogIndex, MoveLeader, Part};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::broker::Broker;
+use crate::node::Node;
+use crate::streams::LocalPartition;
+
+/// How long the other brokers may take to become leaders.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// How long it may take to commit the accepted messages before that.
+const SETTLING_PATIENCE: Duration = Duration::from_secs(2);
+/// How often to check whether they are committed, and how many checks in a row must succeed. The message that was
+/// accepted last may not have reached the log at the first check.
+const SETTLING_LOOK: Duration = Duration::from_millis(4);
+const SETTLED_LOOKS: usize = 3;
+/// How often leaderships are given back.
+const GIVING_BACK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Partitions whose new messages wait in a queue. When this is dropped, the queue goes to the leader of that moment.
+struct QueuedPartitions {
+    broker: Broker,
+    partitions: Vec<Arc<LocalPartition>>,
+}
+
+impl QueuedPartitions {
+    fn new(broker: &Broker, partitions: Vec<Arc<LocalPartition>>) -> Self {
+        partitions.iter().for_each(|partition| partition.forwarding().hold());
+        Self { broker: broker.clone(), partitions }
+    }
+
+    /// Waits until all accepted messages are committed. Returns whether they are.
+    async fn settle(&self) -> bool {
+        let settled = async {
+            let mut looks = tokio::time::interval(SETTLING_LOOK);
+            let mut waiting: Vec<_> = self.partitions.iter().map(|partition| (partition, 0)).collect();
+            while !waiting.is_empty() {
+                looks.tick().await;
+                waiting.retain_mut(|(partition, settled_looks)| {
+                    *settled_looks = if partition.is_settled() { *settled_looks + 1 } else { 0 };
+                    *settled_looks < SETTLED_LOOKS
+                });
+            }
+        };
+        timeout(SETTLING_PATIENCE, settled).await.is_ok()
+    }
+
+    /// Call this before asking the cluster for another leader.
+    fn give_away(&self) {
+        self.partitions.iter().for_each(|partition| partition.forwarding().give_away());
+    }
+}
+
+impl Drop for QueuedPartitions {
+    fn drop(&mut self) {
+        for partition in &self.partitions {
+            partition.forwarding().release();
+            self.broker.move_line(partition);
+        }
+        self.broker.node.replicas.opened.notify_waiters();
+    }
+}
+
+impl Broker {
+    /// Makes other brokers the leaders of the partitions led here, and another server the controller. This takes a
+    /// few seconds at most. Messages that are published through this broker then go to the new leaders, so call this
+    /// before the clients are disconnected. A second call does nothing.
+    ///
+    /// A server that is alone has no other server to hand over to. If the cluster does not answer, it fences this
+    /// broker later, when it no longer hears from it.
+    pub async fn transfer_leaderships(&self) {
+        let node = &self.node;
+        if node.member.standing.borrow().alone || !node.member.begin_leaving() {
+            return;
+        }
+        let streams = node.replicas.streams.all();
+        let all = streams.iter().flat_map(|stream| &stream.partitions);
+        let led = all.filter(|partition| partition.leading_replica().is_some_and(|replica| replica.is_replicated()));
+        let held = QueuedPartitions::new(self, led.cloned().collect());
+        // Publishes that are not committed by then end with an error that says so.
+        held.settle().await;
+        held.give_away();
+        let handed_over = timeout(PATIENCE, async {
+            let life = node.member.broker_life();
+            if let Err(error) = node.member.agreement.reach(Command::FenceBroker(life)).await {
+                tracing::warn!(%error, "could not tell the other servers that this server is stopping");
+            }
+            drop(held);
+            node.member.metadata.resign();
+            // An error means that the metadata is closed. Then this server is not the controller any more.
+            let _ = node.member.standing.clone().wait_for(|standing| standing.part != Part::Controller).await;
+        });
+        if handed_over.await.is_err() {
+            tracing::warn!("no other server took over in time: they will notice that this one is gone");
+        }
+    }
+
+    /// Makes another broker the leader of a partition. This does not retry: callers look regularly for leaderships to
+    /// move.
+    pub(crate) async fn give_back(self, command: MoveLeader) {
+        let MoveLeader { partition: name, to, .. } = &command;
+        let stream = self.node.replicas.streams.get_with_id(&name.stream, name.stream_id);
+        let Some(partition) = stream.as_ref().and_then(|stream| stream.partition(name.partition)) else { return };
+        let held = QueuedPartitions::new(&self, vec![Arc::clone(partition)]);
+        if !held.settle().await {
+            tracing::debug!(stream = %name.stream, partition = %name.partition, %to,
+                "a leadership is given back later: not everything is committed");
+            return;
+        }
+        held.give_away();
+        let moved = timeout(PATIENCE, self.node.member.agreement.reach(Command::MoveLeader(command.clone()))).await;
+        if !matches!(moved, Ok(Ok(()))) {
+            tracing::debug!(stream = %name.stream, partition = %name.partition, %to, ?moved,
+                "a leadership was not given back");
+        }
+    }
+}
+
+/// Gives leaderships back to the preferred replicas, a few at a time, until the node is gone.
+pub(crate) async fn give_back_leaderships(node: Weak<Node>) {
+    let Some(progress) = node.upgrade().map(|node| node.member.agreement.progress().clone()) else { return };
+    let mut seen = LogIndex::default();
+    while let Some(carried_out) = progress.beyond(seen).await {
+        tokio::time::sleep(GIVING_BACK_INTERVAL).await;
+        let Some(node) = node.upgrade().filter(|node| node.member.sends_heartbeats()) else { return };
+        let moves = node.member.metadata.state().strayed_leaderships(&node.member.id);
+        if moves.is_empty() {
+            // Nothing is left to do until another change is committed.
+            seen = carried_out;
+            continue;
+        }
+        let broker = Broker::of(node);
+        let giving_back: JoinSet<()> = moves.into_iter().map(|command| broker.clone().give_back(command)).collect();
+        giving_back.join_all().await;
+    }
+}

@@ -1,0 +1,127 @@
+//! The way of whole batches into one partition. A client has encoded them, and the log stores them as they are.
+//!
+//! Batches are not forwarded to another broker: the client sends them to the leader. What else listens on the subject
+//! of the partition gets the messages one by one, as with messages that are published one by one.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use liftbridge_auth::Authorized;
+use liftbridge_commitlog::{EncodedBatch, EncodedBatchError};
+use liftbridge_partition::{BatchOrder, Handover, Publish, PublishBatch, PublishError, PublishOutcome};
+use liftbridge_types::{AckPolicy, Compression, Header, Message, Offset};
+use tokio::sync::oneshot;
+
+use crate::broker::Broker;
+use crate::publish::publish_one::Target;
+use crate::requests::AppendBatches;
+use crate::streams::Purpose;
+
+/// Publishes the batches of one client to one partition, in their order. Once one of them is not stored, later ones are
+/// refused.
+#[derive(Debug)]
+pub struct BatchPublisher {
+    broker: Broker,
+    target: Target,
+    ack_policy: AckPolicy,
+    order: BatchOrder,
+}
+
+/// A batch that its partition has.
+#[derive(Debug)]
+pub struct PublishedBatch {
+    /// Gets the outcome, after those of all earlier batches. If it is closed instead, the outcome is unknown.
+    pub outcome: oneshot::Receiver<PublishOutcome>,
+    /// The messages, if anything else listens on the subject of the partition. See [`BatchPublisher::tell_others`].
+    /// They stay compressed while they wait, because the limits on memory count compressed bytes.
+    pub for_others: Option<EncodedBatch>,
+}
+
+impl Broker {
+    /// Begins to publish batches to a partition.
+    ///
+    /// # Errors
+    /// When there is no such partition.
+    pub async fn append_batches(&self, request: Authorized<AppendBatches>) -> Result<BatchPublisher, PublishError> {
+        let AppendBatches { stream, partition, ack_policy } = request.into_request();
+        let mut target = self.asked_target(&stream, partition);
+        if matches!(target, Err(PublishError::StreamNotFound { .. })) {
+            self.node.replicas.hear_of_stream(&stream).await;
+            target = self.asked_target(&stream, partition);
+        }
+        Ok(BatchPublisher { broker: self.clone(), target: target?, ack_policy, order: BatchOrder::default() })
+    }
+}
+
+impl BatchPublisher {
+    /// Checks a batch against the limits of this server.
+    ///
+    /// # Errors
+    /// See [`EncodedBatchError`].
+    pub fn check(&self, batch: Vec<u8>) -> Result<EncodedBatch, EncodedBatchError> {
+        EncodedBatch::check(batch, &self.broker.node.replicas.host.batch_rules())
+    }
+
+    /// Hands a batch to the partition. Waits while the server has no room for it, or while the partition is being
+    /// resumed.
+    ///
+    /// # Errors
+    /// When the partition does not accept batches here. The batch was not stored, and no later one will be.
+    pub async fn publish(
+        &self,
+        batch: EncodedBatch,
+        expected_offset: Option<Offset>,
+    ) -> Result<PublishedBatch, PublishError> {
+        let Self { broker, target, ack_policy, order } = self;
+        if broker.node.replicas.streams.get_by_id(target.stream.id).is_none() {
+            // The stream was deleted since the last batch. The client looks up its name again: there may be a new one.
+            return Err(PublishError::NotLeader);
+        }
+        target.admits(*ack_policy)?;
+        broker.resume_all(&target.stream).await;
+        let for_others = (!broker.node.others(target).are_none()).then(|| batch.clone());
+        let permit = broker.node.replicas.host.admission().acquire(batch.bytes()).await;
+        let (sender, outcome) = oneshot::channel();
+        // The client may be gone when the outcome is known.
+        let reply = order.reply(move |outcome| drop(sender.send(outcome)));
+        let partition = &target.partition;
+        let batch = PublishBatch { batch, ack_policy: *ack_policy, expected_offset, order: order.clone() };
+        let handover =
+            partition.enter().replica(Purpose::Publish, &broker.node.member)?.publish_batch(batch, reply, permit);
+        if handover == Handover::Held {
+            broker.resume_for_held(Arc::clone(partition)).await;
+        }
+        Ok(PublishedBatch { outcome, for_others })
+    }
+
+    /// Hands the messages of a stored batch to everything else that listens on the subject of the partition. Call this
+    /// in the order of the batches, before the client hears of them. A batch that was refused goes nowhere, because the
+    /// client sends it again.
+    pub async fn tell_others(&self, batch: &EncodedBatch) {
+        let batch = batch.open();
+        for record in &batch {
+            let headers =
+                record.headers().map(|(name, value)| Header { name: batch.share(name), value: batch.share(value) });
+            let message = Message {
+                key: record.key().map(|key| batch.share(key)),
+                value: batch.share(record.value()),
+                headers: headers.collect(),
+            };
+            self.broker.relay(&self.target, &self.as_single(message), None).await;
+        }
+    }
+
+    /// The same request for one message.
+    fn as_single(&self, message: Message) -> Publish {
+        Publish {
+            stream: Arc::from(self.target.stream.name.as_str()),
+            partition: self.target.id.to_wire(),
+            message,
+            arrived_on: None,
+            reply_subject: Bytes::new(),
+            compression: Compression::NONE,
+            ack_policy: self.ack_policy,
+            expected_offset: -1,
+        }
+    }
+}

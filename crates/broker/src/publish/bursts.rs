@@ -1,0 +1,121 @@
+//! Collects one sender's messages for several partitions and hands them over in bursts, one burst a partition.
+//! Messages for the same partition keep their order and are admitted together. The caller chooses the partitions.
+
+use std::sync::Arc;
+
+use liftbridge_partition::{Publish, PublishReply};
+use liftbridge_types::{Compression, LeaderEpoch, Subject};
+
+use crate::broker::Broker;
+use crate::publish::burst::{BURST_BYTES_MAX, BURST_MESSAGES_MAX, Burst};
+use crate::publish::publisher::Waiting;
+use crate::requests::SubjectMessage;
+use crate::streams::LocalPartition;
+
+/// The number of partitions with a burst after which all bursts are handed over.
+const PARTITIONS_MAX: usize = 64;
+
+/// Messages that were taken in and not handed over yet.
+#[derive(Debug)]
+pub(crate) struct Bursts {
+    broker: Broker,
+    /// One entry for each partition. Those without messages are kept to reuse their memory.
+    bursts: Vec<PartitionBurst>,
+    message_count: usize,
+    cost_bytes: usize,
+}
+
+/// The messages for one partition.
+#[derive(Debug)]
+struct PartitionBurst {
+    partition: Arc<LocalPartition>,
+    stream: Arc<str>,
+    /// The only leadership under which the messages may be stored; `None` = any.
+    under: Option<LeaderEpoch>,
+    messages: Burst,
+}
+
+impl Bursts {
+    /// A collection without messages.
+    pub(crate) fn new(broker: Broker) -> Self {
+        Self { broker, bursts: Vec::new(), message_count: 0, cost_bytes: 0 }
+    }
+
+    /// Takes in a message that was published on the subject `on`. Drops it if the partition does not store messages
+    /// from its subject at the moment. `reply` makes the answer to the publisher.
+    ///
+    /// With `under` = `None`, the message goes to the broker that leads the partition when it is handed over.
+    /// Otherwise it came through the subscription that this broker has while it leads under that epoch. The next
+    /// leader gets its own copy, so once this leadership is over the message is refused with `NotLeader`.
+    #[inline]
+    pub(crate) fn add(
+        &mut self,
+        partition: &Arc<LocalPartition>,
+        on: &Subject,
+        under: Option<LeaderEpoch>,
+        message: SubjectMessage<'_>,
+        reply: impl FnOnce() -> PublishReply,
+    ) {
+        let position =
+            self.bursts.iter().position(|burst| Arc::ptr_eq(&burst.partition, partition) && burst.under == under);
+        let position = position.unwrap_or_else(|| {
+            let (partition, stream) = (Arc::clone(partition), Arc::from(partition.route().stream.as_str()));
+            self.bursts.push(PartitionBurst { partition, stream, under, messages: Burst::default() });
+            self.bursts.len() - 1
+        });
+        let Some(burst) = self.bursts.get_mut(position) else { return };
+        // Checked once a burst. A partition that is paused after this check is resumed for the messages on their
+        // way to it.
+        if burst.messages.is_empty() && !partition.takes_from_subject() {
+            return;
+        }
+        let SubjectMessage { message, reply_subject, ack_policy, expected_offset, .. } = message;
+        let publish = Publish {
+            stream: Arc::clone(&burst.stream),
+            partition: partition.route().partition.to_wire(),
+            message,
+            arrived_on: (partition.subject() != on).then(|| on.clone()),
+            reply_subject,
+            compression: Compression::NONE,
+            ack_policy,
+            expected_offset,
+        };
+        let cost = burst.messages.push(publish, reply());
+        self.message_count += 1;
+        self.cost_bytes = self.cost_bytes.saturating_add(cost);
+    }
+
+    /// Whether the bursts have to be handed over now, even if more messages are at hand.
+    pub(crate) fn is_full(&self) -> bool {
+        self.message_count >= BURST_MESSAGES_MAX
+            || self.cost_bytes >= BURST_BYTES_MAX
+            || self.bursts.len() >= PARTITIONS_MAX
+    }
+
+    /// Hands over all bursts. Returns what the sender has to wait for, if anything.
+    pub(crate) fn hand_over(&mut self) -> Option<Waiting> {
+        if self.message_count == 0 {
+            self.bursts.clear();
+            return None;
+        }
+        (self.message_count, self.cost_bytes) = (0, 0);
+        let mut late = Vec::new();
+        for PartitionBurst { partition, under, messages, .. } in &mut self.bursts {
+            if let Some(messages) = messages.hand_over_now(&self.broker, partition, *under) {
+                late.push((Arc::clone(partition), *under, messages));
+            }
+        }
+        if self.bursts.len() >= PARTITIONS_MAX {
+            self.bursts.clear();
+        }
+        if late.is_empty() {
+            return None;
+        }
+        let broker = self.broker.clone();
+        Some(Waiting::on(async move {
+            for (partition, under, messages) in late {
+                messages.hand_over(&broker, &partition, under).await;
+            }
+        }))
+    }
+}

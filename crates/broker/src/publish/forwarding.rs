@@ -1,0 +1,191 @@
+//! Messages on their way to a partition that another broker leads. Each partition has a queue for them. It keeps
+//! their order while the leadership moves, and passes a message that was certainly not stored on to the next
+//! leader. [`Peers`](crate::peers::Peers) carries the messages to the other broker.
+//!
+//! Messages are handed over in the order in which they came, to one leader at a time: all messages handed to one
+//! leader must be answered before the next leader gets any. A broker that refuses a message because it does not
+//! lead has not stored it. Such a message returns to its place in the queue. But if a message behind it was stored,
+//! or may have been, it is refused and its publisher has to send it again. Any other answer goes to the publisher.
+//! A message waits for as long as its publisher waits for the answer, but only a few seconds at most.
+//!
+//! The queue can be held: while this broker gives the leadership to another one, messages published here wait in
+//! the queue, too.
+//!
+//! Each leader subscribes to the subjects of its partitions. So a message that came through a subscription of this
+//! broker is not forwarded: the next leader already has its own copy. Only a message that came before another
+//! leader was asked for is forwarded.
+//!
+//! One task at a time takes messages out of the queue and hands them over. With two, messages taken first could
+//! arrive second.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_partition::{AdmissionPermit, Publish, PublishError, PublishReply};
+use liftbridge_types::LeaderEpoch;
+use tokio::time::Instant;
+
+use crate::broker::Broker;
+use crate::cluster::Patience;
+use crate::publish::forwarding_queue::{QueuedMessage, RETRY};
+use crate::publish::publish_one::CATCHING_UP_PATIENCE;
+use crate::streams::LocalPartition;
+
+/// How long a message waits for a leader if its publisher does not say how long it waits for the answer.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a message waits at most if its publisher does say. While it waits, it takes up room in the server's
+/// admission.
+const PATIENCE_MAX: Duration = Duration::from_secs(10);
+impl Broker {
+    /// Puts an admitted message into the queue for the leader of its partition, behind earlier messages. A message
+    /// that came `under` a leadership of this broker is refused if that leadership is over. Never waits.
+    pub(crate) fn forward_admitted(
+        &self,
+        partition: &Arc<LocalPartition>,
+        request: Publish,
+        reply: PublishReply,
+        permit: AdmissionPermit,
+        under: Option<LeaderEpoch>,
+    ) {
+        let reply = if under.is_none() { self.naming_the_missing(reply) } else { reply };
+        let end = self.end_of(if matches!(self.patience, Patience::Unsaid) { PATIENCE } else { PATIENCE_MAX });
+        let held = QueuedMessage { request, reply, permit, under, end };
+        let is_leading = partition.leading_replica().is_some_and(|replica| !replica.is_lapsed());
+        match partition.forwarding().enter(held, is_leading) {
+            Ok(()) => self.move_line(partition),
+            Err(reply) => reply.answer(Err(PublishError::NotLeader)),
+        }
+    }
+
+    /// Hands over every message that can be handed over now.
+    pub(crate) fn move_line(&self, partition: &Arc<LocalPartition>) {
+        let is_retry_due = loop {
+            match partition.forwarding().take(partition.leadership()) {
+                Ok((leader, taken)) if leader == self.node.member.id => return self.publish_taken(partition, taken),
+                Ok((leader, taken)) => {
+                    for (ticket, held) in taken {
+                        let request = held.request.clone();
+                        self.node.member.peers.publish(&leader, request, self.settling(partition, ticket, held));
+                    }
+                    // Messages that came in the meantime are still queued. The next round of this loop takes them.
+                    partition.forwarding().moved();
+                }
+                Err(is_retry_due) => break is_retry_due,
+            }
+        };
+        if is_retry_due {
+            let (broker, partition) = (self.clone(), Arc::clone(partition));
+            self.node.runtime.spawn(async move {
+                tokio::time::sleep(RETRY).await;
+                partition.forwarding().begin_retry();
+                broker.move_line(&partition);
+            });
+        }
+    }
+
+    /// Publishes queued messages on this broker, which has become the leader while they waited.
+    fn publish_taken(&self, partition: &Arc<LocalPartition>, taken: Vec<(u64, QueuedMessage)>) {
+        let (broker, partition) = (self.clone(), Arc::clone(partition));
+        self.node.runtime.spawn(async move {
+            let caught_up_by = Instant::now() + CATCHING_UP_PATIENCE;
+            for (ticket, held) in taken {
+                let (request, permit, end) = (held.request.clone(), held.permit.clone(), caught_up_by.min(held.end));
+                broker.publish_here(request, broker.settling(&partition, ticket, held), permit, end).await;
+            }
+            partition.forwarding().moved();
+            broker.move_line(&partition);
+        });
+    }
+
+    /// Wraps `reply`: if the partition has no leader because a majority of the cluster is missing, the refusal
+    /// names the missing servers.
+    fn naming_the_missing(&self, reply: PublishReply) -> PublishReply {
+        let node = Arc::clone(&self.node);
+        PublishReply::calling(move |outcome| {
+            reply.answer(match outcome {
+                Err(PublishError::NotLeader) => Err(node.member.no_leader_error()),
+                outcome => outcome,
+            });
+        })
+    }
+
+    /// The reply for a message that is handed over: puts it back into the queue if it was not stored.
+    fn settling(&self, partition: &Arc<LocalPartition>, ticket: u64, held: QueuedMessage) -> PublishReply {
+        let (broker, partition) = (self.clone(), Arc::clone(partition));
+        PublishReply::calling(move |outcome| {
+            // The other server is stopping, so it leads no more. The message can go to the next leader.
+            let outcome = match outcome {
+                Err(PublishError::ShuttingDown) if broker.node.member.lifecycle.is_running() => {
+                    Err(PublishError::NotLeader)
+                }
+                outcome => outcome,
+            };
+            if partition.forwarding().settle(ticket, held, outcome) {
+                broker.move_line(&partition);
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_auth::Authorized;
+    use liftbridge_commitlog::MemoryVolume;
+    use liftbridge_types::{BrokerId, Offset, SettingOverrides, StreamName, Subject};
+
+    use super::*;
+    use crate::config::BrokerConfig;
+    use crate::publish::forwarding_queue::tests::held;
+    use crate::requests::{CreateStream, ReplicationFactor, Shutdown};
+
+    /// A broker with the stream `foo`.
+    async fn broker_with_stream() -> Broker {
+        let volume = Arc::new(MemoryVolume::default());
+        let broker = Broker::start(BrokerConfig::new(volume, BrokerId::new("a").unwrap())).await.unwrap();
+        let foo = CreateStream {
+            name: StreamName::new("foo").unwrap(),
+            subject: Subject::new("foo").unwrap(),
+            group: None,
+            partitions: 1,
+            replication_factor: ReplicationFactor::Count(1),
+            overrides: SettingOverrides::default(),
+        };
+        broker.create_stream(Authorized::internal(foo)).await.unwrap();
+        broker
+    }
+
+    #[tokio::test]
+    async fn messages_that_fill_the_limit_together_are_stored_when_this_broker_becomes_the_leader() {
+        let broker = broker_with_stream().await;
+        let everything = broker.node.replicas.host.admission().acquire(usize::MAX).await;
+        let mut outcomes = Vec::new();
+        for _ in 0..3 {
+            let (mut held, outcome) = held();
+            held.permit = everything.clone();
+            let partition = broker.target(&held.request.stream, held.request.partition).unwrap().partition;
+            assert!(partition.forwarding().enter(held, true).is_ok());
+            outcomes.push((partition, outcome));
+        }
+        drop(everything);
+        broker.move_line(&outcomes[0].0);
+        for (offset, (_, outcome)) in outcomes.into_iter().enumerate() {
+            let outcome = tokio::time::timeout(PATIENCE, outcome).await.expect("it waits for what it holds itself");
+            assert_eq!(outcome.unwrap().map(|acked| acked.offset), Ok(Offset::new(offset as u64)));
+        }
+        broker.shutdown(Shutdown::Fast).await;
+    }
+
+    #[tokio::test]
+    async fn a_refusal_given_by_a_log_worker_has_the_message_handed_over_again() {
+        let broker = broker_with_stream().await;
+        for (offset, refusal) in [PublishError::NotLeader, PublishError::ShuttingDown].into_iter().enumerate() {
+            let (held, outcome) = held();
+            let partition = broker.target(&held.request.stream, held.request.partition).unwrap().partition;
+            let reply = broker.settling(&partition, 0, held);
+            // Log workers are not threads of the runtime.
+            std::thread::spawn(move || reply.answer(Err(refusal))).join().unwrap();
+            assert_eq!(outcome.await.unwrap().map(|acked| acked.offset), Ok(Offset::new(offset as u64)));
+        }
+        broker.shutdown(Shutdown::Fast).await;
+    }
+}

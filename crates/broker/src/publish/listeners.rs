@@ -1,0 +1,152 @@
+//! Tells a caller which partitions on this broker take messages from their subjects, and when that changes. The
+//! caller, such as the connection to a NATS network, brings the messages.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+
+use liftbridge_auth::Authorized;
+use liftbridge_partition::{PartitionRoute, PublishError, PublishReply};
+use liftbridge_types::{LeaderEpoch, PartitionId, StreamId, Subject};
+
+use crate::broker::Broker;
+use crate::node::Node;
+use crate::publish::bursts::Bursts;
+use crate::publish::listener_news::ListenerNews;
+use crate::publish::publisher::Waiting;
+use crate::requests::SubjectMessage;
+use crate::streams::{LocalPartition, is_reserved};
+
+/// A partition that this broker leads and that stores messages published on its subject. It counts for one
+/// leadership.
+#[derive(Clone, Debug)]
+pub struct Listener {
+    stream: StreamId,
+    group: Option<Arc<str>>,
+    partition: Arc<LocalPartition>,
+    under: LeaderEpoch,
+}
+
+impl Listener {
+    /// The id of its stream and the number of the partition. A stream that is deleted and created again has another
+    /// id.
+    pub fn id(&self) -> (StreamId, PartitionId) {
+        (self.stream, self.partition.route().partition)
+    }
+
+    /// The leadership under which it listens. If another broker leads between two leaderships of this one, that
+    /// broker gets the messages of that time.
+    pub fn leader_epoch(&self) -> LeaderEpoch {
+        self.under
+    }
+
+    /// The names of the stream and the partition, and the subject on which it listens.
+    pub fn route(&self) -> &Arc<PartitionRoute> {
+        self.partition.route()
+    }
+
+    /// Its load-balance group, of which one member gets each message. `None` = it gets every message.
+    pub fn group(&self) -> Option<&str> {
+        self.group.as_deref()
+    }
+}
+
+/// Follows which partitions listen on this broker. Use one follower at a time: each change is reported once, to the
+/// first caller that asks.
+#[derive(Clone, Debug)]
+pub struct Listeners {
+    news: Arc<ListenerNews>,
+    /// A weak reference, because the broker may own its follower.
+    node: Weak<Node>,
+}
+
+impl Listeners {
+    /// Waits until partitions may have begun or ceased to listen, and returns the ids of their streams. The first
+    /// call returns every stream. Cancel safe.
+    pub async fn changed(&self) -> BTreeSet<StreamId> {
+        self.news.take().await
+    }
+
+    /// The partitions of a stream that listen on this broker now; none if the stream is deleted.
+    pub fn of(&self, stream: StreamId) -> Vec<Listener> {
+        let here = self.node.upgrade().and_then(|node| node.replicas.streams.get_by_id(stream));
+        let Some(here) = here.filter(|here| !is_reserved(here.name.as_str())) else { return Vec::new() };
+        let group: Option<Arc<str>> = here.group.as_deref().map(Arc::from);
+        let listener = |partition: &Arc<LocalPartition>| {
+            let under = partition.leadership_here()?;
+            partition.takes_from_subject().then(|| {
+                let (group, partition) = (group.clone(), Arc::clone(partition));
+                Listener { stream, group, partition, under }
+            })
+        };
+        here.partitions.iter().filter_map(listener).collect()
+    }
+
+    /// Whether this stream exists.
+    pub fn knows(&self, stream: StreamId) -> bool {
+        self.node.upgrade().is_some_and(|node| node.replicas.streams.get_by_id(stream).is_some())
+    }
+
+    /// The id of the stream that has this name now.
+    pub fn stream(&self, name: &str) -> Option<StreamId> {
+        self.node.upgrade()?.replicas.streams.get(name).map(|stream| stream.id)
+    }
+}
+
+impl Broker {
+    /// Whether this broker knows a stream of this name, so that messages published here reach it.
+    pub fn knows_stream(&self, name: &str) -> bool {
+        self.node.replicas.streams.get(name).is_some()
+    }
+
+    /// Follows which partitions listen on this broker.
+    pub fn listeners(&self) -> Listeners {
+        let all = self.node.replicas.streams.all().iter().map(|stream| stream.id).collect();
+        self.node.replicas.listener_news.begin(all);
+        Listeners { news: Arc::clone(&self.node.replicas.listener_news), node: Arc::downgrade(&self.node) }
+    }
+}
+
+/// Hands over messages that are for one listener each. Used like a
+/// [`SubjectPublisher`](crate::publish::subject_publisher::SubjectPublisher).
+#[derive(Debug)]
+pub struct ListenerPublisher {
+    bursts: Bursts,
+}
+
+impl ListenerPublisher {
+    /// A publisher without messages.
+    pub fn new(broker: Broker) -> Self {
+        Self { bursts: Bursts::new(broker) }
+    }
+
+    /// Takes in a message for this listener only.
+    ///
+    /// - Its leadership is over: the message is refused with `NotLeader`, even if this broker leads again. The
+    ///   leader in between had its own subscription.
+    /// - This broker cannot know whether its leadership is over: the message waits.
+    /// - The subject is too long to be stored: the message is refused with `InvalidSubject`.
+    /// - The partition was paused or made read-only: the message is dropped without an answer.
+    #[must_use = "the publisher may have to wait"]
+    pub fn publish(
+        &mut self,
+        listener: &Listener,
+        message: Authorized<SubjectMessage<'_>>,
+        reply: impl FnOnce() -> PublishReply,
+    ) -> Option<Waiting> {
+        let message = message.into_request();
+        let own = &listener.route().partition_subject;
+        let other = (own.as_str() != message.subject).then(|| Subject::new(message.subject)).transpose();
+        let Ok(other) = other else {
+            reply().answer(Err(PublishError::InvalidSubject));
+            return None;
+        };
+        self.bursts.add(&listener.partition, other.as_ref().unwrap_or(own), Some(listener.under), message, reply);
+        if self.bursts.is_full() { self.bursts.hand_over() } else { None }
+    }
+
+    /// Hands over the messages that were taken in.
+    #[must_use = "the publisher may have to wait"]
+    pub fn hand_over(&mut self) -> Option<Waiting> {
+        self.bursts.hand_over()
+    }
+}

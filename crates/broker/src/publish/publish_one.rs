@@ -1,0 +1,298 @@
+//! Publishes one message, to a partition or to a subject. The order of the checks here decides which refusal a
+//! publisher gets. [`Partition`](liftbridge_partition::Partition) stores the message.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::Rejection;
+use liftbridge_partition::{AdmissionPermit, Handover, MetadataUnavailable, Publish, PublishError, PublishReply};
+use liftbridge_types::{AckPolicy, Compression, PartitionId, Subject};
+use tokio::time::Instant;
+
+use crate::broker::Broker;
+use crate::errors::NotAgreed;
+use crate::publish::ack_inbox::AckInbox;
+use crate::publish::audience::Announced;
+use crate::publish::burst::Burst;
+use crate::publish::subject_reply::SubjectReply;
+use crate::requests::{PublishToSubject, SubjectMessage};
+use crate::streams::{LocalPartition, LocalStream, Purpose};
+
+/// The expected offset of a message published to a subject, for streams with optimistic concurrency control. The
+/// API has no field for it there, and a missing number reads as 0.
+const EXPECTED_OFFSET_OF_SUBJECT: i64 = 0;
+
+/// How long a forwarded message waits for this server to learn the metadata that the forwarding server already has.
+pub(crate) const CATCHING_UP_PATIENCE: Duration = Duration::from_millis(500);
+
+/// How long a publisher can wait at most for an answer that never comes, whatever deadline the client sets.
+const PATIENCE_MAX: Duration = Duration::from_hours(1);
+
+impl Broker {
+    /// Hands a message to its partition, and resumes the partition if it is paused. Waits only while admission has
+    /// no room. The outcome goes to `reply`, refusals included.
+    pub async fn publish(&self, request: Authorized<Publish>, reply: PublishReply) {
+        self.publish_with_acks(request, reply, None).await;
+    }
+
+    /// Like [`publish`](Self::publish), and also sends the outcome of each partition that the message reaches to an
+    /// inbox.
+    pub async fn publish_with_acks(&self, request: Authorized<Publish>, reply: PublishReply, inbox: Option<AckInbox>) {
+        let request = request.into_request();
+        if matches!(self.asked_target(&request.stream, request.partition), Err(PublishError::StreamNotFound { .. })) {
+            self.node.replicas.hear_of_stream(&request.stream).await;
+        }
+        let target = match self.asked_target(&request.stream, request.partition) {
+            Ok(target) => target,
+            Err(refusal) => return reply.answer(Err(refusal)),
+        };
+        if let Err(refusal) = target.admits(request.ack_policy) {
+            return reply.answer(Err(refusal));
+        }
+        self.resume_all(&target.stream).await;
+        let acks = inbox.and_then(|inbox| self.acks_to(inbox));
+        let reply = match &acks {
+            Some(acks) => acks.beside(reply, target.partition.route()),
+            None => reply,
+        };
+        let reply = match self.relay(&target, &request, acks.as_ref()).await {
+            true => PublishReply::calling(|outcome| reply.answer(outcome.map_err(PublishError::after_others))),
+            false => reply,
+        };
+        Burst::of(request, reply).hand_over(self, &target.partition, None).await;
+    }
+
+    /// Publishes a message that another server forwards. This server does not forward it again. The other server
+    /// may know a stream or its leader earlier than this one, so the message waits for that metadata until `end`.
+    /// The caller waits for each message before it passes the next one of the same partition, so that none
+    /// overtakes a waiting one. All of them share one `end`.
+    pub(crate) async fn publish_here(
+        &self,
+        request: Publish,
+        reply: PublishReply,
+        permit: AdmissionPermit,
+        end: Instant,
+    ) {
+        let mut carried_out = self.node.member.agreement.carried_out();
+        let mut has_led = self.node.member.is_leaving();
+        loop {
+            let mut opened = pin!(self.node.replicas.opened.notified());
+            opened.as_mut().enable();
+            let refusal = match self.target(&request.stream, request.partition) {
+                Ok(target) if target.partition.leading_replica().is_some() => {
+                    let entering = target.partition.enter();
+                    let replica = entering.replica(Purpose::PublishForwarded, &self.node.member);
+                    match replica.and_then(|replica| target.admits(request.ack_policy).map(|()| replica)) {
+                        Ok(replica) => {
+                            let handover = replica.publish(&mut [(request, reply)], &permit);
+                            // The messages handed over hold their own part of the permit.
+                            drop((permit, entering));
+                            if handover == Handover::Held {
+                                self.resume_for_held(target.partition).await;
+                            }
+                            return;
+                        }
+                        Err(PublishError::NotLeader) => has_led = true,
+                        Err(refusal) => return reply.answer(Err(refusal)),
+                    }
+                    PublishError::NotLeader
+                }
+                // This server has given the leadership away, and will not get it back in a moment.
+                Ok(_) if has_led => return reply.answer(Err(PublishError::NotLeader)),
+                Ok(_) => PublishError::NotLeader,
+                // The forwarding server knows the stream. This server may not have heard of it since its start.
+                Err(PublishError::StreamNotFound { .. }) => PublishError::NotLeader,
+                Err(refusal) => return reply.answer(Err(refusal)),
+            };
+            let news = async {
+                tokio::select! {
+                    index = self.node.member.agreement.carried_out_after(carried_out) => index,
+                    () = opened => Some(carried_out),
+                }
+            };
+            match tokio::time::timeout_at(end, news).await {
+                Ok(Some(index)) => carried_out = index,
+                Ok(None) | Err(_) => return reply.answer(Err(refusal)),
+            }
+        }
+    }
+
+    /// Hands a message to every partition that listens on the subject, is not paused and is writable. Of each
+    /// load-balance group, one gets it. `reply` decides which outcome the publisher hears.
+    ///
+    /// If there is no such partition, this waits with `reply` unanswered for `patience`, but for an hour at most,
+    /// and then drops it. If the caller drops the future, `reply` is dropped at once.
+    pub async fn publish_to_subject(
+        &self,
+        request: Authorized<PublishToSubject>,
+        reply: SubjectReply,
+        patience: Option<Duration>,
+    ) {
+        let PublishToSubject { subject, message, ack_policy } = request.into_request();
+        if !self.node.member.lifecycle.is_running() {
+            return reply.refuse(PublishError::ShuttingDown);
+        }
+        if !self.node.member.has_opened() {
+            // Some partitions that listen on the subject are not open yet and would miss the message.
+            return reply.refuse(self.node.member.no_leader_error());
+        }
+        let subject = match Subject::new(&subject) {
+            Ok(subject) if !subject.has_wildcard() => subject,
+            _ => return reply.refuse(PublishError::InvalidSubject),
+        };
+        let expected_offset = EXPECTED_OFFSET_OF_SUBJECT;
+        if let Some(audience) = self.node.audience.get().filter(|audience| audience.is_listening(&subject)) {
+            audience.announce(&subject, Announced { stream: "", message: &message, ack_policy, expected_offset });
+        }
+        let partitions = self.node.replicas.subjects.route(&subject, |partition| partition.takes_from_subject());
+        if partitions.is_empty() {
+            return self.keep_unanswered(reply, patience).await;
+        }
+        let (published_on, reply_subject) = (subject.as_str(), Bytes::new());
+        let message = SubjectMessage { subject: published_on, message, reply_subject, ack_policy, expected_offset };
+        let replies = reply.of_each(partitions.iter().map(|partition| partition.route()));
+        self.publish_on(&subject, &partitions, message, replies).await;
+    }
+
+    /// Hands a message that was published on `subject` to each of these partitions. `replies` has one reply for
+    /// each partition, in the same order.
+    pub(crate) async fn publish_on(
+        &self,
+        subject: &Subject,
+        partitions: &[Arc<LocalPartition>],
+        message: SubjectMessage<'_>,
+        replies: Vec<PublishReply>,
+    ) {
+        let SubjectMessage { message, reply_subject, ack_policy, expected_offset, .. } = message;
+        let mut holding = Vec::new();
+        for (partition, reply) in partitions.iter().zip(replies) {
+            let request = Publish {
+                stream: Arc::from(partition.route().stream.as_str()),
+                partition: partition.route().partition.to_wire(),
+                message: message.clone(),
+                arrived_on: (partition.subject() != subject).then(|| subject.clone()),
+                reply_subject: reply_subject.clone(),
+                compression: Compression::NONE,
+                ack_policy,
+                expected_offset,
+            };
+            let mut burst = Burst::of(request, reply);
+            burst.admit(self, partition, None).await;
+            if burst.is_held() {
+                holding.push(Arc::clone(partition));
+            }
+        }
+        for partition in holding {
+            self.resume_for_held(partition).await;
+        }
+    }
+
+    /// The partition that a client names. While this server is still opening its partitions, it cannot say whether
+    /// a partition exists, or which others listen on its subject. Until then every request is refused.
+    pub(crate) fn asked_target(&self, stream: &str, partition: i32) -> Result<Target, PublishError> {
+        if self.node.member.has_opened() {
+            self.target(stream, partition)
+        } else {
+            Err(self.node.member.no_leader_error())
+        }
+    }
+
+    /// The partition that a request names, whatever its state.
+    pub(crate) fn target(&self, name: &str, number: i32) -> Result<Target, PublishError> {
+        if name.is_empty() {
+            return Err(PublishError::NoStream);
+        }
+        if !self.node.member.lifecycle.is_running() {
+            return Err(PublishError::ShuttingDown);
+        }
+        let not_found = || PublishError::StreamNotFound { stream: name.to_owned() };
+        let stream = self.node.replicas.streams.get(name).ok_or_else(not_found)?;
+        let no_partition = PublishError::PartitionNotFound { partition: number };
+        let Some(id) = PartitionId::from_wire(number) else { return Err(no_partition) };
+        let partition = Arc::clone(stream.partition(id).ok_or(no_partition)?);
+        Ok(Target { stream, id, partition })
+    }
+
+    /// Resumes a partition that was paused while a publish was on its way to it. The partition holds the message
+    /// until then.
+    pub(crate) async fn resume_for_held(&self, partition: Arc<LocalPartition>) {
+        let broker = self.clone();
+        // A task, because the partition has the message: it must be stored or refused even if the publisher stops
+        // waiting.
+        let resuming = tokio::spawn(async move {
+            if let Err(refusal) = broker.resume_again(&partition).await
+                && let Some(replica) = partition.replica()
+            {
+                replica.refuse_held(&refusal);
+            }
+        });
+        // The task fails only when its runtime shuts down. Then no publisher waits for an answer.
+        let _ = resuming.await;
+    }
+
+    async fn resume_again(&self, partition: &Arc<LocalPartition>) -> Result<(), PublishError> {
+        let route = partition.route();
+        let stream = self.node.replicas.streams.get(route.stream.as_str());
+        let is_its_own = |stream: &Arc<LocalStream>| stream.partition(route.partition) == Some(partition);
+        match stream.filter(is_its_own) {
+            Some(stream) => {
+                let resumed = self.resume(&stream, route.partition).await;
+                resumed.map_err(|error| resume_refused(error, &stream, route.partition.to_wire()))
+            }
+            None => Err(PublishError::StreamNotFound { stream: route.stream.as_str().to_owned() }),
+        }
+    }
+
+    /// Holds back an answer that never comes, until the publisher stops waiting or the server stops. This runs in
+    /// the publisher's own future. A task would outlive a publisher that disconnects.
+    async fn keep_unanswered(&self, reply: SubjectReply, patience: Option<Duration>) {
+        if let Some(patience) = patience {
+            let stopped = tokio::time::timeout(patience.min(PATIENCE_MAX), self.node.member.lifecycle.stopping()).await;
+            if stopped.is_ok() {
+                return reply.refuse(PublishError::ShuttingDown);
+            }
+        }
+        drop(reply);
+    }
+}
+
+/// The partition that a message goes to, with its stream.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub(crate) stream: Arc<LocalStream>,
+    pub(crate) id: PartitionId,
+    pub(crate) partition: Arc<LocalPartition>,
+}
+
+impl Target {
+    /// Refuses a message that the partition cannot store in its present state.
+    pub(crate) fn admits(&self, ack_policy: AckPolicy) -> Result<(), PublishError> {
+        if self.partition.is_readonly() {
+            return Err(PublishError::Readonly { partition: self.id });
+        }
+        if self.stream.expects_offsets && ack_policy == AckPolicy::None {
+            return Err(PublishError::AckPolicyRequired);
+        }
+        Ok(())
+    }
+
+    /// Whether a message is for this stream and partition.
+    pub(crate) fn is_of(&self, request: &Publish) -> bool {
+        self.id.to_wire() == request.partition && self.stream.name.as_str() == &*request.stream
+    }
+}
+
+fn resume_refused(error: NotAgreed, stream: &LocalStream, partition: i32) -> PublishError {
+    let unavailable = |reason| match reason {
+        MetadataUnavailable::ShuttingDown => PublishError::ShuttingDown,
+        other => PublishError::Resume(other),
+    };
+    error.translate(unavailable, |rejection| match rejection {
+        Rejection::PartitionNotFound => Some(PublishError::PartitionNotFound { partition }),
+        Rejection::StreamNotFound => Some(PublishError::StreamNotFound { stream: stream.name.as_str().to_owned() }),
+        _ => None,
+    })
+}

@@ -1,0 +1,126 @@
+//! Which receivers besides its partition get a message that a client publishes through the API.
+//!
+//! Without an attached audience, a message that is published to a partition goes to that partition only. With one,
+//! the message also goes to everything else that listens on the partition's subject: other streams and outside
+//! subscribers. Each gets the message once. Of the streams in a load-balance group, one gets it.
+
+use std::sync::{Arc, Once};
+
+use liftbridge_partition::{Publish, PublishReply};
+use liftbridge_types::{AckPolicy, BrokerId, StreamName, Subject};
+
+use crate::broker::Broker;
+use crate::node::Node;
+use crate::publish::ack_inbox::{AckInbox, InboxAcks};
+use crate::publish::audience::{Announced, Audience};
+use crate::publish::publish_one::Target;
+use crate::requests::SubjectMessage;
+use crate::streams::{LocalPartition, Served, is_reserved};
+
+/// Which receivers besides its partition get a message.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Others {
+    /// Subscribers that are not streams.
+    pub(crate) audience: bool,
+    /// Partitions of other streams.
+    pub(crate) streams: bool,
+}
+
+impl Others {
+    /// Whether only its partition gets the message.
+    pub(crate) fn are_none(self) -> bool {
+        self == Self::default()
+    }
+}
+
+impl Broker {
+    /// Attaches these subscribers: from now on they get published messages, too. If an audience is already
+    /// attached, it stays and the new one is ignored.
+    pub fn attach(&self, audience: Arc<dyn Audience>) {
+        self.node.audience.get_or_init(|| audience);
+    }
+
+    /// The sender of acknowledgements for this inbox. `None` if no audience is attached, because only an audience
+    /// can reach an inbox. The first time that happens, the log says which setting to change.
+    pub fn acks_to(&self, inbox: AckInbox) -> Option<InboxAcks> {
+        static TOLD: Once = Once::new();
+        let audience = self.node.audience.get().cloned();
+        if audience.is_none() {
+            TOLD.call_once(|| {
+                tracing::warn!(
+                    inbox = inbox.inbox,
+                    "a publisher wants acknowledgements on a NATS subject, but this server has no NATS, so it gets them only in \
+                     the answers to its calls: set `nats.servers` or `nats.embedded`"
+                );
+            });
+        }
+        audience.map(|audience| InboxAcks { audience, inbox: Arc::new(inbox) })
+    }
+
+    /// Hands a message that is about to be stored in its partition to all other receivers on the subject. With
+    /// `acks`, the outcomes of the other partitions go to an inbox. Returns whether partitions of other streams got
+    /// the message.
+    pub(crate) async fn relay(&self, target: &Target, request: &Publish, acks: Option<&InboxAcks>) -> bool {
+        let others = self.node.others(target);
+        if others.audience {
+            self.node.announce(target.partition.subject(), request);
+        }
+        if !others.streams {
+            return false;
+        }
+        let subject = target.partition.subject();
+        let reached =
+            self.node.replicas.subjects.route_beside(subject, served(target), |other| other.takes_from_subject());
+        let message = SubjectMessage {
+            subject: subject.as_str(),
+            message: request.message.clone(),
+            reply_subject: request.reply_subject.clone(),
+            ack_policy: if acks.is_some() { request.ack_policy } else { AckPolicy::Leader },
+            expected_offset: request.expected_offset,
+        };
+        let reply_of = |partition: &Arc<LocalPartition>| match acks {
+            Some(acks) => acks.beside(PublishReply::unheard(), partition.route()),
+            None => PublishReply::unheard(),
+        };
+        let replies = reached.iter().map(reply_of).collect();
+        self.publish_on(subject, &reached, message, replies).await;
+        !reached.is_empty()
+    }
+
+    /// Waits until messages published outside the cluster reach a new stream.
+    pub(crate) async fn await_audience(&self, stream: &StreamName) {
+        let Some(audience) = self.node.audience.get() else { return };
+        let Some(here) = self.node.replicas.streams.get(stream.as_str()) else { return };
+        let mut leaders: Vec<BrokerId> = here.partitions.iter().filter_map(|partition| partition.leader()).collect();
+        leaders.sort();
+        leaders.dedup();
+        audience.reaches(stream, leaders).await;
+    }
+}
+
+impl Node {
+    /// Which other receivers get a message for this partition.
+    pub(crate) fn others(&self, target: &Target) -> Others {
+        let Some(audience) = self.audience.get().filter(|_| !is_reserved(target.stream.name.as_str())) else {
+            return Others::default();
+        };
+        let subject = target.partition.subject();
+        Others {
+            audience: audience.is_listening(subject),
+            streams: self.replicas.subjects.has_others(subject, served(target)),
+        }
+    }
+
+    /// Publishes a message for a partition on `subject` to subscribers that are not streams.
+    pub(crate) fn announce(&self, subject: &Subject, request: &Publish) {
+        if let Some(audience) = self.audience.get() {
+            let Publish { stream, message, ack_policy, expected_offset, .. } = request;
+            let (ack_policy, expected_offset) = (*ack_policy, *expected_offset);
+            audience.announce(subject, Announced { stream, message, ack_policy, expected_offset });
+        }
+    }
+}
+
+fn served(target: &Target) -> Served<'_, Arc<LocalPartition>> {
+    Served { listener: &target.partition, group: target.stream.group.as_deref() }
+}

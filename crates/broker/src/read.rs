@@ -1,0 +1,19 @@
+//! Reading: subscriptions, consumer groups and cursors.
+
+mod cursors;
+mod groups;
+mod subscribe;
+mod subscription;
+
+pub use cursors::{
+    Circumstances, ConnectionId, CursorError, CursorKeeper, CursorName, FetchCursor, FoundCursor, GroupPlace, LedLog,
+    SetCursor,
+};
+pub(crate) use cursors::{Cursors, make_cursors_stream, read_ahead};
+pub use groups::{
+    Coordinator, FetchAssignments, FetchAssignmentsError, GroupAssignment, GroupDescription, GroupMemberDescription,
+    GroupReaders, JoinGroup, JoinGroupError, LeaveGroup, LeaveGroupError, ReaderPlace, ReportCoordinator,
+    ReportCoordinatorError,
+};
+pub(crate) use groups::{put_out_the_silent, tell_of_the_unread};
+pub use subscription::Subscription;

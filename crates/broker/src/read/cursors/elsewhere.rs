@@ -1,0 +1,122 @@
+//! Requests for cursors that another server keeps. Some clients send the requests for all cursors to the same
+//! server. That server passes each one on to the leader of the cursor's partition, and returns the leader's answer.
+//! The leader never passes a request on.
+
+use std::time::Duration;
+
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::LogIndex;
+use liftbridge_types::{BrokerId, PartitionId, StreamId};
+use tokio::time::Instant;
+
+use super::of_groups::CATCHING_UP_PATIENCE;
+use super::{CursorError, CursorName, FetchCursor, FoundCursor, SetCursor};
+use crate::broker::CursorCalls;
+use crate::peers::PeerError;
+use crate::streams::CURSORS;
+
+/// How long to wait for the leader's answer, unless the client gives less time. The leader itself gives up earlier.
+const PATIENCE: Duration = Duration::from_secs(7);
+
+/// Which server the client sent its request to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Asked {
+    /// The server that keeps the cursor.
+    Keeper,
+    /// Another server, which has passed the request on.
+    Another,
+}
+
+impl CursorCalls<'_> {
+    /// Sets a cursor, whichever server keeps it. When this returns, the change is committed.
+    ///
+    /// # Errors
+    /// See [`CursorError`].
+    pub async fn set_cursor(self, request: Authorized<SetCursor>) -> Result<(), CursorError> {
+        let set = request.into_request();
+        let Some((keeper, partition)) = self.other_keeper(&set.name).await else {
+            return self.set_cursor_here(set, Asked::Keeper).await;
+        };
+        let known = self.stream_of(&set.name);
+        let answered = self.node.member.peers.set_cursor(&keeper, set, known, self.time_for_keeper()).await;
+        answered.unwrap_or_else(|error| Err(unanswered(partition, &error)))
+    }
+
+    /// The position of a cursor, whichever server keeps it.
+    ///
+    /// # Errors
+    /// See [`CursorError`].
+    pub async fn fetch_cursor(self, request: Authorized<FetchCursor>) -> Result<FoundCursor, CursorError> {
+        let fetch = request.into_request();
+        let Some((keeper, partition)) = self.other_keeper(&fetch.name).await else {
+            return self.fetch_cursor_here(fetch, Asked::Keeper).await;
+        };
+        let known = self.stream_of(&fetch.name);
+        let answered = self.node.member.peers.fetch_cursor(&keeper, fetch, known, self.time_for_keeper()).await;
+        answered.unwrap_or_else(|error| Err(unanswered(partition, &error)))
+    }
+
+    /// Sets a cursor for a client of another server. `known` is the stream that has the name there.
+    pub(crate) async fn set_cursor_for_another(
+        self,
+        set: SetCursor,
+        known: Option<StreamId>,
+    ) -> Result<(), CursorError> {
+        self.hear_of_known(known).await?;
+        self.set_cursor_here(set, Asked::Another).await
+    }
+
+    /// Looks up a cursor for a client of another server. `known` is the stream that has the name there.
+    pub(crate) async fn fetch_cursor_for_another(
+        self,
+        fetch: FetchCursor,
+        known: Option<StreamId>,
+    ) -> Result<FoundCursor, CursorError> {
+        self.hear_of_known(known).await?;
+        self.fetch_cursor_here(fetch, Asked::Another).await
+    }
+
+    /// The leader of the partition that keeps a cursor, and the partition, as far as this server knows.
+    pub(super) fn keeper_of(self, name: &CursorName) -> Option<(BrokerId, PartitionId)> {
+        let cursors = self.node.replicas.streams.get(CURSORS)?;
+        let partition = cursors.partitions.get(name.kept_in(cursors.partitions.len()))?;
+        Some((partition.leader()?, partition.route().partition))
+    }
+
+    /// The same, if that leader is another server. `None` = this server has to answer, even if only with an error.
+    async fn other_keeper(self, name: &CursorName) -> Option<(BrokerId, PartitionId)> {
+        if !self.node.member.lifecycle.is_running() {
+            return None;
+        }
+        self.node.replicas.hear_of_stream(CURSORS).await;
+        self.keeper_of(name).filter(|(keeper, _)| *keeper != self.node.member.id)
+    }
+
+    fn stream_of(self, name: &CursorName) -> Option<StreamId> {
+        self.node.replicas.streams.get(&name.stream).map(|stream| stream.id)
+    }
+
+    fn time_for_keeper(self) -> Duration {
+        self.broker.end_of(PATIENCE).saturating_duration_since(Instant::now())
+    }
+
+    /// Waits until this server knows a stream that another server knows. Before that, it would take a position in
+    /// the stream for one in an earlier stream of the same name.
+    async fn hear_of_known(self, known: Option<StreamId>) -> Result<(), CursorError> {
+        // The id of a stream is the index of its creation.
+        let named = LogIndex::new(known.map_or(0, StreamId::get));
+        self.node.member.agreement.catch_up_to(named, CATCHING_UP_PATIENCE).await;
+        let agreed = self.node.member.agreement.carried_out();
+        if agreed < named { Err(CursorError::Behind { named, agreed }) } else { Ok(()) }
+    }
+}
+
+/// The error for the client when the leader of the cursor's partition has not answered.
+fn unanswered(partition: PartitionId, error: &PeerError) -> CursorError {
+    tracing::debug!(%partition, %error, "the server that keeps a cursor did not answer");
+    match error {
+        // The request was not sent, so it had no effect. Clients that can find the leader then ask it themselves.
+        PeerError::NotSent { .. } => CursorError::NotLeader { partition },
+        PeerError::Unknown { .. } => CursorError::NoAnswer { partition },
+    }
+}

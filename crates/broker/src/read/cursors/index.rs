@@ -1,0 +1,146 @@
+//! The newest cursor of each key in one partition of `__cursors`, in memory, so that finding one does not read the
+//! log. The caller reads the records and passes them in.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use liftbridge_commitlog::Record;
+use liftbridge_types::Offset;
+
+use super::record::Cursor;
+
+/// The most memory that the cursors of one partition may take. Beyond it no new cursor can be set.
+const INDEX_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// The memory that a cursor takes besides its key.
+const ENTRY_BYTES: usize = 96;
+
+/// The cursors of one partition as of one offset.
+#[derive(Debug, Default)]
+pub(super) struct CursorIndex {
+    cursors: HashMap<Box<[u8]>, Entry>,
+    bytes: usize,
+    /// All records before this offset are in the index.
+    next: Offset,
+    /// Some records before this offset are damaged. 0 = none.
+    damaged_end: Offset,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    at: Offset,
+    /// `None` = deleted.
+    cursor: Option<Cursor>,
+}
+
+/// The newest record of a key may be among the damaged ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct MaybeLost;
+
+impl CursorIndex {
+    /// The offset of the next record to take in.
+    pub(super) fn next(&self) -> Offset {
+        self.next
+    }
+
+    /// Takes in records. They must follow those taken in before.
+    pub(super) fn take_in(&mut self, records: &[Record]) {
+        for record in records {
+            self.next = record.offset.next();
+            let Some(key) = &record.key else { continue };
+            let entry = Entry { at: record.offset, cursor: Cursor::decode(&record.value) };
+            // With damaged records, a deleted cursor keeps its entry: its offset proves that the deletion is newer
+            // than the damage.
+            let is_kept = entry.cursor.is_some() || self.damaged_end > Offset::ZERO;
+            if is_kept {
+                if self.cursors.insert(key[..].into(), entry).is_none() {
+                    self.bytes += key.len() + ENTRY_BYTES;
+                }
+            } else if self.cursors.remove(&key[..]).is_some() {
+                self.bytes -= key.len() + ENTRY_BYTES;
+            }
+        }
+    }
+
+    /// Notes that there are no other records before `end`.
+    pub(super) fn reach(&mut self, end: Offset) {
+        self.next = self.next.max(end);
+    }
+
+    /// Notes that some records before `end` are damaged.
+    pub(super) fn pass_damage(&mut self, end: Offset) {
+        self.reach(end);
+        self.damaged_end = self.damaged_end.max(end);
+    }
+
+    /// The cursor of this key.
+    pub(super) fn find(&self, key: &Bytes) -> Result<Option<Cursor>, MaybeLost> {
+        match self.cursors.get(&key[..]) {
+            Some(entry) if entry.at >= self.damaged_end => Ok(entry.cursor),
+            None if self.damaged_end == Offset::ZERO => Ok(None),
+            Some(_) | None => Err(MaybeLost),
+        }
+    }
+
+    /// The keys of all cursors that have a position.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.cursors.iter().filter(|(_, entry)| entry.cursor.is_some()).map(|(key, _)| &**key)
+    }
+
+    /// Whether there is room to set the cursor of this key.
+    pub(super) fn has_room(&self, key: &Bytes) -> bool {
+        self.bytes + key.len() + ENTRY_BYTES <= INDEX_BYTES_MAX || self.cursors.contains_key(&key[..])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::Timestamp;
+
+    use super::*;
+
+    fn record(offset: u64, key: &'static str, value: Bytes) -> Record {
+        let (offset, key) = (Offset::new(offset), Some(Bytes::from_static(key.as_bytes())));
+        Record { offset, time: Timestamp::EPOCH, key, value, headers: Vec::new() }
+    }
+
+    fn set(offset: u64, key: &'static str, position: i64) -> Record {
+        record(offset, key, Cursor { position, stream: None, replay: None }.encode())
+    }
+
+    #[track_caller]
+    fn check(index: &CursorIndex, key: &'static str, expected: Result<Option<i64>, MaybeLost>) {
+        let found = index.find(&Bytes::from_static(key.as_bytes()));
+        assert_eq!(found.map(|cursor| cursor.map(|cursor| cursor.position)), expected, "{key}");
+    }
+
+    #[test]
+    fn the_newest_record_of_a_key_counts_and_an_empty_one_deletes() {
+        let mut index = CursorIndex::default();
+        index.take_in(&[set(0, "a", 5), set(1, "b", 1), set(2, "a", 3), record(3, "b", Bytes::new())]);
+        assert_eq!(index.next(), Offset::new(4));
+        check(&index, "a", Ok(Some(3)));
+        check(&index, "b", Ok(None));
+        check(&index, "c", Ok(None));
+        assert_eq!(index.bytes, 1 + ENTRY_BYTES);
+    }
+
+    #[test]
+    fn a_cursor_that_may_be_lost_is_not_taken_for_an_older_one_or_for_one_never_set() {
+        let mut index = CursorIndex::default();
+        index.take_in(&[set(0, "a", 5), set(1, "b", 1)]);
+        index.pass_damage(Offset::new(4));
+        index.take_in(&[set(4, "b", 2), record(5, "c", Bytes::new())]);
+        check(&index, "a", Err(MaybeLost));
+        check(&index, "d", Err(MaybeLost));
+        check(&index, "b", Ok(Some(2)));
+        check(&index, "c", Ok(None));
+    }
+
+    #[test]
+    fn a_full_index_takes_known_keys_only() {
+        let mut index = CursorIndex::default();
+        index.take_in(&[set(0, "a", 5)]);
+        index.bytes = INDEX_BYTES_MAX;
+        assert!(index.has_room(&Bytes::from_static(b"a")) && !index.has_room(&Bytes::from_static(b"b")));
+    }
+}

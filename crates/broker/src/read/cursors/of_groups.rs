@@ -1,0 +1,150 @@
+//! Positions of consumer groups. They pass between the leader of the partition that a group reads and the server
+//! that keeps the position. `group_position` decides which positions count.
+//!
+//! The leader of a partition has the position stored at which a group begins to read
+//! ([`Broker::correct_position`]). Existing clients commit only after some seconds. A member that takes over before
+//! that would otherwise skip to the newest messages.
+//!
+//! No position stays beyond the end of its partition for long. A new position is compared with the end. A position
+//! that is beyond the end because files were lost is corrected when the group begins to read.
+
+use std::time::Duration;
+
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::LogIndex;
+use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, cursor_of_group, group_of_cursor};
+
+use super::group_place::GroupPlace;
+use super::partition::PATIENCE;
+use super::{CursorError, CursorHome, CursorName, SetCursor};
+use crate::broker::CursorCalls;
+use crate::peers::{PartitionExtent, PositionCorrection, StoredPosition};
+use crate::streams::{CURSORS, LocalStream};
+
+/// The extent of a partition that does not exist.
+const NOTHING: PartitionExtent = PartitionExtent { log_end: Offset::ZERO, given: None };
+/// How long a position waits until this server knows its stream.
+pub(super) const CATCHING_UP_PATIENCE: Duration = Duration::from_millis(500);
+
+impl CursorCalls<'_> {
+    /// Waits a moment until this server knows the metadata that the client of `set` knows. Returns the extent of
+    /// the partition that the position is in, if the position is one of a group and the partition's leader answers.
+    pub(super) async fn hear_of_position(self, set: &SetCursor) -> Option<PartitionExtent> {
+        let SetCursor { name, position, stream, member, .. } = set;
+        // The id of a stream is the index of its creation, and an epoch is the index of a change. Other servers may
+        // have applied them earlier.
+        let named = stream.map(StreamId::get).max(member.as_ref().map(|member| member.epoch.get()));
+        self.node.member.agreement.catch_up_to(LogIndex::new(named.unwrap_or(0)), CATCHING_UP_PATIENCE).await;
+        let group = group_of_cursor(&name.cursor).filter(|_| *position != -1)?;
+        self.node.replicas.hear_of_stream(&name.stream).await;
+        match self.node.replicas.streams.get(&name.stream).zip(PartitionId::from_wire(name.partition)) {
+            Some((stream, partition)) => self.extent_of(&stream, partition, GroupId::new(group).ok()).await,
+            None => Some(NOTHING),
+        }
+    }
+
+    /// The ids of the consumer groups that have positions in this partition of `__cursors`, in order from the first
+    /// one after `after`, `count_max` at most. This broker must lead the partition.
+    ///
+    /// # Errors
+    /// See [`CursorError`].
+    pub async fn groups_with_positions(
+        self,
+        _request: &Authorized<()>,
+        cursors_partition: PartitionId,
+        after: &str,
+        count_max: usize,
+    ) -> Result<Vec<String>, CursorError> {
+        let place = self.place_numbered(cursors_partition).await?;
+        let groups = place.cursors.keeper().groups(after);
+        Ok(groups.into_iter().take(count_max).collect())
+    }
+
+    /// The partitions in which a consumer group has positions, as far as this partition of `__cursors` keeps them,
+    /// `count_max` at most. This broker must lead the partition of `__cursors`.
+    ///
+    /// # Errors
+    /// See [`CursorError`].
+    pub async fn places_of_group(
+        self,
+        _request: &Authorized<()>,
+        cursors_partition: PartitionId,
+        group: &str,
+        count_max: usize,
+    ) -> Result<Vec<GroupPlace>, CursorError> {
+        let place = self.place_numbered(cursors_partition).await?;
+        let places = place.cursors.keeper().places(group);
+        Ok(places.into_iter().take(count_max).collect())
+    }
+
+    /// This partition of `__cursors`, with all committed records taken in.
+    async fn place_numbered(self, cursors_partition: PartitionId) -> Result<CursorHome, CursorError> {
+        let place = self.place(|_| usize::try_from(cursors_partition.get()).unwrap_or(usize::MAX)).await?;
+        place.cursors.catch_up(&place.replica).await?;
+        Ok(place)
+    }
+
+    /// Finds and stores the position at which a group begins to read a partition that this broker leads.
+    pub(crate) async fn correct_position(self, correction: PositionCorrection) -> StoredPosition {
+        // No `__cursors`, no positions.
+        if self.node.replicas.streams.get(CURSORS).is_none() {
+            return StoredPosition::Nowhere;
+        }
+        let Some(name) = self.name_of(&correction) else { return StoredPosition::Unknown };
+        match self.keeper_of(&name) {
+            Some((keeper, _)) if keeper == self.node.member.id => self.correct_position_here(correction).await,
+            Some((keeper, _)) => {
+                self.node.member.peers.correct_position(&keeper, correction).await.unwrap_or(StoredPosition::Unknown)
+            }
+            None => StoredPosition::Unknown,
+        }
+    }
+
+    /// The same, on the server that keeps the position.
+    pub(crate) async fn correct_position_here(self, correction: PositionCorrection) -> StoredPosition {
+        self.node.member.agreement.catch_up_to(LogIndex::new(correction.stream.get()), CATCHING_UP_PATIENCE).await;
+        let Some(name) = self.name_of(&correction) else { return StoredPosition::Unknown };
+        let correcting = tokio::time::timeout(PATIENCE, self.correct_cursor(&name, &correction));
+        match correcting.await {
+            Ok(Ok(position)) => position,
+            Ok(Err(error)) => {
+                tracing::debug!(group = %correction.group, %error, "the position where a group begins was not written down");
+                StoredPosition::Unknown
+            }
+            Err(_) => StoredPosition::Unknown,
+        }
+    }
+
+    async fn correct_cursor(
+        self,
+        name: &CursorName,
+        correction: &PositionCorrection,
+    ) -> Result<StoredPosition, CursorError> {
+        let place = self.place_of(name).await?;
+        let turn = place.cursors.turn(name.key()).await;
+        place.cursors.catch_up(&place.replica).await?;
+        let (next, message) = place.cursors.keeper().begin(name, correction)?;
+        if let Some(message) = message {
+            self.store_cursor(&place, turn, message).await?;
+        }
+        Ok(StoredPosition::Next(next))
+    }
+
+    fn name_of(self, correction: &PositionCorrection) -> Option<CursorName> {
+        let stream = self.node.replicas.streams.get_by_id(correction.stream)?;
+        Some(CursorName {
+            cursor: cursor_of_group(correction.group.as_str()),
+            stream: stream.name.to_string(),
+            partition: correction.partition.to_wire(),
+        })
+    }
+
+    /// The extent of a partition, from its leader; `None` if it does not answer.
+    async fn extent_of(self, stream: &LocalStream, id: PartitionId, group: Option<GroupId>) -> Option<PartitionExtent> {
+        let Some(partition) = stream.partition(id) else { return Some(NOTHING) };
+        match partition.leader()? {
+            leader if leader == self.node.member.id => self.node.led_extent((stream.id, id), group.as_ref()),
+            leader => self.node.member.peers.extent(&leader, (stream.id, id), group).await.ok().flatten(),
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Requests for cursors and their answers.
+
+use bytes::Bytes;
+use liftbridge_types::StreamId;
+
+use super::record::{clients_key, key, partition_of};
+use super::replaying::ConnectionId;
+use crate::requests::GroupReader;
+
+/// The name of a cursor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CursorName {
+    /// The name that its owner gave it.
+    pub cursor: String,
+    /// The name of the stream that the position is in. The stream need not exist.
+    pub stream: String,
+    /// The number of the partition in the API.
+    pub partition: i32,
+}
+
+impl CursorName {
+    /// The key of its records. No two cursors have the same key.
+    pub fn key(&self) -> Bytes {
+        key(&self.cursor, &self.stream, self.partition)
+    }
+
+    /// The partition of `__cursors` that keeps it, if there are `partition_count`.
+    pub fn kept_in(&self, partition_count: usize) -> usize {
+        partition_of(&clients_key(&self.cursor, &self.stream, self.partition), partition_count)
+    }
+}
+
+/// A request to set a cursor.
+#[derive(Clone, Debug)]
+pub struct SetCursor {
+    /// The cursor.
+    pub name: CursorName,
+    /// Its new position; -1 = delete the cursor.
+    pub position: i64,
+    /// The id of the stream that the position is in, from [`FoundCursor::stream`]; `None` = the stream that has the
+    /// name now.
+    pub stream: Option<StreamId>,
+    /// Whether to move a consumer group that has no members. Only such a request can move a group back. For other
+    /// cursors it makes no difference.
+    pub reset: bool,
+    /// The group member that commits, if it says so. Then the commit counts only while it is a member.
+    pub member: Option<GroupReader>,
+    /// The connection of the request; `None` = not known.
+    pub connection_id: Option<ConnectionId>,
+}
+
+/// A request for the position of a cursor.
+#[derive(Clone, Debug)]
+pub struct FetchCursor {
+    /// The cursor.
+    pub name: CursorName,
+    /// The group member that wants to read on from there, if it says so. It never gets a position from before it
+    /// had the partition.
+    pub reader: Option<GroupReader>,
+    /// The connection of the request; `None` = not known.
+    pub connection_id: Option<ConnectionId>,
+}
+
+/// The position of a cursor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FoundCursor {
+    /// The position; -1 = none.
+    pub position: i64,
+    /// The id of the stream that has the name now, if there is one.
+    pub stream: Option<StreamId>,
+}

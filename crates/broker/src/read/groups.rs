@@ -1,0 +1,205 @@
+//! Consumer groups: the requests to join, to leave, to ask which partitions to read, and to report a coordinator
+//! that does not answer. This module checks the requests and answers for the coordinator. The metadata state
+//! machine assigns the partitions to the members.
+
+mod coordinator;
+mod errors;
+mod liveness;
+mod readers;
+mod reading;
+mod requests;
+mod silent_members;
+mod unread;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft as metadata;
+use liftbridge_metadata_raft::{Command, Group, LogIndex};
+use liftbridge_partition::MetadataUnavailable;
+use liftbridge_types::{GroupEpoch, GroupId, StreamName};
+
+use crate::broker::GroupCalls;
+use crate::config::GroupTimeouts;
+use crate::node::Node;
+
+pub use coordinator::Coordinator;
+pub use errors::{FetchAssignmentsError, JoinGroupError, LeaveGroupError, ReportCoordinatorError};
+pub(crate) use readers::lost;
+pub use readers::{GroupReaders, ReaderPlace};
+pub use requests::{
+    FetchAssignments, GroupAssignment, GroupDescription, GroupMemberDescription, JoinGroup, LeaveGroup,
+    ReportCoordinator,
+};
+pub(crate) use silent_members::put_out_the_silent;
+pub(crate) use unread::tell_of_the_unread;
+
+/// How long a coordinator waits for the metadata that a member already knows.
+const CATCHING_UP_PATIENCE: Duration = Duration::from_millis(500);
+
+impl GroupCalls<'_> {
+    /// How long members and their coordinator wait for each other.
+    pub fn group_timeouts(self) -> GroupTimeouts {
+        self.node.group_timeouts
+    }
+
+    /// Adds a consumer to a group, and creates the group if needed.
+    ///
+    /// # Errors
+    /// See [`JoinGroupError`].
+    pub async fn join_group(self, request: Authorized<JoinGroup>) -> Result<GroupDescription, JoinGroupError> {
+        let JoinGroup { group, consumer, streams, replaces } = request.into_request();
+        if !self.node.member.lifecycle.is_running() {
+            return Err(JoinGroupError::Metadata(MetadataUnavailable::ShuttingDown));
+        }
+        // A stream cannot have an invalid name, so it does not exist.
+        let streams: Result<BTreeSet<StreamName>, _> = streams.iter().map(|name| StreamName::new(name)).collect();
+        let streams = streams.map_err(|_| JoinGroupError::StreamNotFound)?;
+        // The timeout that this server tells the consumer. It applies whichever broker coordinates the group.
+        let timeout = Some(self.node.group_timeouts.consumer);
+        let join = metadata::JoinGroup { group: group.clone(), consumer: consumer.clone(), streams, timeout, replaces };
+        let joined_at = GroupEpoch::new(self.broker.reach_at(Command::JoinGroup(join)).await?.get());
+        let state = self.node.member.metadata.state();
+        let joined = state.groups().get(group.as_str()).ok_or(JoinGroupError::GroupNotFound)?;
+        match joined.members.get(&consumer) {
+            Some(member) if member.joined_at == joined_at => Ok(describe(joined)),
+            // Another consumer has joined under the same id since. With this answer, the caller would take that
+            // membership for its own.
+            Some(_) => Err(JoinGroupError::AlreadyInGroup),
+            None => Err(JoinGroupError::GroupNotFound),
+        }
+    }
+
+    /// Removes a consumer from its group. Its partitions go to the other members.
+    ///
+    /// # Errors
+    /// See [`LeaveGroupError`].
+    pub async fn leave_group(self, request: Authorized<LeaveGroup>) -> Result<(), LeaveGroupError> {
+        let LeaveGroup { group, consumer, joined_at } = request.into_request();
+        if !self.node.member.lifecycle.is_running() {
+            return Err(LeaveGroupError::Metadata(MetadataUnavailable::ShuttingDown));
+        }
+        let leave = metadata::LeaveGroup { group, consumer, silent_at: None, joined_at };
+        Ok(self.broker.reach(Command::LeaveGroup(leave)).await?)
+    }
+
+    /// Tells a member which partitions to read, if this broker coordinates its group and both know the same epoch
+    /// of it. A member that was put out for its silence and does not rejoin by itself becomes a member again,
+    /// whichever server it asks.
+    ///
+    /// # Errors
+    /// See [`FetchAssignmentsError`].
+    pub async fn fetch_assignments(
+        self,
+        request: Authorized<FetchAssignments>,
+    ) -> Result<GroupAssignment, FetchAssignmentsError> {
+        let fetch = request.into_request();
+        if !self.node.member.lifecycle.is_running() {
+            return Err(FetchAssignmentsError::ShuttingDown);
+        }
+        // An epoch is the index of a change that another server may have applied earlier.
+        self.node.member.agreement.catch_up_to(LogIndex::new(fetch.epoch.get()), CATCHING_UP_PATIENCE).await;
+        if fetch.joined_at.is_none() {
+            self.let_in_again(&fetch).await;
+        }
+        // If the session with the controller has lapsed, another broker may coordinate the group by now.
+        let is_lapsed = !self.node.member.has_opened() || self.node.replicas.host.is_session_lapsed();
+        self.node.coordinator.answer(
+            self.node.replicas.clock.elapsed(),
+            &self.node.member.metadata.state(),
+            is_lapsed,
+            &fetch,
+        )
+    }
+
+    /// Makes a consumer a member again if it was put out for its silence.
+    async fn let_in_again(self, FetchAssignments { group, consumer, .. }: &FetchAssignments) {
+        let Some(join) = self.node.member.metadata.state().groups().put_out(group, consumer).cloned() else { return };
+        match self.broker.reach(Command::JoinGroup(metadata::JoinGroup::clone(&join))).await {
+            Ok(()) => {
+                tracing::info!(%group, %consumer, "an evicted consumer is active again and has rejoined its group")
+            }
+            // The consumer's next request tries again.
+            Err(error) => {
+                tracing::debug!(%group, %consumer, ?error, "a consumer that was put out has not joined again")
+            }
+        }
+    }
+
+    /// Notes that a member cannot reach its coordinator. When most members have reported that, another broker
+    /// becomes the coordinator.
+    ///
+    /// # Errors
+    /// See [`ReportCoordinatorError`].
+    pub async fn report_coordinator(
+        self,
+        request: Authorized<ReportCoordinator>,
+    ) -> Result<(), ReportCoordinatorError> {
+        let ReportCoordinator { group, consumer, coordinator, epoch } = request.into_request();
+        if !self.node.member.lifecycle.is_running() {
+            return Err(ReportCoordinatorError::Metadata(MetadataUnavailable::ShuttingDown));
+        }
+        let (at, lifetime) = (self.node.replicas.clock.now(), self.node.group_timeouts.coordinator);
+        let command = metadata::ReportCoordinator {
+            group: group.clone(),
+            consumer: consumer.clone(),
+            coordinator: coordinator.clone(),
+            epoch,
+            at,
+            lifetime,
+        };
+        let reached = self.broker.reach(Command::ReportCoordinator(command)).await;
+        reached.map_err(|error| errors::report_refused(error, group, consumer, coordinator, epoch))
+    }
+
+    /// A group; `None` if there is none with this id.
+    pub fn describe_group(self, _request: &Authorized<()>, id: &str) -> Option<GroupDescription> {
+        self.node.member.metadata.state().groups().get(id).map(|group| describe(group))
+    }
+
+    /// The groups in order of their ids, from the first one after `after`, `count_max` at most.
+    pub fn describe_groups(self, _request: &Authorized<()>, after: &str, count_max: usize) -> Vec<GroupDescription> {
+        let state = self.node.member.metadata.state();
+        let behind = state.groups().iter().filter(|group| group.id.as_str() > after);
+        behind.take(count_max).map(|group| describe(group)).collect()
+    }
+
+    /// A group and its members in order of their ids; `None` if there is no group with this id.
+    pub fn describe_members(
+        self,
+        _request: &Authorized<()>,
+        id: &str,
+    ) -> Option<(GroupDescription, Vec<GroupMemberDescription>)> {
+        // Clone the group first, so that the state is not borrowed while the members are described.
+        let group = self.node.member.metadata.state().groups().get(id).cloned()?;
+        let members = group.members.iter().map(|(id, member)| GroupMemberDescription {
+            id: id.clone(),
+            streams: member.streams.iter().cloned().collect(),
+            partitions: group.assignment.of(id).map(|(stream, read)| (stream.clone(), read)).collect(),
+        });
+        Some((describe(&group), members.collect()))
+    }
+}
+
+impl Node {
+    /// Updates the coordinator and the readers after a change of the group `changed`. `None` = any group may have
+    /// changed.
+    pub(crate) fn follow_groups(&self, changed: Option<&GroupId>) {
+        let (now, state) = (self.replicas.clock.elapsed(), self.member.metadata.state());
+        match changed {
+            Some(group) => self.coordinator.follow(now, group, &state),
+            None => self.coordinator.follow_all(now, &state),
+        }
+        self.group_readers.follow(&state, changed);
+    }
+}
+
+fn describe(group: &Group) -> GroupDescription {
+    GroupDescription {
+        id: group.id.clone(),
+        epoch: group.epoch,
+        coordinator: group.coordinator.clone(),
+        member_count: group.members.len(),
+    }
+}

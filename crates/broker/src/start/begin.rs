@@ -1,0 +1,372 @@
+//! Starts a node from a volume, in this order:
+//!
+//! 1. Find the server's id, under which everything else is stored, and the id of its data directory.
+//! 2. Open the metadata. If there is none, join a cluster that lets this server in, or found a new one. This is
+//!    refused if the volume holds streams that the new metadata would not know.
+//! 3. Remove what deleted streams left. Their names cannot be used again before that.
+//! 4. Register the broker, which ends all its earlier incarnations. With peers, this takes as long as they need to
+//!    agree.
+//! 5. Open the partitions that this broker keeps, in the state that was committed at one index.
+//! 6. Carry out what is committed after that index. Send heartbeats, and wait until the controller has heard the
+//!    first: a client that learns that this server is ready may rely on it for a new stream.
+//! 7. Create the servers' own streams, if this server is the controller and they do not exist.
+//!
+//! From the fourth step on, the node can be asked what it knows.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::num::NonZero;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use liftbridge_metadata_raft::{
+    Applied, DeletedStream, EncryptionAtRest, LogIndex, Metadata, MetadataOptions, NoteJoinedError, Part, Ports,
+    Presence, Recovery, Standing, Stream, note_joined,
+};
+use liftbridge_partition::{Clock, Missing, SystemClock, clean_stop};
+use liftbridge_types::BrokerId;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::broker::Broker;
+use crate::cluster::{ClusterMember, Inbox, Progress, Question, send_heartbeats};
+use crate::config::BrokerConfig;
+use crate::errors::StartError;
+use crate::follow::{
+    MetadataFollower, carry_out_requests, complete_paused, give_back_leaderships, make_way_when_full, scrub_in_rounds,
+};
+use crate::node::Node;
+use crate::read::{Coordinator, Cursors, make_cursors_stream, put_out_the_silent, read_ahead, tell_of_the_unread};
+use crate::start::directories;
+use crate::start::identity::{Identity, check_identity, identify};
+use crate::start::join_cluster::{Membership, join_cluster};
+use crate::start::readiness::Readiness;
+use crate::start::registration::register;
+use crate::streams::{
+    ACTIVITY, CURSORS, LocalReplicas, is_reserved, own_subject, publish_activity, wait_for_own_stream,
+};
+
+/// The most committed events that may wait to be carried out here. If one more does not fit, raft's thread stops, and
+/// this server does not vote. That may cost the cluster its majority. So there is room for the events of a restart in
+/// a cluster of a hundred thousand partitions, while this server opens its own. Each waiting event takes a few
+/// hundred bytes. An empty queue takes none.
+const DECISIONS_WAITING_MAX: usize = 262_144;
+
+/// The opened metadata.
+struct Opened {
+    metadata: Metadata,
+    recovery: Recovery,
+    /// Deleted streams whose files are still there.
+    unremoved: Vec<DeletedStream>,
+    missing: Missing,
+}
+
+/// The rest of a broker's start: registration with the cluster, and opening its partitions.
+#[must_use = "a broker that does not finish its start takes nothing in"]
+#[derive(Debug)]
+pub struct Start {
+    node: Arc<Node>,
+    config: BrokerConfig,
+    identity: Identity,
+    /// Which records may be missing although an earlier run reported them as durable, according to the sync policies.
+    missing: Missing,
+    question: Question,
+    follower: MetadataFollower,
+    recovery: Recovery,
+}
+
+impl Broker {
+    /// Opens the metadata, or founds a cluster. Then opens every partition and serves it.
+    ///
+    /// # Errors
+    /// Fails if the metadata cannot be read or the volume cannot be used. A partition that cannot be opened does not
+    /// fail the start: it is offline and reports the reason.
+    pub async fn start(config: BrokerConfig) -> Result<Self, StartError> {
+        let (broker, start) = Self::begin(config).await?;
+        start.finish().await?;
+        Ok(broker)
+    }
+
+    /// Opens the metadata, or founds a cluster. Only a server that joins a cluster needs other servers for this. From
+    /// then on the broker answers questions about what it knows. It opens no partition and accepts nothing until
+    /// [`Start::finish`] returns.
+    ///
+    /// # Errors
+    /// Fails if the metadata cannot be read or the volume cannot be used.
+    pub async fn begin(config: BrokerConfig) -> Result<(Self, Start), StartError> {
+        let (node, start) = begin_node(config, Arc::new(SystemClock::new())).await?;
+        Ok((Self::of(node), start))
+    }
+}
+
+/// Steps 1 to 3. Afterwards the node can be asked what it knows. It has no partition open.
+async fn begin_node(config: BrokerConfig, clock: Arc<dyn Clock>) -> Result<(Arc<Node>, Start), StartError> {
+    let identity = on_a_thread(&config, identify).await?;
+    let membership = match maybe_join(&config, &identity).await {
+        Err(error @ StartError::Refused { .. }) => {
+            let refused = identity.clone();
+            let take_back = move |config: &BrokerConfig| {
+                refused.take_back(&*config.volume);
+                Ok(())
+            };
+            on_a_thread(&config, take_back).await?;
+            return Err(error);
+        }
+        joined => joined?,
+    };
+    let (deliver, applied) = mpsc::channel(DECISIONS_WAITING_MAX);
+    let (stand, standing) = watch::channel(Standing { part: Part::Member, controller: None, alone: true });
+    let for_opening = identity.clone();
+    let opened = on_a_thread(&config, move |config| open_metadata(config, &for_opening, deliver, stand)).await?;
+    let Opened { metadata, recovery, unremoved, missing } = opened;
+    let (carried_out, progress) = Progress::starting_at(recovery.index);
+    let peers = Arc::clone(&config.cluster.peers);
+    let member = Arc::new(ClusterMember::new(identity.id.clone(), metadata, peers, standing, progress));
+    let replicas = LocalReplicas::start(Arc::clone(&member), &config, Arc::clone(&identity.known_logs), clock);
+    let node = Arc::new(Node {
+        member,
+        replicas: Arc::new(replicas),
+        advertised: (config.advertised_host.clone(), config.advertised_port),
+        key_source: config.key_source.clone(),
+        runtime: Handle::current(),
+        audience: OnceLock::new(),
+        cursors: Cursors::default(),
+        group_timeouts: config.group_timeouts,
+        coordinator: Coordinator::new(identity.id.clone(), config.group_timeouts.consumer),
+        group_readers: Arc::default(),
+    });
+    if identity.presence == Presence::State && !config.cluster.join.is_empty() {
+        say_that_it_has_joined(&node, config.cluster.founds);
+    }
+    let question = Question::new(config.cluster.clone(), identity.directory.clone(), recovery.raft_id);
+    meet_peers(&node, question.clone(), membership);
+    let follower = MetadataFollower::new(&node, applied, carried_out, unremoved);
+    Ok((Arc::clone(&node), Start { node, config, identity, missing, question, follower, recovery }))
+}
+
+impl Start {
+    /// Steps 4 to 7. Returns when the broker takes requests. Until then, it waits for the other servers of its
+    /// cluster to register it.
+    ///
+    /// # Errors
+    /// Fails if the cluster has no place for the broker, or if the volume cannot be used. A partition that cannot be
+    /// opened does not fail the start: it is offline and reports the reason.
+    pub async fn finish(self) -> Result<(), StartError> {
+        let Self { node, config, identity, missing, question, mut follower, recovery } = self;
+        let incarnation =
+            register(&node, &config, (&identity, missing), &question, &mut follower, recovery.raft_id).await?;
+        if let Some(failure) = node.member.metadata.failure() {
+            return Err(StartError::Metadata { reason: failure.to_string() });
+        }
+        node.member.on_registered(incarnation);
+        let opened_at = open_streams(&node, config.log_workers).await?;
+        follower.begin_after(&node, opened_at).await;
+        if let Some(stream) = node.replicas.streams.get(CURSORS) {
+            stream.partitions.iter().for_each(|partition| read_ahead(&node, &stream, partition));
+        }
+        node.follow_groups(None);
+        node.member.readiness.send_replace(Readiness::Opened);
+        tokio::spawn(follower.run());
+        tokio::spawn(put_out_the_silent(Arc::downgrade(&node)));
+        tokio::spawn(tell_of_the_unread(Arc::downgrade(&node)));
+        tokio::spawn(give_back_leaderships(Arc::downgrade(&node)));
+        tokio::spawn(complete_paused(Arc::downgrade(&node.replicas)));
+        tokio::spawn(make_way_when_full(Arc::downgrade(&node)));
+        if let Some(scrub) = config.scrub {
+            tokio::spawn(scrub_in_rounds(Arc::downgrade(&node.replicas), scrub));
+        }
+        if let Some(requests) = node.replicas.host.take_requests() {
+            tokio::spawn(carry_out_requests(Arc::downgrade(&node.replicas), requests));
+        }
+        tokio::spawn(send_heartbeats(Arc::downgrade(&node.replicas), config.cluster.session_timeout(), question));
+        be_heard_of(&node, config.cluster.voters_max, config.cluster.session_timeout()).await;
+        keep_own_streams(&node, &config).await;
+        node.member.readiness.send_replace(Readiness::Started);
+        tracing::info!(id = %node.member.id, founded = recovery.founded, "broker started");
+        Ok(())
+    }
+}
+
+/// Step 2 for a server that joins a cluster. Until it has received the cluster's state, it asks at every start to be
+/// let in.
+async fn maybe_join(config: &BrokerConfig, identity: &Identity) -> Result<Option<Membership>, StartError> {
+    let Identity { id, directory, presence, had_streams, .. } = identity;
+    let cluster = &config.cluster;
+    cluster.peers.introduce(id, None);
+    let asks = match presence {
+        Presence::State => false,
+        Presence::Joined { .. } => true,
+        Presence::Nothing => !cluster.join.is_empty() || cluster.discovery.is_some(),
+    };
+    if !asks {
+        return Ok(None);
+    }
+    if *presence == Presence::Nothing && *had_streams {
+        let reason = format!(
+            "there are streams, and no directory `raft` that says of which cluster: bring that back, or, if other servers have \
+             what is here, run `liftbridge-admin cluster remove {id}` and join with an empty data directory"
+        );
+        return Err(StartError::Storage { reason });
+    }
+    let Some(membership) = join_cluster(cluster, id, directory, presence).await? else { return Ok(None) };
+    let (raft_id, cluster_id) = (membership.raft_id, membership.cluster_id.clone());
+    if *presence == Presence::Nothing {
+        let noted = on_a_thread(config, move |config| Ok(note_joined(&*config.volume, raft_id, &cluster_id))).await?;
+        noted.map_err(|error: NoteJoinedError| StartError::Join { reason: error.to_string() })?;
+    }
+    tracing::info!(cluster = membership.cluster_id, raft_id = %membership.raft_id, "let into the cluster");
+    Ok(Some(membership))
+}
+
+/// A server with data does not ask to be let in. If no other server takes part in its cluster, and it is not
+/// configured to found one, the operator probably wanted something else. So the log says it.
+fn say_that_it_has_joined(node: &Node, founds: bool) {
+    let (id, state) = (&node.member.id, node.member.metadata.state());
+    let (cluster, streams) =
+        (state.cluster_id(), state.streams().iter().filter(|stream| !is_reserved(stream.name.as_str())).count());
+    let others = state.nodes().iter().filter(|(_, other)| other.broker != *id).count();
+    if others > 0 || founds {
+        tracing::info!(%id, cluster, others, "this server is a member of a cluster already: `clustering.join` is ignored");
+    } else {
+        tracing::warn!(%id, cluster, streams, "`clustering.join` is ignored: the data directory holds a cluster of this server alone. To join another \
+             one, start it with an empty data directory; what is in this one stays behind");
+    }
+}
+
+/// Steps 2 and 3. Blocks on file I/O.
+fn open_metadata(
+    config: &BrokerConfig,
+    identity: &Identity,
+    deliver: mpsc::Sender<Applied>,
+    stand: watch::Sender<Standing>,
+) -> Result<Opened, StartError> {
+    let volume = &*config.volume;
+    let options = MetadataOptions {
+        snapshot_threshold: config.snapshot_threshold,
+        snapshot_retain: config.snapshot_retain,
+        may_found: !identity.had_streams,
+        session_timeout: config.cluster.session_timeout(),
+        voters_max: config.cluster.voters_max.unwrap_or(0),
+        unclean_elections: config.cluster.unclean_elections,
+        seed: rand::random(),
+        at_rest: EncryptionAtRest { keys: config.keys.clone(), encrypts: config.stream_defaults.encryption },
+        ..MetadataOptions::new(format!("{:032x}", rand::random::<u128>()))
+    };
+    let peers = Arc::clone(&config.cluster.peers);
+    let ports = Ports {
+        // The receiver is gone only if the broker is gone. Then nothing is carried out any more.
+        deliver: Box::new(move |applied| drop(deliver.blocking_send(applied))),
+        send: Box::new(move |to, message| peers.send_metadata(to, message.into())),
+        stand: Box::new(move |standing| drop(stand.send_replace(standing.clone()))),
+    };
+    let (metadata, recovery) =
+        Metadata::open(volume, &options, ports).map_err(|error| StartError::Metadata { reason: error.to_string() })?;
+    check_identity(&metadata, identity, recovery.raft_id)?;
+    identity.write_down(volume)?;
+    let missing =
+        clean_stop::begin(volume, config.stream_defaults.sync, config.boot_id.as_deref()).map_err(unusable)?;
+    if let Some(warning) = missing.warning() {
+        tracing::warn!("{warning}");
+    }
+    if let Err(error) = directories::remove_leftovers(volume) {
+        tracing::warn!(%error, "could not remove files left by interrupted deletions; the next start tries again");
+    }
+    let unremoved = directories::remove_streams(volume, recovery.deleted.clone());
+    if unremoved.is_empty() {
+        metadata.carried_out(recovery.index);
+    }
+    Ok(Opened { metadata, recovery, unremoved, missing })
+}
+
+/// Opens the links: the other servers can call this one, and this one can call those that it knows.
+fn meet_peers(node: &Arc<Node>, question: Question, membership: Option<Membership>) {
+    let cluster_id = node.member.metadata.state().cluster_id().to_owned();
+    node.member.peers.introduce(&node.member.id, Some(&cluster_id));
+    let knows_any = node.member.metadata.state().nodes().iter().len() > 0;
+    match membership {
+        Some(Membership { peers, .. }) if !knows_any => {
+            let peers: BTreeMap<BrokerId, String> =
+                peers.into_iter().filter(|(peer, _)| *peer != node.member.id).collect();
+            node.member.peers.set_peers(&peers);
+        }
+        _ => node.member.tell_peers(),
+    }
+    node.member.peers.open(Inbox::new(node, question));
+}
+
+/// Waits until the controller hears from this broker, and until its server votes, if it is to vote. Waits for
+/// `patience` at most, because the controller may be gone at the moment. So once a server has started, the cluster
+/// can usually lose another one.
+async fn be_heard_of(node: &Node, voters_max: Option<usize>, patience: Duration) {
+    let end = Instant::now() + patience;
+    let mut carried_out = node.member.agreement.carried_out();
+    let is_fenced = || node.member.metadata.state().brokers().get(&node.member.id).is_some_and(|broker| broker.fenced);
+    while (is_fenced() || is_to_vote(node, voters_max)) && !node.member.standing.borrow().alone {
+        match tokio::time::timeout_at(end, node.member.agreement.carried_out_after(carried_out)).await {
+            Ok(Some(index)) => carried_out = index,
+            Ok(None) | Err(_) => return,
+        }
+    }
+}
+
+/// Step 7. Activity is published before any other stream is created.
+async fn keep_own_streams(node: &Arc<Node>, config: &BrokerConfig) {
+    let (namespace, patience) = (&config.cluster.namespace, config.cluster.session_timeout());
+    if let Some(subject) = own_subject(namespace, "activity") {
+        tokio::spawn(publish_activity(Arc::downgrade(node), config.activity, subject));
+        if config.activity.is_some() {
+            let is_recorded = |node: &Node| node.member.metadata.state().activity().is_some();
+            let is_there = |node: &Node| is_recorded(node) && node.replicas.streams.get(ACTIVITY).is_some();
+            wait_for_own_stream(node, is_there, patience).await;
+        }
+    }
+    if let Some(subject) = own_subject(namespace, "cursors").filter(|_| config.cursors.partitions > 0) {
+        tokio::spawn(make_cursors_stream(Arc::downgrade(node), config.cursors, subject));
+        wait_for_own_stream(node, |node| node.replicas.streams.get(CURSORS).is_some(), patience).await;
+    }
+}
+
+/// Whether this server has no vote yet and is going to get one.
+fn is_to_vote(node: &Node, voters_max: Option<usize>) -> bool {
+    let state = node.member.metadata.state();
+    let voter_count = state.nodes().iter().filter(|(_, node)| node.voter).count();
+    let has_no_vote = state.nodes().of_broker(&node.member.id).is_some_and(|(_, node)| !node.voter);
+    has_no_vote && voters_max.is_none_or(|most| voter_count < most)
+}
+
+/// Opens the partitions on this server, several streams at a time. Returns the index of the state they were opened
+/// in.
+async fn open_streams(node: &Arc<Node>, threads_max: usize) -> Result<LogIndex, StartError> {
+    let (index, streams): (LogIndex, Vec<Arc<Stream>>) = node.member.metadata.streams();
+    let threads =
+        std::thread::available_parallelism().map_or(1, NonZero::get).saturating_mul(2).min(threads_max).max(1);
+    let share = streams.len().div_ceil(threads).max(1);
+    let mut opening = JoinSet::new();
+    for some in streams.chunks(share) {
+        let (node, some) = (Arc::clone(node), some.to_vec());
+        opening.spawn_blocking(move || {
+            some.iter().for_each(|stream| node.replicas.adopt(node.replicas.open_stream(stream)))
+        });
+    }
+    while let Some(opened) = opening.join_next().await {
+        opened
+            .map_err(|error| StartError::Storage { reason: format!("opening partitions did not finish: {error}") })?;
+    }
+    Ok(index)
+}
+
+/// Runs blocking work on a thread for such work.
+async fn on_a_thread<T: Send + 'static>(
+    config: &BrokerConfig,
+    work: impl FnOnce(&BrokerConfig) -> Result<T, StartError> + Send + 'static,
+) -> Result<T, StartError> {
+    let config = config.clone();
+    let done = tokio::task::spawn_blocking(move || work(&config)).await;
+    done.map_err(|error| StartError::Metadata { reason: error.to_string() })?
+}
+
+pub(crate) fn unusable(error: io::Error) -> StartError {
+    StartError::Storage { reason: error.to_string() }
+}

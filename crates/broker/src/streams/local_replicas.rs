@@ -1,0 +1,213 @@
+//! The replicas on this server: opens those of committed streams, and makes the streams known by name and subject.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_commitlog::Volume;
+use liftbridge_metadata_raft::{ClusterState, Partition as AgreedPartition, Stream};
+use liftbridge_partition::{Clock, KnownLogs, Partition, PartitionHost, PartitionRoute, PartitionSpec};
+use liftbridge_replication::{Assignment, BrokerLife};
+use liftbridge_types::{BrokerId, BrokerIncarnation, PartitionEpoch, PartitionId, StreamName, StreamSettings, Subject};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::cluster::ClusterMember;
+use crate::config::BrokerConfig;
+use crate::follow::{in_sync_limit, in_sync_minimum};
+use crate::publish::ListenerNews;
+use crate::start::directories;
+use crate::streams::{
+    Attachment, LocalPartition, LocalStream, LocalStreams, ReplicaAssignment, ResumeAll, Subjects, is_reserved,
+};
+
+/// How long a request waits for a stream that this server does not know. This is longer than news takes from one
+/// server to another. It is short enough for a client that misspelled a name.
+const HEARSAY_PATIENCE: Duration = Duration::from_millis(200);
+
+/// The replicas on this server, and the tables in which requests find them. They know no consumer group and no client.
+pub(crate) struct LocalReplicas {
+    pub(crate) member: Arc<ClusterMember>,
+    pub(crate) volume: Arc<dyn Volume>,
+    pub(crate) stream_defaults: StreamSettings,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) host: Arc<PartitionHost>,
+    pub(crate) streams: LocalStreams,
+    pub(crate) subjects: Subjects<Arc<LocalPartition>>,
+    /// Which partitions led here started or stopped accepting messages from their subjects.
+    pub(crate) listener_news: Arc<ListenerNews>,
+    /// Notified when partitions led here accept publishes again after a short interruption, or have another leader.
+    pub(crate) opened: Notify,
+}
+
+impl LocalReplicas {
+    /// Starts the host of the partitions. No partition is open yet.
+    pub(crate) fn start(
+        member: Arc<ClusterMember>,
+        config: &BrokerConfig,
+        known_logs: Arc<KnownLogs>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        Self {
+            member,
+            volume: Arc::clone(&config.volume),
+            stream_defaults: config.stream_defaults.clone(),
+            host: PartitionHost::start(&config.of_partitions(), known_logs, Arc::clone(&clock)),
+            clock,
+            streams: LocalStreams::default(),
+            subjects: Subjects::new(),
+            listener_news: Arc::default(),
+            opened: Notify::new(),
+        }
+    }
+
+    /// Opens the partitions of a stream that this broker keeps, and returns the stream's entry. Blocks on file I/O.
+    pub(crate) fn open_stream(&self, stream: &Stream) -> Arc<LocalStream> {
+        let settings = self.stream_defaults.with_overrides(&stream.overrides);
+        let open = |(id, agreed): (PartitionId, &AgreedPartition)| {
+            let (route, pauses_itself) = (route(stream, id), settings.auto_pause_time.is_some());
+            LocalPartition::new(
+                self.member.id.clone(),
+                route,
+                replica_assignment(agreed),
+                agreed.readonly,
+                agreed.paused,
+                pauses_itself,
+            )
+        };
+        let opened = LocalStream {
+            id: stream.id,
+            name: stream.name.clone(),
+            group: stream.group.clone(),
+            expects_offsets: settings.optimistic_concurrency_control,
+            partitions: stream.numbered_partitions().map(open).collect(),
+            settings,
+            resuming: tokio::sync::Mutex::new(()),
+            resume_all: ResumeAll::of(stream),
+        };
+        for (partition, agreed) in opened.partitions.iter().zip(&stream.partitions) {
+            if agreed.replicas.contains(&self.member.id) {
+                partition.keep(self.open_replica(&opened, partition.route(), agreed));
+            }
+        }
+        Arc::new(opened)
+    }
+
+    /// Makes an opened stream known: from now on clients can publish to it and read it. The server's own streams do
+    /// not listen on subjects. Otherwise any client that may publish on such a subject could write to them.
+    pub(crate) fn adopt(&self, stream: Arc<LocalStream>) {
+        for partition in stream.partitions.iter().filter(|_| !is_reserved(stream.name.as_str())) {
+            self.subjects.attach(attachment(&stream, partition.subject()), Arc::clone(partition));
+        }
+        let id = stream.id;
+        self.streams.insert(stream);
+        self.listener_news.tell(id);
+    }
+
+    /// Makes a stream unknown again. Its partitions stay open.
+    pub(crate) fn forget(&self, stream: &LocalStream) {
+        self.streams.remove(&stream.name, stream.id);
+        for partition in &stream.partitions {
+            self.subjects.detach(attachment(stream, partition.subject()), partition);
+        }
+        self.listener_news.tell(stream.id);
+    }
+
+    /// Opens the replica of a partition that this broker keeps. Blocks on file I/O.
+    pub(crate) fn open_replica(
+        &self,
+        stream: &LocalStream,
+        route: &Arc<PartitionRoute>,
+        agreed: &AgreedPartition,
+    ) -> Arc<Partition> {
+        self.host.open(PartitionSpec {
+            route: Arc::clone(route),
+            directory: directories::of_partition(stream.id, &stream.name, route.partition),
+            stream_id: stream.id,
+            broker_id: self.member.id.clone(),
+            incarnation: self.member.incarnation(),
+            assignment: self.assignment(&stream.name, agreed),
+            settings: stream.settings.clone(),
+            readonly: agreed.readonly,
+            paused: agreed.paused,
+        })
+    }
+
+    /// The committed state of a partition of this stream, as the replication core needs it.
+    pub(crate) fn assignment(&self, stream: &StreamName, agreed: &AgreedPartition) -> Assignment {
+        let state = self.member.metadata.state();
+        assignment(&state, state.streams().get(stream.as_str()).map(|stream| &**stream), agreed)
+    }
+
+    /// The minimum of in-sync replicas for a partition, as far as its replicas allow.
+    pub(crate) fn min_isr(&self, stream: &Stream, agreed: &AgreedPartition) -> Option<u32> {
+        in_sync_minimum(&self.stream_defaults, stream, agreed)
+    }
+
+    /// Whether the partition exists and no client has paused it. It may have paused itself.
+    pub(crate) fn has_paused_itself(&self, stream: &str, partition: PartitionId) -> bool {
+        let state = self.member.metadata.state();
+        let partition = state.streams().get(stream).and_then(|stream| stream.partition(partition));
+        partition.is_some_and(|partition| partition.paused_itself || !partition.paused)
+    }
+
+    /// Waits a moment for a stream that is not known here. A client may just have created it on another server.
+    pub(crate) async fn hear_of_stream(&self, name: &str) {
+        let end = Instant::now() + HEARSAY_PATIENCE;
+        let mut carried_out = self.member.agreement.carried_out();
+        while self.streams.get(name).is_none() && !self.member.standing.borrow().alone {
+            match tokio::time::timeout_at(end, self.member.agreement.carried_out_after(carried_out)).await {
+                Ok(Some(index)) => carried_out = index,
+                Ok(None) | Err(_) => return,
+            }
+        }
+    }
+}
+
+/// The names and subjects of a partition.
+pub(crate) fn route(stream: &Stream, partition: PartitionId) -> Arc<PartitionRoute> {
+    Arc::new(PartitionRoute {
+        stream: stream.name.clone(),
+        partition,
+        stream_subject: stream.subject.clone(),
+        partition_subject: stream.subject.of_partition(partition),
+    })
+}
+
+/// The committed state of a partition, as the replication core needs it. The incarnation of each broker comes from
+/// `state`. The minimum of in-sync replicas is the highest that the partition can have; its replica knows the
+/// configured minimum. `stream` is `None` if the stream was deleted meanwhile.
+pub(crate) fn assignment(state: &ClusterState, stream: Option<&Stream>, agreed: &AgreedPartition) -> Assignment {
+    let life = |id: &BrokerId| {
+        let incarnation = state.brokers().get(id).map(|broker| agreed.life_of(id, broker.incarnation));
+        BrokerLife { id: id.clone(), incarnation: incarnation.unwrap_or_default() }
+    };
+    Assignment {
+        leader: agreed.leader.clone(),
+        leader_epoch: agreed.leader_epoch,
+        epoch: agreed.epoch,
+        replicas: agreed.replicas.iter().map(life).collect(),
+        in_sync: agreed.isr.to_vec(),
+        eligible: agreed.eligible.to_vec(),
+        in_sync_min: stream.map(|stream| in_sync_limit(stream, agreed)),
+        joined: agreed.joined.iter().map(joined).collect(),
+        majority_of: agreed.majority_of,
+        trimmed_to: agreed.trimmed_to,
+    }
+}
+
+fn joined((id, version): &(BrokerId, PartitionEpoch)) -> BrokerLife {
+    BrokerLife { id: id.clone(), incarnation: BrokerIncarnation::new(version.get()) }
+}
+
+/// The leader and the in-sync replicas of a partition.
+pub(crate) fn replica_assignment(agreed: &AgreedPartition) -> ReplicaAssignment {
+    ReplicaAssignment {
+        leader: agreed.leader.clone(),
+        leader_epoch: agreed.leader_epoch,
+        in_sync: Arc::clone(&agreed.isr),
+    }
+}
+
+fn attachment<'a>(stream: &'a LocalStream, subject: &'a Subject) -> Attachment<'a> {
+    Attachment { subject, group: stream.group.as_deref() }
+}

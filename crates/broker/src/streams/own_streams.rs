@@ -1,0 +1,101 @@
+//! Streams that belong to the servers, such as `__activity`: how they are created, awaited and written.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::{Command, CreateStream, Part, ProposeError, Rejection};
+use liftbridge_partition::{Publish, PublishError, PublishOutcome, PublishReply};
+use liftbridge_types::{AckPolicy, Compression, LeaderEpoch, Message, PartitionId, Subject};
+use tokio::time::Instant;
+
+use crate::broker::Broker;
+use crate::node::Node;
+use crate::publish::Burst;
+use crate::streams::local_streams::LocalPartition;
+
+/// The subject of a stream that belongs to the servers, `NAMESPACE.KIND`. `None` if the namespace cannot be part of
+/// a subject.
+pub(crate) fn own_subject(namespace: &str, kind: &str) -> Option<Subject> {
+    let subject = Subject::new(&format!("{namespace}.{kind}"));
+    if subject.is_err() {
+        tracing::error!(namespace, kind, "a stream is not made: the namespace cannot be part of a subject");
+    }
+    subject.ok()
+}
+
+/// Creates a stream, unless it exists.
+pub(crate) async fn make_own_stream(node: &Node, stream: CreateStream) -> Result<(), ProposeError> {
+    if node.member.metadata.state().streams().get(stream.name.as_str()).is_some() {
+        return Ok(());
+    }
+    match node.member.agreement.reach(Command::CreateStream(stream)).await {
+        Ok(()) | Err(ProposeError::Rejected(Rejection::StreamExists)) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Waits until a stream exists, for `patience` at most. Waits only if this server has to create it, because it is
+/// the controller or alone. The server is reported as ready after this, and its clients may need the stream.
+pub(crate) async fn wait_for_own_stream(node: &Node, is_there: impl Fn(&Node) -> bool, patience: Duration) {
+    let end = Instant::now() + patience;
+    let makes_it = || node.member.standing.borrow().part == Part::Controller || node.member.standing.borrow().alone;
+    let mut done = node.member.agreement.carried_out();
+    while makes_it() && !is_there(node) {
+        match tokio::time::timeout_at(end, node.member.agreement.carried_out_after(done)).await {
+            Ok(Some(further)) => done = further,
+            Ok(None) | Err(_) => return,
+        }
+    }
+}
+
+impl Broker {
+    /// Publishes a message to a stream of the servers, whichever broker leads it, and waits for the
+    /// acknowledgement.
+    pub(crate) async fn publish_own(
+        &self,
+        stream: &str,
+        partition: PartitionId,
+        message: Message,
+        ack_policy: AckPolicy,
+    ) -> PublishOutcome {
+        let (reply, outcome) = PublishReply::one();
+        self.publish(Authorized::internal(publish(stream, partition, message, ack_policy)), reply).await;
+        outcome.await.unwrap_or(Err(PublishError::Closed))
+    }
+
+    /// Stores a message in a partition of such a stream with the acknowledgement policy `ALL`. Refuses it unless
+    /// this broker leads the partition under the epoch `under`.
+    pub(crate) async fn publish_own_under(
+        &self,
+        partition: &Arc<LocalPartition>,
+        under: LeaderEpoch,
+        message: Message,
+        reply: PublishReply,
+    ) {
+        let route = partition.route();
+        let request = publish(route.stream.as_str(), route.partition, message, AckPolicy::All);
+        let target = match self
+            .target(&request.stream, request.partition)
+            .and_then(|target| target.admits(request.ack_policy).map(|()| target))
+        {
+            Ok(target) => target,
+            Err(refusal) => return reply.answer(Err(refusal)),
+        };
+        self.relay(&target, &request, None).await;
+        Burst::of(request, reply).hand_over(self, partition, Some(under)).await;
+    }
+}
+
+fn publish(stream: &str, partition: PartitionId, message: Message, ack_policy: AckPolicy) -> Publish {
+    Publish {
+        stream: Arc::from(stream),
+        partition: partition.to_wire(),
+        message,
+        arrived_on: None,
+        reply_subject: bytes::Bytes::new(),
+        compression: Compression::NONE,
+        ack_policy,
+        expected_offset: -1,
+    }
+}

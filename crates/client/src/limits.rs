@@ -1,0 +1,47 @@
+//! The limits of a client, with their defaults.
+
+use std::time::Duration;
+
+use liftbridge_types::{Compression, MESSAGE_BYTES_LIMIT};
+
+use crate::publish::ProducerWindow;
+use crate::retry::{Patience, RetryPlan, Tries};
+
+/// How much larger than its message an answer may be: it also has the names of stream and subjects, and the lengths
+/// of headers.
+const MESSAGE_SLACK_BYTES: usize = 4 * 1024 * 1024;
+
+/// All limits of a client, and the compression of its messages.
+#[derive(Clone, Debug)]
+pub(crate) struct Limits {
+    pub connect_timeout: Duration,
+    pub request_timeout: Duration,
+    pub ack_timeout: Duration,
+    pub resubscribe_window: Duration,
+    pub message_bytes_max: usize,
+    pub window: ProducerWindow,
+    pub compression: Compression,
+    pub retries: RetryPlan,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            connect_timeout: Duration::from_secs(5),
+            request_timeout: Duration::from_secs(10),
+            ack_timeout: Duration::from_secs(5),
+            resubscribe_window: Duration::from_secs(30),
+            message_bytes_max: MESSAGE_BYTES_LIMIT + MESSAGE_SLACK_BYTES,
+            window: ProducerWindow::default(),
+            compression: Compression::NONE,
+            retries: RetryPlan::DEFAULT,
+        }
+    }
+}
+
+impl Limits {
+    /// The retries of one call.
+    pub(crate) fn tries(&self, patience: Patience) -> Tries {
+        self.retries.within(self.request_timeout, patience)
+    }
+}

@@ -1,0 +1,128 @@
+//! Publishing many messages to one stream, in batches that the client encodes ([`StreamProducer`]).
+//!
+//! Each partition has its own [`line`]: messages are gathered in an open batch, and a task sends full batches over one
+//! `Append` call to the partition's leader.
+
+mod ack;
+mod append_call;
+mod line;
+mod memory;
+mod options;
+mod record;
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use liftbridge_types::PartitionId;
+
+pub use ack::{PendingAck, Stored};
+pub use options::StreamProducerBuilder;
+pub use record::Record;
+
+use crate::client::Client;
+use crate::error::PublishError;
+use crate::produce::line::Line;
+use crate::produce::memory::Memory;
+use crate::publish::partition_of_key;
+
+impl Client {
+    /// Starts to set up a producer for one stream, which publishes in batches. It takes several times as many messages
+    /// a second as a [`Producer`](crate::Producer).
+    pub fn producer_for(&self, stream: impl Into<String>) -> StreamProducerBuilder {
+        StreamProducerBuilder::new(self.clone(), stream.into())
+    }
+}
+
+/// Publishes many messages to one stream, in batches. Cheap to clone; clones share everything.
+///
+/// Messages of one partition are stored in the order in which they were sent, also when batches are sent again. A batch
+/// that was certainly not stored is sent again until the producer gives up. One that may have been stored is sent again
+/// only with [`StreamProducerBuilder::at_least_once`].
+///
+/// When the last clone is dropped, the messages that were taken are still sent. [`StreamProducer::flush`] waits for
+/// them.
+#[derive(Clone)]
+pub struct StreamProducer(Arc<Lines>);
+
+/// The lines to the partitions of the stream. Dropping this ends them after their last batch.
+struct Lines {
+    lines: Vec<Arc<Line>>,
+    memory: Arc<Memory>,
+    /// The partition of messages without a key. It changes with each batch.
+    turn: AtomicU32,
+}
+
+impl StreamProducer {
+    fn new(lines: Vec<Arc<Line>>, memory: Arc<Memory>) -> Self {
+        // Several producers must not all begin with the same partition.
+        let turn = AtomicU32::new(rand::random());
+        Self(Arc::new(Lines { lines, memory, turn }))
+    }
+
+    /// Takes a message, and waits while the producer's memory is used up. The returned future resolves to the outcome.
+    /// It may be dropped: the message is published all the same.
+    ///
+    /// # Errors
+    /// When the message can never be stored, or there is no such partition.
+    pub async fn send(&self, record: Record<'_>) -> Result<PendingAck, PublishError> {
+        self.0.memory.has_room().await;
+        self.push(record)
+    }
+
+    /// Takes a message if there is room for it now. `None` = there is none.
+    ///
+    /// # Errors
+    /// As [`StreamProducer::send`].
+    pub fn try_send(&self, record: Record<'_>) -> Result<Option<PendingAck>, PublishError> {
+        if self.0.memory.is_full() { Ok(None) } else { self.push(record).map(Some) }
+    }
+
+    /// Waits until every message that was taken so far is stored or given up.
+    pub async fn flush(&self) {
+        for line in &self.0.lines {
+            line.flushed().await;
+        }
+    }
+
+    fn push(&self, record: Record<'_>) -> Result<PendingAck, PublishError> {
+        let lines = &self.0.lines;
+        let count = u32::try_from(lines.len()).unwrap_or(u32::MAX);
+        let partition = match (record.partition, record.key) {
+            (Some(partition), _) => partition,
+            (None, Some(key)) => partition_of_key(key, count),
+            (None, None) => self.0.partition_in_turn(&record, count),
+        };
+        let line = usize::try_from(partition.get()).ok().and_then(|number| lines.get(number));
+        let line =
+            line.ok_or_else(|| PublishError::NotFound { message: format!("there is no partition {partition}") })?;
+        line.push(record)
+    }
+}
+
+impl Lines {
+    /// The partition of the next message without a key. Such messages go to one partition for as long as it has an open
+    /// batch with room, because large batches cost less, and then to the next partition.
+    fn partition_in_turn(&self, record: &Record<'_>, count: u32) -> PartitionId {
+        let now = self.turn.load(Ordering::Relaxed).checked_rem(count).unwrap_or_default();
+        let has_open_batch = self.lines.get(now as usize).is_some_and(|line| line.has_open_batch_for(record));
+        let next = if has_open_batch { now } else { (now + 1) % count.max(1) };
+        self.turn.store(next, Ordering::Relaxed);
+        PartitionId::new(next).unwrap_or_default()
+    }
+}
+
+impl fmt::Debug for StreamProducer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StreamProducer").field("partitions", &self.0.lines.len()).finish_non_exhaustive()
+    }
+}
+
+impl Drop for Lines {
+    fn drop(&mut self) {
+        self.lines.iter().for_each(|line| line.end());
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,114 @@
+//! How a producer of batches is set up.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_types::{AckPolicy, Compression};
+
+use crate::client::Client;
+use crate::error::PublishError;
+use crate::produce::StreamProducer;
+use crate::produce::line::Line;
+use crate::produce::memory::Memory;
+
+/// Longer times count as this one.
+const TIME_MAX: Duration = Duration::from_hours(24);
+
+/// The settings of a producer's lines.
+#[derive(Clone, Debug)]
+pub(super) struct Options {
+    pub(super) batch_bytes: usize,
+    pub(super) linger: Duration,
+    pub(super) ack_policy: AckPolicy,
+    pub(super) compression: Compression,
+    pub(super) give_up_after: Duration,
+    pub(super) repeats: bool,
+}
+
+/// Sets up a [`StreamProducer`].
+#[derive(Clone, Debug)]
+#[must_use = "nothing is published before `build`"]
+pub struct StreamProducerBuilder {
+    client: Client,
+    stream: String,
+    memory_bytes: usize,
+    options: Options,
+}
+
+impl StreamProducerBuilder {
+    pub(super) fn new(client: Client, stream: String) -> Self {
+        let options = Options {
+            batch_bytes: 256 * 1024,
+            linger: Duration::from_millis(5),
+            ack_policy: AckPolicy::All,
+            compression: client.router().limits().compression,
+            give_up_after: Duration::from_mins(2),
+            repeats: false,
+        };
+        Self { client, stream, memory_bytes: 32 * 1024 * 1024, options }
+    }
+
+    /// The size at which a batch is full. A larger message is a batch of its own. Default: 256 KiB, at most 1 MiB.
+    pub fn batch_bytes(mut self, bytes: usize) -> Self {
+        self.options.batch_bytes = bytes.clamp(1, 1024 * 1024);
+        self
+    }
+
+    /// How long a batch waits for more messages while an earlier one of its partition has no answer yet. A message
+    /// never waits if there is none. Default: 5 ms.
+    pub fn linger(mut self, time: Duration) -> Self {
+        self.options.linger = time.min(TIME_MAX);
+        self
+    }
+
+    /// When messages are acknowledged. [`AckPolicy::None`] counts as [`AckPolicy::Leader`]. Default:
+    /// [`AckPolicy::All`].
+    pub fn ack(mut self, policy: AckPolicy) -> Self {
+        self.options.ack_policy = policy;
+        self
+    }
+
+    /// How batches are compressed. Default: as the client was set up
+    /// ([`ClientBuilder::compression`](crate::ClientBuilder::compression)). If the stream has a codec of its own, the
+    /// leader compresses batches with that one again.
+    pub fn compression(mut self, compression: Compression) -> Self {
+        self.options.compression = compression;
+        self
+    }
+
+    /// The most bytes of messages without an outcome. Beyond it [`StreamProducer::send`] waits. Default: 32 MiB.
+    pub fn memory(mut self, bytes: usize) -> Self {
+        self.memory_bytes = bytes.max(1);
+        self
+    }
+
+    /// For how long a batch that was certainly not stored is sent again, for example while a partition has no leader.
+    /// Default: 2 minutes.
+    pub fn give_up_after(mut self, time: Duration) -> Self {
+        self.options.give_up_after = time.min(TIME_MAX);
+        self
+    }
+
+    /// Sends batches again whose outcome is unknown, so messages may be stored more than once.
+    pub fn at_least_once(mut self) -> Self {
+        self.options.repeats = true;
+        self
+    }
+
+    /// Looks the stream up. The producer does not notice partitions that are added later.
+    ///
+    /// # Errors
+    /// When there is no such stream, or no broker answers.
+    pub async fn build(self) -> Result<StreamProducer, PublishError> {
+        let Self { client, stream, memory_bytes, options } = self;
+        let router = client.router();
+        let found = router.stream(&stream).await.map_err(|cause| PublishError::NotSent { cause })?;
+        let found = found.ok_or_else(|| PublishError::NotFound { message: format!("no such stream: {stream}") })?;
+        let (memory, stream) = (Arc::new(Memory::new(memory_bytes)), Arc::<str>::from(stream));
+        let line = |partition| {
+            Line::new(Arc::clone(router), (Arc::clone(&stream), partition), options.clone(), Arc::clone(&memory))
+        };
+        let lines = found.partitions.iter().map(|partition| line(partition.id)).collect();
+        Ok(StreamProducer::new(lines, memory))
+    }
+}

@@ -1,0 +1,79 @@
+//! A message on its way into a batch. It borrows its fields, because the batch copies them.
+
+use std::borrow::Cow;
+
+use liftbridge_types::{Header, PartitionId, time_to_live};
+
+use crate::error::PublishError;
+
+/// The most headers of a message that servers accept in a batch.
+const HEADERS_MAX: usize = 4094;
+/// The headers that servers add when they deliver a message.
+const SERVERS_HEADERS: &[&[u8]] = &[b"subject", b"reply"];
+
+/// A message for a [`StreamProducer`](crate::StreamProducer). Without a choice of partition, messages with the same key
+/// go to the same partition, and messages without a key to all partitions in turn.
+#[derive(Clone, Copy, Debug)]
+#[must_use]
+pub struct Record<'a> {
+    pub(crate) key: Option<&'a [u8]>,
+    pub(crate) value: &'a [u8],
+    pub(crate) headers: &'a [Header],
+    pub(crate) partition: Option<PartitionId>,
+}
+
+impl<'a> Record<'a> {
+    /// A message with this value.
+    pub fn new(value: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
+        Self { key: None, value: value.as_ref(), headers: &[], partition: None }
+    }
+
+    /// Sets the key.
+    pub fn key(mut self, key: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
+        self.key = Some(key.as_ref());
+        self
+    }
+
+    /// Sets the headers.
+    pub fn headers(mut self, headers: &'a [Header]) -> Self {
+        self.headers = headers;
+        self
+    }
+
+    /// Sends it to this partition.
+    pub fn partition(mut self, partition: PartitionId) -> Self {
+        self.partition = Some(partition);
+        self
+    }
+
+    /// The headers that are stored. Servers add two headers to messages that they deliver. These are left out, so that
+    /// a program can publish the headers that it received.
+    ///
+    /// # Errors
+    /// When a server would refuse the headers. It would refuse the whole batch then, with the messages of others.
+    pub(super) fn stored_headers(&self) -> Result<Cow<'a, [Header]>, PublishError> {
+        if self.headers.is_empty() {
+            return Ok(Cow::Borrowed(&[]));
+        }
+        let refused = |message| PublishError::BadRequest { message };
+        if self.headers.len() > HEADERS_MAX {
+            return Err(refused(format!("message has {} headers, and the limit is {HEADERS_MAX}", self.headers.len())));
+        }
+        if self.headers.iter().any(|header| str::from_utf8(&header.name).is_err()) {
+            return Err(refused("message has a header whose name is not UTF-8".to_owned()));
+        }
+        let headers = self.headers.iter().map(|header| (&header.name[..], &header.value[..]));
+        time_to_live(headers).map_err(|error| refused(error.to_string()))?;
+        let is_own = |header: &Header| !SERVERS_HEADERS.contains(&&header.name[..]);
+        if self.headers.iter().all(is_own) {
+            return Ok(Cow::Borrowed(self.headers));
+        }
+        Ok(self.headers.iter().filter(|header| is_own(header)).cloned().collect())
+    }
+
+    /// Its size in bytes, as limits count it.
+    pub(crate) fn payload_bytes(&self) -> usize {
+        let headers: usize = self.headers.iter().map(|header| header.name.len() + header.value.len()).sum();
+        self.key.map_or(0, <[u8]>::len) + self.value.len() + headers
+    }
+}

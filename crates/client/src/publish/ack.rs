@@ -1,0 +1,20 @@
+//! The answer to a publish that succeeded.
+
+use liftbridge_types::{Offset, PartitionId, Timestamp};
+
+/// The confirmation that a message is stored as its ack policy demands.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ack {
+    /// The stream it was stored in.
+    pub stream: String,
+    /// The partition it was stored in.
+    pub partition: PartitionId,
+    /// The subject that the partition is attached to.
+    pub partition_subject: String,
+    /// The offset it got.
+    pub offset: Offset,
+    /// When the partition's leader received it.
+    pub received_at: Option<Timestamp>,
+    /// When the ack policy was met.
+    pub committed_at: Option<Timestamp>,
+}

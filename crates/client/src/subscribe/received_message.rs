@@ -1,0 +1,29 @@
+//! A message as a subscriber gets it.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use liftbridge_types::{Offset, PartitionId, Timestamp};
+
+/// A stored message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReceivedMessage {
+    /// The stream it is stored in.
+    pub stream: String,
+    /// The partition it is stored in.
+    pub partition: PartitionId,
+    /// Its offset.
+    pub offset: Offset,
+    /// When the partition's leader received it.
+    pub time: Timestamp,
+    /// Its key.
+    pub key: Option<Bytes>,
+    /// Its value.
+    pub value: Bytes,
+    /// Its headers. Servers add `subject` and `reply`.
+    pub headers: HashMap<String, Bytes>,
+    /// The subject it was published on.
+    pub subject: String,
+    /// The subject on which its publisher wants replies; empty if there is none.
+    pub reply_subject: String,
+}

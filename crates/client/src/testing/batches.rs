@@ -1,0 +1,68 @@
+//! The part of the scripted broker that takes whole batches.
+
+use std::collections::VecDeque;
+
+use futures_util::StreamExt;
+use futures_util::stream::unfold;
+use liftbridge_commitlog::OpenBatch;
+use liftbridge_proto::v1::batches_server::Batches;
+use liftbridge_proto::{api, v1};
+use tonic::{Request, Response, Status, Streaming};
+
+use super::{Answers, MockBroker};
+
+/// The batches that it received, and its answers.
+#[derive(Default)]
+pub(crate) struct BatchesScript {
+    /// The values of each stored batch, with the number of its partition.
+    pub(crate) stored: Vec<(i32, Vec<String>)>,
+    /// What happens to the next batches. `Some` ends the call with this status, and the batch is not stored.
+    pub(crate) ends: VecDeque<Option<Status>>,
+    /// Whether the next call never begins.
+    pub(crate) ignores_next_call: bool,
+    next_offset: u64,
+}
+
+impl MockBroker {
+    fn append_one(&self, partition: i32, request: &v1::AppendRequest) -> Result<v1::AppendResponse, Status> {
+        let batch = OpenBatch::parse(&request.batch).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let script = &mut self.script().batches;
+        if let Some(Some(end)) = script.ends.pop_front() {
+            return Err(end);
+        }
+        let values = batch.records().map(|record| String::from_utf8_lossy(record.value()).into_owned());
+        script.stored.push((partition, values.collect()));
+        let base_offset = script.next_offset;
+        script.next_offset += u64::from(batch.header().record_count);
+        Ok(v1::AppendResponse { base_offset, append_time: 1, copies: 1, synced: 1 })
+    }
+}
+
+#[tonic::async_trait]
+impl Batches for MockBroker {
+    type AppendStream = Answers<v1::AppendResponse>;
+    type ReadStream = Answers<v1::ReadResponse>;
+
+    async fn append(
+        &self,
+        request: Request<Streaming<v1::AppendRequest>>,
+    ) -> Result<Response<Self::AppendStream>, Status> {
+        if std::mem::take(&mut self.script().batches.ignores_next_call) {
+            std::future::pending::<()>().await;
+        }
+        let call = (self.clone(), request.into_inner(), None);
+        let answers = unfold(Some(call), |call| async {
+            let (broker, mut requests, partition) = call?;
+            let request = requests.next().await?.ok()?;
+            let partition = partition.unwrap_or(request.partition);
+            let answer = broker.append_one(partition, &request);
+            let goes_on = answer.is_ok().then_some((broker, requests, Some(partition)));
+            Some((answer, goes_on))
+        });
+        Ok(Response::new(Box::pin(answers)))
+    }
+
+    async fn read(&self, _: Request<api::SubscribeRequest>) -> Result<Response<Self::ReadStream>, Status> {
+        Err(Status::unimplemented("no test reads batches here"))
+    }
+}

@@ -1,0 +1,104 @@
+//! What all parts of one partition use: its names, what it shows to readers, its counters, and the server's resources.
+
+use std::sync::{Arc, OnceLock};
+
+use liftbridge_commitlog::{CommitLog, LogError, LogKeys, Storage};
+use liftbridge_replication::{Assignment, FollowerEffect, Message};
+use liftbridge_types::{BrokerId, StreamId};
+use metrics::Histogram;
+
+use crate::files::{LogKey, place_of};
+use crate::links::PartitionMessage;
+use crate::replica::{MetadataChange, MetadataRequest};
+use crate::requests::PartitionRoute;
+use crate::server_resources::ServerResources;
+use crate::state::PublishedState;
+use crate::traffic::PartitionTraffic;
+
+/// What all parts of one partition use. It knows neither the partition's state nor its turns.
+#[derive(Debug)]
+pub(crate) struct PartitionContext {
+    pub(crate) server: Arc<ServerResources>,
+    pub(crate) route: Arc<PartitionRoute>,
+    /// Where its files are on the volume, or will be once it has a record.
+    pub(crate) directory: String,
+    /// The id of its stream. A stream that is created again under the same name has another id.
+    pub(crate) stream_id: StreamId,
+    /// This broker.
+    pub(crate) broker_id: BrokerId,
+    pub(crate) published_state: PublishedState,
+    pub(crate) traffic: PartitionTraffic,
+    /// Time from append to commit. Measured since this broker first led the partition.
+    pub(crate) commit_lag: OnceLock<Histogram>,
+}
+
+impl PartitionContext {
+    /// Whether another broker may lead it by now, because this server has not heard from the controller for too
+    /// long.
+    pub(crate) fn is_lapsed(&self) -> bool {
+        self.server.is_session_lapsed() && self.published_state.is_replicated()
+    }
+
+    /// Sends a message to another replica.
+    pub(crate) fn send(&self, to: &BrokerId, message: Message) {
+        let (stream, partition) = (self.stream_id, self.route.partition);
+        self.server.links.send(to, PartitionMessage { stream, partition, message });
+    }
+
+    /// Sends the follower's messages, after an event that can lead to nothing else.
+    pub(crate) fn send_messages(&self, effects: Vec<FollowerEffect>) {
+        for effect in effects {
+            if let FollowerEffect::Send { to, message } = effect {
+                self.send(&to, message);
+            }
+        }
+    }
+
+    /// Asks for a metadata change.
+    pub(crate) fn request(&self, change: MetadataChange) {
+        self.server.request(MetadataRequest { route: Arc::clone(&self.route), stream: self.stream_id, change });
+    }
+
+    /// Asks for another leader that can be reached and has every committed record, as far as the metadata log says.
+    /// `leaves` says whether this broker also leaves the in-sync replicas.
+    pub(crate) fn request_another_leader(&self, assignment: &Assignment, leaves: bool) {
+        let Assignment { epoch, in_sync, eligible, .. } = assignment;
+        let mut others = in_sync.iter().chain(eligible).filter(|id| **id != self.broker_id);
+        if let Some(to) = others.find(|id| self.server.links.is_linked(id)) {
+            self.request(MetadataChange::MoveLeader { epoch: *epoch, to: to.clone(), leaves });
+        }
+    }
+
+    /// The directory with its files.
+    pub(crate) fn storage(&self) -> Arc<dyn Storage> {
+        self.server.volume.directory(&self.directory)
+    }
+
+    /// The key of its log among the logs known to this server.
+    pub(crate) fn log_key(&self) -> LogKey {
+        (self.stream_id, self.route.partition)
+    }
+
+    /// The keys that encrypt its log. The name of the directory identifies stream and partition for good.
+    pub(crate) fn log_keys(&self) -> LogKeys {
+        LogKeys { ring: self.server.keys.clone(), place: self.directory.as_str().into() }
+    }
+
+    /// The error text with the full path of the partition's directory. The log knows only the names of its files.
+    pub(crate) fn in_place(&self, error: &dyn std::fmt::Display) -> String {
+        format!("{error}, in `{}`", place_of(&*self.server.volume, &self.directory))
+    }
+
+    /// Notes it and warns if the newest message has a time ahead of this server's clock.
+    pub(crate) fn compare_clock(&self, log: &mut CommitLog) {
+        self.server.clock_warning.compare(log, &*self.server.clock, &self.route);
+    }
+
+    /// Warns if known damage could not be noted in the log.
+    pub(crate) fn warn_unless_noted(&self, noted: Result<(), LogError>) {
+        if let Err(error) = noted {
+            tracing::warn!(stream = %self.route.stream, partition = %self.route.partition, %error,
+                "could not record the damaged ranges: after a restart they have to be found again");
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Why a partition refuses a message or a subscription, and why a subscription ends. The API turns these reasons
+//! into status codes and texts.
+
+mod publish;
+
+use liftbridge_types::{BrokerId, Offset, PartitionId};
+use thiserror::Error;
+
+pub use publish::{AckRefusal, PublishError};
+
+/// Nothing can be decided: this server cannot reach a majority of the voters.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("the cluster has no majority, `{}` cannot be reached", names(missing))]
+pub struct NoMajority {
+    /// The ids of the voters that cannot be reached.
+    pub missing: Vec<BrokerId>,
+}
+
+fn names(ids: &[BrokerId]) -> String {
+    let names: Vec<&str> = ids.iter().map(BrokerId::as_str).collect();
+    names.join("`, `")
+}
+
+/// The cluster's metadata could not be changed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum MetadataUnavailable {
+    /// No controller is known yet: try again. Clients recognise this text.
+    #[error("no known metadata leader")]
+    NoLeader {
+        /// The majority that is missing, if that is the reason.
+        why: Option<NoMajority>,
+    },
+    /// The metadata log refuses writes, for example because its disk failed. Repair that, then restart the server.
+    #[error("metadata log failed: {reason}")]
+    LogFailed {
+        /// The storage's error text.
+        reason: String,
+    },
+    /// The change is larger than an entry of the metadata log may be. Requests that the API accepts never are.
+    #[error("metadata change has {bytes} bytes, the limit is {limit}")]
+    TooLarge {
+        /// Its size.
+        bytes: usize,
+        /// The limit.
+        limit: usize,
+    },
+    /// The server is stopping.
+    #[error("server is shutting down")]
+    ShuttingDown,
+}
+
+/// Why a subscription did not begin.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum SubscribeError {
+    /// No such stream or partition.
+    #[error("No such partition")]
+    NotFound,
+    /// Another broker leads the partition.
+    #[error("Server not partition leader")]
+    NotLeader,
+    /// The partition is paused and the request does not resume it.
+    #[error("commit log was closed")]
+    Paused,
+    /// Resuming the paused partition failed.
+    #[error("Failed to resume stream: {0}")]
+    Resume(MetadataUnavailable),
+    /// The start timestamp or stop timestamp could not be looked up.
+    #[error("Failed to lookup offset for timestamp: {reason}")]
+    TimestampLookup {
+        /// What went wrong.
+        reason: String,
+    },
+    /// The stop timestamp is before the first record.
+    #[error("Failed to lookup offset for timestamp: timestamp is before the beginning of the log")]
+    BeforeBeginning,
+    /// The partition has no records, so no timestamp can be looked up.
+    #[error("Failed to lookup offset for timestamp: EOF")]
+    NoTimes,
+    /// `STOP_LATEST` on a partition without records.
+    #[error("Stream is empty")]
+    Empty,
+    /// The subscription would end before it begins.
+    #[error("Stop offset is before start offset: {stop} < {start}")]
+    StopBeforeStart {
+        /// Where it would end.
+        stop: i64,
+        /// Where it would begin.
+        start: i64,
+    },
+    /// The same for a reverse subscription, which runs from newest to oldest.
+    #[error("Stop offset is after start offset of a reverse subscription: {stop} > {start}")]
+    StopAfterStart {
+        /// Where it would end.
+        stop: i64,
+        /// Where it would begin.
+        start: i64,
+    },
+    /// A reverse subscription has a negative stop offset, which no record can have. Only -1 is allowed: it means no
+    /// stop.
+    #[error("Stop offset is before the beginning of the log: {stop}")]
+    StopNegative {
+        /// Where it would end.
+        stop: i64,
+    },
+    /// The consumer is not a member of the group, the partition belongs to another member, or a member that knows a
+    /// later epoch reads it.
+    #[error("Consumer is not currently assigned this partition")]
+    NotAssigned,
+    /// The start position of the group could not be saved, or it is beyond the end of the partition and could not
+    /// be corrected.
+    #[error("the position at which the consumer group begins could not be written down: try again")]
+    PositionNotKept,
+    /// Consumer groups read from the leader only.
+    #[error("Consumer groups not compatible with ReadISRReplica")]
+    GroupOnReplica,
+    /// The server already has as many subscriptions as it allows.
+    #[error("server has {limit} subscriptions already")]
+    TooManySubscriptions {
+        /// The limit.
+        limit: usize,
+    },
+    /// The partition's files cannot be read.
+    #[error("Failed to create stream reader: {reason}")]
+    Reader {
+        /// The storage's error text.
+        reason: String,
+    },
+    /// The server is stopping.
+    #[error("server is shutting down")]
+    ShuttingDown,
+}
+
+/// Why a running subscription ended.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum SubscriptionEnd {
+    /// The last record asked for was delivered. Without a stop, a reverse subscription ends with the oldest record.
+    #[error("Stop offset reached")]
+    StopReached,
+    /// All committed records were delivered, and a read-only partition gets no new ones.
+    #[error("End of readonly partition")]
+    ReadonlyEnd,
+    /// The stream was deleted.
+    #[error("commit log was deleted")]
+    Deleted,
+    /// The partition was paused.
+    #[error("commit log was closed")]
+    Paused,
+    /// Another member of the same consumer group reads the partition now.
+    #[error("another member of the consumer group reads the partition")]
+    Superseded,
+    /// The consumer left its group or was removed from it, or the partition now belongs to another member.
+    #[error("the partition is not assigned to this consumer any more")]
+    NotAssigned,
+    /// The partition paused itself while a consumer group read it. Members that subscribe
+    /// again resume it, unless a client asked for the pause.
+    #[error("the partition was paused: subscribe again to go on")]
+    PausedItself,
+    /// A consumer group reads from the leader, and another broker leads.
+    #[error("the partition's leadership moved: subscribe to its leader to go on")]
+    LeadershipMoved,
+    /// Stored bytes do not match their checksum. All other records can still be read: subscribe again as `go_on`
+    /// says.
+    #[error(
+        "data loss in stream `{stream}` partition {partition}: offsets {start} to {last} are damaged on disk; {go_on}"
+    )]
+    DataLoss {
+        /// The stream.
+        stream: String,
+        /// The partition.
+        partition: PartitionId,
+        /// The first damaged offset.
+        start: Offset,
+        /// The last damaged offset.
+        last: Offset,
+        /// How to read the records behind the damage.
+        go_on: GoOn,
+    },
+    /// The partition's files could not be read.
+    #[error("failed to read the log: {reason}")]
+    Storage {
+        /// The storage's error text.
+        reason: String,
+    },
+    /// The server is stopping.
+    #[error("server is shutting down")]
+    ShuttingDown,
+}
+
+/// How to go on after a subscription met damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum GoOn {
+    /// The first offset above the damage.
+    #[error("subscribe from offset {0} to go on")]
+    Upward(Offset),
+    /// The first offset below it.
+    #[error("subscribe in reverse from offset {0} to go on")]
+    Downward(Offset),
+    /// Nothing that the subscription asked for lies below the damage.
+    #[error("nothing is left to read below them")]
+    Nowhere,
+}

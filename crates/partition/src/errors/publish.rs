@@ -1,0 +1,214 @@
+//! Why a message was not acknowledged, and for each reason whether the message may have been stored.
+
+use liftbridge_types::{InvalidTimeToLive, Offset, PartitionId};
+use thiserror::Error;
+
+use crate::errors::{MetadataUnavailable, NoMajority};
+
+/// The refusals that an acknowledgement can name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AckRefusal {
+    /// The message would not get the offset its publisher expects.
+    IncorrectOffset,
+    /// The message is larger than messages may be.
+    TooLarge,
+}
+
+/// Why a message was not acknowledged: it was not stored, or the server cannot say whether it was. In the second
+/// case the text ends with "it may have been stored", by which clients recognise it.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum PublishError {
+    /// The request named no stream.
+    #[error("no stream provided")]
+    NoStream,
+    /// No such stream.
+    #[error("no such stream: {stream}")]
+    StreamNotFound {
+        /// The name asked for.
+        stream: String,
+    },
+    /// No such partition.
+    #[error("no such partition: {partition}")]
+    PartitionNotFound {
+        /// The number asked for.
+        partition: i32,
+    },
+    /// A subject to publish on must be literal and legal.
+    #[error("Subject is invalid")]
+    InvalidSubject,
+    /// The partition refuses publishes.
+    #[error("readonly partition: {partition}")]
+    Readonly {
+        /// The partition.
+        partition: PartitionId,
+    },
+    /// On a stream with optimistic concurrency control, a publisher must ask for an acknowledgement.
+    #[error("stream with concurrency control must have AckPolicy set")]
+    AckPolicyRequired,
+    /// Resuming the paused partition failed.
+    #[error("failed to resume stream: {0}")]
+    Resume(MetadataUnavailable),
+    /// The offset the publisher expected is not the one the message would get.
+    #[error("incorrect expected offset")]
+    IncorrectOffset {
+        /// The offset that the publisher expected.
+        expected: i64,
+        /// The offset that the message would have got.
+        next: Offset,
+    },
+    /// The message is larger than a message may be.
+    #[error("message exceeds max replication size")]
+    TooLarge {
+        /// Its size in bytes.
+        bytes: usize,
+        /// The limit in bytes.
+        limit: usize,
+    },
+    /// The message has more headers than a record can hold.
+    #[error("message has {headers} headers, the limit is {limit}")]
+    TooManyHeaders {
+        /// How many it has.
+        headers: usize,
+        /// The limit.
+        limit: usize,
+    },
+    /// The message's time to live is invalid.
+    #[error(transparent)]
+    InvalidTimeToLive(#[from] InvalidTimeToLive),
+    /// The disk is full. Reads go on; publishing works again when there is space.
+    #[error("disk is full: free space or inodes on the volume of the data directory, then publish again")]
+    DiskFull,
+    /// No more files can be opened. Files that are open go on working. Publishing works again when files or
+    /// connections were closed.
+    #[error(
+        "no more files can be opened: raise the limit of open files, close connections or free memory, then publish again"
+    )]
+    FilesExhausted,
+    /// The partition is offline because of a storage fault, which the text names. The message was not stored.
+    #[error("partition is offline: {reason}")]
+    Offline {
+        /// The storage's error text.
+        reason: String,
+    },
+    /// Fewer replicas are in sync than a message under `ALL` needs. A message under `LEADER` would be stored.
+    #[error("{in_sync_count} replicas are in sync, `ALL` needs {minimum}: publish again when there are more")]
+    TooFewInSync {
+        /// How many replicas are in sync.
+        in_sync_count: usize,
+        /// How many `ALL` needs.
+        minimum: usize,
+    },
+    /// More bytes wait to be stored than the server accepts: slow down and try again.
+    #[error("server is overloaded: {waiting_bytes} bytes are waiting to be stored")]
+    Overloaded {
+        /// How many bytes wait.
+        waiting_bytes: usize,
+    },
+    /// This broker does not lead the partition, and forwarding is not possible.
+    #[error("Server not partition leader")]
+    NotLeader,
+    /// The publisher sends batches in a fixed order, and an earlier one was not stored. So this one was not stored
+    /// either.
+    #[error("an earlier batch was not stored")]
+    AfterRefused,
+    /// No broker can become the partition's leader, and this one does not lead it. The message was not stored.
+    #[error("Server not partition leader: {0}")]
+    NoMajority(NoMajority),
+    /// Another broker leads, or none does. The next leader decides whether unacknowledged messages stay.
+    #[error("the partition's leadership moved before the message was acknowledged: it may have been stored")]
+    LeadershipMoved,
+    /// This server handed the message to the partition's leader and lost the connection before the answer came.
+    #[error(
+        "the connection to the partition's leader was lost before the message was acknowledged: it may have been stored"
+    )]
+    LeaderLost,
+    /// The partition was deleted or paused, or the part of the server that owed the answer has ended. It is unknown
+    /// whether the message was stored.
+    #[error("partition was closed before the message was acknowledged: it may have been stored")]
+    Closed,
+    /// The partition went offline because of a storage fault while it stored the message. It is unknown whether the
+    /// message was stored.
+    #[error("partition went offline before the message was acknowledged, {reason}: it may have been stored")]
+    WentOffline {
+        /// The storage's error text.
+        reason: String,
+    },
+    /// The server stopped while it stored the message. It is unknown whether the message was stored, and whether it
+    /// stays.
+    #[error("server shut down before the message was acknowledged: it may have been stored")]
+    Stopped,
+    /// The server is stopping, and the message was not stored.
+    #[error("server is shutting down")]
+    ShuttingDown,
+    /// The partition refused a message that other streams on its subject have stored. It may accept the message
+    /// later, but if the message is published again, those other streams have it twice.
+    #[error("this stream refused the message after others on its subject got it, {refusal}: it may have been stored")]
+    OthersReached {
+        /// Why the partition refused it.
+        refusal: Box<PublishError>,
+    },
+}
+
+/// What an error means for its message.
+enum Outcome {
+    /// The message was not stored, and would be refused again. Acknowledgements have a name for some of the reasons.
+    Refused(Option<AckRefusal>),
+    /// The message was not stored. The same message may be stored later, so clients publish it again.
+    RefusedForNow,
+    /// The message may have been stored. Published again, it may be stored twice.
+    Unknown,
+}
+
+impl PublishError {
+    fn outcome(&self) -> Outcome {
+        match self {
+            Self::IncorrectOffset { .. } => Outcome::Refused(Some(AckRefusal::IncorrectOffset)),
+            Self::TooLarge { .. } => Outcome::Refused(Some(AckRefusal::TooLarge)),
+            Self::NoStream
+            | Self::StreamNotFound { .. }
+            | Self::PartitionNotFound { .. }
+            | Self::InvalidSubject
+            | Self::Readonly { .. }
+            | Self::AckPolicyRequired
+            | Self::TooManyHeaders { .. }
+            | Self::InvalidTimeToLive(_) => Outcome::Refused(None),
+            Self::Resume(_)
+            | Self::DiskFull
+            | Self::FilesExhausted
+            | Self::Offline { .. }
+            | Self::TooFewInSync { .. }
+            | Self::Overloaded { .. }
+            | Self::NotLeader
+            | Self::AfterRefused
+            | Self::NoMajority(_)
+            | Self::ShuttingDown => Outcome::RefusedForNow,
+            Self::LeadershipMoved
+            | Self::LeaderLost
+            | Self::Closed
+            | Self::WentOffline { .. }
+            | Self::Stopped
+            | Self::OthersReached { .. } => Outcome::Unknown,
+        }
+    }
+
+    /// Whether the message may be stored twice if it is published again.
+    pub fn may_be_stored(&self) -> bool {
+        matches!(self.outcome(), Outcome::Unknown)
+    }
+
+    /// The same refusal of a message that other streams on the subject already have.
+    pub fn after_others(self) -> Self {
+        match self.outcome() {
+            Outcome::RefusedForNow => Self::OthersReached { refusal: Box::new(self) },
+            Outcome::Refused(_) | Outcome::Unknown => self,
+        }
+    }
+
+    /// How an acknowledgement names the refusal; `None` = acknowledgements have no name for it.
+    pub fn in_ack(&self) -> Option<AckRefusal> {
+        match self.outcome() {
+            Outcome::Refused(named) => named,
+            Outcome::RefusedForNow | Outcome::Unknown => None,
+        }
+    }
+}

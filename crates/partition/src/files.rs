@@ -1,0 +1,15 @@
+//! Small files in the data directory besides the logs, and the resources that a server runs out of.
+
+pub mod clean_stop;
+mod known_logs;
+pub mod one_line_file;
+mod place;
+mod shortages;
+
+pub use clean_stop::Missing;
+pub(crate) use clean_stop::UnsyncedStreams;
+pub use known_logs::{KnownLogs, LogKey};
+pub use one_line_file::Line;
+pub use place::place_of;
+pub use shortages::ServerShortage;
+pub(crate) use shortages::{FREE_INODES_MIN, FileShortages};

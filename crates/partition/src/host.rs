@@ -1,0 +1,200 @@
+//! The threads and the timer that run the partitions of a server. The broker has the list of partitions, and
+//! `server_resources` has what they share.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use liftbridge_commitlog::{EncodedBatchRules, KeyRing};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use crate::clock::Clock;
+use crate::files::{FREE_INODES_MIN, KnownLogs, ServerShortage};
+use crate::host_config::HostConfig;
+use crate::housekeeping::{CompactionPass, ScrubPass};
+use crate::metrics::{Metrics, as_gauge};
+use crate::partition::Partition;
+use crate::replica::{LeaseChange, MetadataRequest};
+use crate::server_resources::ServerResources;
+use crate::turn::{Upkeep, Workers};
+use crate::write::{Admission, batch_rules};
+
+/// Runs the partitions of a server.
+#[derive(Debug)]
+pub struct PartitionHost {
+    /// What the partitions share.
+    pub(crate) server: Arc<ServerResources>,
+    pub(crate) workers: Workers<Partition>,
+    pub(crate) compactors: Workers<CompactionPass>,
+    pub(crate) scrubbers: Workers<ScrubPass>,
+    /// Most bytes per second that a scrub reads, if damage was the reason for it.
+    pub(crate) scrub_rate: u64,
+    is_stopping: AtomicBool,
+    pub(crate) upkeep: Arc<Upkeep<Partition>>,
+    /// The metadata changes that partitions ask for.
+    requests: Mutex<Option<mpsc::UnboundedReceiver<MetadataRequest>>>,
+    upkeep_task: Mutex<Option<JoinHandle<()>>>,
+}
+
+/// The threads that do the work of partitions.
+struct Pools {
+    workers: Workers<Partition>,
+    compactors: Workers<CompactionPass>,
+    scrubbers: Workers<ScrubPass>,
+}
+
+impl PartitionHost {
+    /// Starts the threads and the timer that partitions need. Must be called within a tokio runtime.
+    pub fn start(config: &HostConfig, known_logs: Arc<KnownLogs>, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let host = Self::without_timer(config, known_logs, clock);
+        let upkeep = Arc::clone(&host.upkeep);
+        *host.upkeep_task.lock() = Some(tokio::spawn(async move { upkeep.run().await }));
+        host
+    }
+
+    /// Creates a host whose duties run only when [`Upkeep::run_due`] is called.
+    pub(crate) fn without_timer(config: &HostConfig, known_logs: Arc<KnownLogs>, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let pools = Pools {
+            workers: Workers::new(config.log_workers),
+            compactors: Workers::named("compactor", config.compactors),
+            scrubbers: Workers::named("scrubber", 1),
+        };
+        let scrub_rate = config.scrub_bytes_per_second;
+        Self::new(config, known_logs, clock, pools, scrub_rate)
+    }
+
+    /// Creates a host without threads of its own: [`PartitionHost::work`] does everything on the calling thread.
+    pub fn without_threads(config: &HostConfig, known_logs: Arc<KnownLogs>, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let pools = Pools {
+            workers: Workers::without_threads(),
+            compactors: Workers::without_threads(),
+            scrubbers: Workers::without_threads(),
+        };
+        // A rest would never end, because time passes only between two calls.
+        Self::new(config, known_logs, clock, pools, u64::MAX)
+    }
+
+    fn new(
+        config: &HostConfig,
+        known_logs: Arc<KnownLogs>,
+        clock: Arc<dyn Clock>,
+        Pools { workers, compactors, scrubbers }: Pools,
+        scrub_rate: u64,
+    ) -> Arc<Self> {
+        let (sender, requests) = mpsc::unbounded_channel();
+        Arc::new(Self {
+            upkeep: Arc::new(Upkeep::new(Arc::clone(&clock))),
+            server: ServerResources::new(config, known_logs, clock, sender),
+            workers,
+            compactors,
+            scrubbers,
+            scrub_rate,
+            is_stopping: AtomicBool::new(false),
+            requests: Mutex::new(Some(requests)),
+            upkeep_task: Mutex::new(None),
+        })
+    }
+
+    /// The limit on the bytes that wait to be stored. Acquire a permit from it before you publish.
+    pub fn admission(&self) -> &Admission {
+        &self.server.admission
+    }
+
+    /// The same limit for messages that other servers forward to this one. It is separate, because a message waits
+    /// here for its partition only, and others may wait for another server. With one limit, two servers could wait
+    /// for each other for ever.
+    pub fn forwarded_admission(&self) -> &Admission {
+        &self.server.forwarded_admission
+    }
+
+    /// What partitions accept in the batches of clients.
+    pub fn batch_rules(&self) -> EncodedBatchRules<'static> {
+        batch_rules(self.server.limits.message_bytes_max)
+    }
+
+    /// The master keys of encrypted logs.
+    pub fn keys(&self) -> &KeyRing {
+        &self.server.keys
+    }
+
+    /// The metrics of partitions and subscriptions.
+    pub fn metrics(&self) -> &Metrics {
+        &self.server.metrics
+    }
+
+    /// The metadata changes that partitions ask for from now on; `None` if an earlier caller has taken the
+    /// receiver.
+    pub fn take_requests(&self) -> Option<mpsc::UnboundedReceiver<MetadataRequest>> {
+        self.requests.lock().take()
+    }
+
+    /// Changes the lease from the controller. Calls `announce` with `true` if it lapses, and with `false` if it is
+    /// valid again. `announce` has to tell the replicated partitions, through [`Partition::hear`]. Partitions that
+    /// begin to lead later look the lease up here.
+    pub fn change_lease(&self, change: LeaseChange, announce: impl Fn(bool)) {
+        self.server.lease.change(change, &*self.server.clock, announce);
+    }
+
+    /// Whether another broker may already lead the replicated partitions that this one leads.
+    pub fn is_session_lapsed(&self) -> bool {
+        self.server.is_session_lapsed()
+    }
+
+    /// What this server has run out of, besides disk space.
+    pub fn shortages(&self) -> Vec<ServerShortage> {
+        let has_inodes = self.server.volume.free_files().is_none_or(|free| free >= FREE_INODES_MIN);
+        let inodes = (!has_inodes).then(|| ServerShortage::Inodes { place: self.server.volume.place() });
+        inodes.into_iter().chain(self.server.file_shortages.present(self.server.clock.elapsed())).collect()
+    }
+
+    /// A text for the operator if messages have times ahead of this server's clock; `None` if no such message is
+    /// known.
+    pub fn clock_trouble(&self) -> Option<String> {
+        self.server.clock_warning.trouble(&*self.server.clock)
+    }
+
+    /// The place of the disk if it is full; `None` = it has room, as far as the volume can tell.
+    pub fn full_disk(&self) -> Option<String> {
+        (!self.server.has_room()).then(|| self.server.volume.place())
+    }
+
+    /// Updates the gauges that belong to no stream.
+    pub fn refresh_metrics(&self) {
+        let ServerResources { admission, forwarded_admission, metrics, .. } = &*self.server;
+        let waiting_bytes = admission.waiting_bytes() + forwarded_admission.waiting_bytes();
+        metrics.waiting_bytes.set(as_gauge(waiting_bytes as u64));
+        metrics.subscriptions.set(as_gauge(self.server.subscription_count() as u64));
+    }
+
+    /// Runs the duties that are due and the work that is queued, on the calling thread. Only for a host without
+    /// threads.
+    pub fn work(&self) {
+        self.upkeep.run_due();
+        self.workers.run_queued();
+        // The partitions take the results at the next call. With threads, too, much may happen in between.
+        self.compactors.run_queued();
+        self.scrubbers.run_queued();
+    }
+
+    /// Stops the workers and the upkeep, and blocks until the threads have ended. With `finish`, the workers first
+    /// run what is queued: call [`Partition::shutdown`] on every partition and await it before. Without it, they
+    /// stop at once.
+    pub fn stop(&self, finish: bool) {
+        if let Some(task) = self.upkeep_task.lock().take() {
+            task.abort();
+        }
+        // These stop first, because they hand their results to the workers. The next start goes on with what they
+        // have not finished.
+        self.is_stopping.store(true, Ordering::SeqCst);
+        self.compactors.stop(false);
+        self.scrubbers.stop(false);
+        self.workers.stop(finish);
+    }
+
+    /// Whether work beside the partitions' turns, such as compaction, may go on.
+    pub fn may_work(&self) -> ControlFlow<()> {
+        if self.is_stopping.load(Ordering::SeqCst) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+}

@@ -1,0 +1,23 @@
+//! Regular work on a log: retention, compaction, search for damage, keys.
+
+mod begin_at;
+mod clock_trouble;
+mod compacting;
+mod compaction_budget;
+mod compaction_pass;
+mod keys;
+mod log_options;
+mod maintenance;
+mod pace;
+mod scrubbing;
+mod trimming;
+
+pub(crate) use begin_at::begin_at;
+pub(crate) use clock_trouble::ClockWarning;
+pub(crate) use compaction_budget::CompactionBudget;
+pub(crate) use compaction_pass::CompactionPass;
+pub use keys::{ChangeKeys, PartitionKeys};
+pub(crate) use keys::{KeysReply, look_at_keys};
+pub(crate) use maintenance::LogMaintenance;
+pub use pace::Pace;
+pub(crate) use scrubbing::ScrubPass;

@@ -1,0 +1,61 @@
+//! Starts the compaction of a partition's log, and puts the compacted parts in place. `compaction_pass` does the long
+//! work beside the partition's turns.
+
+use liftbridge_commitlog::{AppendError, Compaction};
+use tokio::sync::oneshot;
+
+use crate::housekeeping::compaction_pass::{CompactionPass, compact_later};
+use crate::housekeeping::maintenance::LogMaintenance;
+
+impl LogMaintenance<'_> {
+    /// Starts a compaction if there is enough to compact.
+    pub(crate) fn maybe_compact(&mut self) {
+        let (now, high_watermark) = (self.partition.context.server.clock.now(), self.replica.role.high_watermark());
+        if let Some(compaction) = self.replica.open.log.begin_compaction(now, high_watermark) {
+            CompactionPass::queue(self.partition, Box::new(compaction));
+        }
+    }
+
+    /// Puts the compacted part in place. If there is more to do, the compactor thread that waits for `go_on`
+    /// continues. Without such a thread, the pass is queued again.
+    pub(crate) fn take_compacted(
+        &mut self,
+        mut compaction: Box<Compaction>,
+        go_on: Option<oneshot::Sender<Box<Compaction>>>,
+    ) -> Result<(), AppendError> {
+        let before = compaction.totals();
+        let taken = self.replica.open.log.take_compacted(&mut compaction);
+        let (totals, route) = (compaction.totals(), self.partition.route());
+        let metrics = &self.partition.context.server.metrics;
+        metrics.compacted_messages.increment(totals.records - before.records);
+        metrics.compacted_bytes.increment(totals.bytes - before.bytes);
+        match taken {
+            Ok(true) => match go_on {
+                // An error means that the compactor thread is gone, and the pass with it.
+                Some(go_on) => drop(go_on.send(compaction)),
+                None => CompactionPass::queue(self.partition, compaction),
+            },
+            Ok(false) => {
+                if totals.damaged_segments > 0 {
+                    tracing::warn!(stream = %route.stream, partition = %route.partition,
+                        segments = totals.damaged_segments, "damaged parts of the log were not compacted");
+                    // Only a scrub of the whole log finds out which messages are damaged, so that they can be
+                    // repaired.
+                    if !self.partition.published_state().has_failed().1 {
+                        drop(self.partition.queue_scrub(self.partition.host.scrub_rate));
+                    }
+                }
+                tracing::debug!(stream = %route.stream, partition = %route.partition,
+                    messages = totals.records, bytes = totals.bytes, "log compacted");
+                drop(compaction);
+                // There may be more keys than one pass has memory for.
+                self.maybe_compact();
+            }
+            Err(error) => {
+                compact_later(self.partition, self.settings.cleaner_interval);
+                return self.tolerate_shortage(Err(error));
+            }
+        }
+        Ok(())
+    }
+}

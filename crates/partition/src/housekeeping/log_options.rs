@@ -1,0 +1,36 @@
+//! The options of a partition's log, as the settings of its stream define them.
+
+use liftbridge_commitlog::{CompactionOptions, LogOptions, RetentionLimits};
+use liftbridge_types::StreamSettings;
+
+use crate::server_resources::ServerResources;
+
+impl ServerResources {
+    /// The log options for these settings.
+    pub(crate) fn log_options(&self, settings: &StreamSettings) -> LogOptions {
+        let compaction = settings.compact_enabled.then(|| CompactionOptions {
+            lag_min: settings.compact_lag_min,
+            lag_max: settings.compact_lag_max,
+            // Retention by age removes a file only when its newest message is too old. So a merged file must not
+            // span a long time.
+            merged_age_max: settings.retention_max_age.map(|age| settings.segment_max_age.unwrap_or(age)),
+            ..CompactionOptions::default()
+        });
+        // Messages must be in a sealed segment by the time at which they have to be compacted.
+        let compact_lag_max = compaction.and_then(|compaction| compaction.lag_max);
+        LogOptions {
+            segment_bytes_max: settings.segment_max_bytes,
+            segment_age_max: settings.applied_segment_max_age().into_iter().chain(compact_lag_max).min(),
+            sync: self.unsynced_streams.allow(settings.sync),
+            retention: RetentionLimits {
+                bytes: settings.retention_max_bytes,
+                messages: settings.retention_max_messages,
+                age: settings.retention_max_age,
+            },
+            compaction,
+            compression: settings.compression,
+            encryption: settings.encryption,
+            ..self.log_options
+        }
+    }
+}

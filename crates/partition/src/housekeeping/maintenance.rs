@@ -1,0 +1,171 @@
+//! Regular work on an open log: sync, checkpoints, cleaning and parking. Compaction takes longer than a turn may, and
+//! is in `compacting`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_commitlog::{AppendError, SyncPolicy};
+use liftbridge_types::{Offset, StreamSettings};
+
+use crate::partition::Partition;
+use crate::replica::{Replica, RoleHere};
+use crate::state::{Core, Schedule, State};
+use crate::turn::Duty;
+
+/// How long the log may lack the latest high watermark. Batches that follow within this time note it at no cost.
+const NOTE_DELAY: Duration = Duration::from_millis(250);
+
+/// The regular work on an open log. The methods tolerate a shortage of space or files, after which the work is tried
+/// again later. After any other error the log must not be written any more.
+#[derive(Debug)]
+pub(crate) struct LogMaintenance<'a> {
+    pub(super) partition: &'a Arc<Partition>,
+    pub(super) replica: &'a mut Replica,
+    pub(super) settings: &'a StreamSettings,
+    schedule: &'a mut Schedule,
+}
+
+impl<'a> LogMaintenance<'a> {
+    /// The work on this partition's log; `None` if the log is not open.
+    pub(crate) fn new(partition: &'a Arc<Partition>, core: &'a mut Core) -> Option<Self> {
+        let Core { state: State::Open(replica), metadata, schedule, .. } = core else { return None };
+        Some(Self { partition, replica, settings: &metadata.settings, schedule })
+    }
+
+    /// Does and schedules the work that an append makes necessary.
+    pub(crate) fn follow_append(&mut self) {
+        let open = &mut self.replica.open;
+        if let SyncPolicy::Interval(interval) = open.log.sync_policy()
+            && open.has_unsynced()
+            && !self.schedule.sync_scheduled
+        {
+            self.schedule.sync_scheduled = true;
+            self.partition.remind(interval, Duty::Sync);
+        }
+        if !open.tail.resize(open.log.tail_bytes()) {
+            open.log.clear_tail();
+            open.tail.resize(0);
+        }
+        self.maybe_checkpoint();
+        self.plan_cleaning();
+    }
+
+    /// Writes a checkpoint if it is time, which bounds what the next open has to scan after a crash. If this fails,
+    /// that open only takes longer. A serious fault also shows at the next append.
+    fn maybe_checkpoint(&mut self) {
+        if let Err(error) = self.replica.open.log.maybe_checkpoint(self.replica.role.high_watermark()) {
+            let route = self.partition.route();
+            tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
+                "could not write a checkpoint: trying again with the next append");
+        }
+    }
+
+    /// Schedules a cleaning after the interval, if the log has any records.
+    pub(crate) fn plan_cleaning(&mut self) {
+        let interval = self.settings.cleaner_interval;
+        let due = self.partition.context.server.clock.elapsed().saturating_add(interval);
+        let log = &self.replica.open.log;
+        if log.log_start() < log.log_end()
+            // With a shorter interval than before, the cleaning is due earlier.
+            && self.schedule.clean_due.is_none_or(|planned| due < planned)
+        {
+            self.schedule.clean_due = Some(due);
+            self.partition.remind(interval, Duty::Clean);
+        }
+    }
+
+    /// Forces the records to the medium that were written since the last sync.
+    pub(crate) fn sync_written(&mut self) -> Result<(), AppendError> {
+        if self.replica.open.has_unsynced() { self.replica.open.sync().map(drop) } else { Ok(()) }
+    }
+
+    /// Schedules a note of the high watermark, unless the log already has it. Without it, readers would miss
+    /// messages after a crash that they have seen before, until the other replicas are back.
+    pub(crate) fn plan_note(&mut self) {
+        if !self.schedule.note_scheduled && self.replica.open.log.is_behind(self.replica.role.high_watermark()) {
+            self.schedule.note_scheduled = true;
+            self.partition.remind(NOTE_DELAY, Duty::Note);
+        }
+    }
+
+    /// Notes the high watermark in the log.
+    pub(crate) fn note_committed(&mut self) {
+        if let Err(error) = self.replica.open.log.note_committed(self.replica.role.high_watermark()) {
+            let route = self.partition.route();
+            tracing::debug!(stream = %route.stream, partition = %route.partition, %error,
+                "could not note what is committed");
+        }
+    }
+
+    /// Rolls segments that are due by age, removes records before `trimmed_to` and beyond the retention limits, and
+    /// has the rest compacted.
+    ///
+    /// Schedules the next cleaning only if more records can become removable by time alone. Otherwise the next
+    /// append schedules it.
+    pub(crate) fn clean(&mut self, trimmed_to: Offset) -> Result<(), AppendError> {
+        let context = &self.partition.context;
+        let high_watermark = self.replica.role.high_watermark();
+        let log = &mut self.replica.open.log;
+        context.compare_clock(log);
+        // Remove records that an earlier trim could not remove.
+        let trimmed = log.trim(trimmed_to, high_watermark);
+        let cleaned = trimmed.and_then(|()| log.clean(context.server.clock.now(), high_watermark));
+        self.replica.follow_log_start();
+        let open = &mut self.replica.open;
+        let recorded = match (open.parked, open.log.is_parked()) {
+            (true, true) => Ok(()),
+            // Rolling a segment opened a file. Only parking closes it.
+            (true, false) => open.log.park(high_watermark),
+            (false, _) => open.log.checkpoint(high_watermark),
+        };
+        self.tolerate_shortage(cleaned.map(drop).and(recorded))?;
+        self.maybe_compact();
+        if self.settings.is_cleaned_by_time() {
+            self.plan_cleaning();
+        }
+        Ok(())
+    }
+
+    /// Closes files and caches and frees memory, until the partition is used again.
+    pub(crate) fn park(&mut self) -> Result<(), AppendError> {
+        let Replica { open, role } = &mut *self.replica;
+        if let RoleHere::Leading(leader) = role {
+            leader.shrink();
+        }
+        open.pending.shrink();
+        let parked = open.log.park(role.high_watermark());
+        open.tail.resize(open.log.tail_bytes());
+        open.parked = parked.is_ok();
+        self.tolerate_shortage(parked)
+    }
+
+    /// Writes damaged key files again, from the keys in memory. The key files of a closed log are checked when it
+    /// is opened.
+    pub(crate) fn mend_keys(&mut self) {
+        let route = self.partition.route();
+        match self.replica.open.log.mend_keys() {
+            Ok(0) => {}
+            Ok(count) => {
+                self.partition.context.server.metrics.repaired.increment(1);
+                tracing::info!(stream = %route.stream, partition = %route.partition, count,
+                    "damaged key files were made anew");
+            }
+            Err(error) => tracing::error!(stream = %route.stream, partition = %route.partition, %error,
+                "damaged key files could not be rewritten: the messages that they encrypt are lost if the server stops \
+                 now"),
+        }
+    }
+
+    /// Tolerates a shortage, after which the work is tried again later.
+    pub(super) fn tolerate_shortage(&self, result: Result<(), AppendError>) -> Result<(), AppendError> {
+        match result {
+            Err(AppendError::Storage(error)) if error.shortage().is_some() => {
+                let route = self.partition.route();
+                tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
+                    "log maintenance failed: trying again later");
+                Ok(())
+            }
+            other => other,
+        }
+    }
+}

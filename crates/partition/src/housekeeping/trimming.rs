@@ -1,0 +1,23 @@
+//! Removes the beginning of a log, after a user had everything before some offset removed.
+//!
+//! The new start is committed to the metadata log, and not only told by the leader. So it also holds for later
+//! leaders, and for replicas that are down or closed meanwhile: they remove the records when they open their log.
+
+use liftbridge_commitlog::AppendError;
+use liftbridge_types::Offset;
+
+use crate::housekeeping::begin_at::begin_at;
+use crate::housekeeping::maintenance::LogMaintenance;
+
+impl LogMaintenance<'_> {
+    /// Removes the records before the committed start, which the log must reach.
+    pub(crate) fn trim(&mut self, start: Offset) -> Result<(), AppendError> {
+        let route = self.partition.route();
+        tracing::info!(stream = %route.stream, partition = %route.partition, %start,
+            "everything before this offset is removed on request");
+        let trimmed = begin_at(&mut self.replica.open.log, start);
+        self.replica.open.parked = false;
+        self.replica.follow_log_start();
+        self.tolerate_shortage(trimmed)
+    }
+}

@@ -1,0 +1,67 @@
+//! One partition on this server: its log, its queue of events, its role among the replicas, and its readers.
+//!
+//! It knows which messages are stored, acknowledged and delivered. The broker decides which streams exist and which
+//! clients may publish, and it sends the answers.
+//!
+//! | room | job |
+//! |---|---|
+//! | `turn` | events for a partition queue in its mailbox; a worker carries out all of them in one turn |
+//! | `write` | from a publisher to the log, and the answer back |
+//! | `read` | from the log to a subscriber |
+//! | `replica` | leading, following, or waiting for a leader; the lease that a leader needs |
+//! | `state` | open, paused, offline, released; what readers see |
+//! | `housekeeping` | retention, compaction, search for damage, keys |
+//! | `files` | small files besides the logs |
+//!
+//! The broker and the readers call a [`Partition`]. A `Turn` has the partition's state to itself and does the work.
+//! `LogOpening` recovers the log, `Leading` and `Following` are the roles of an open log, and `LogMaintenance` is the
+//! regular work on it. Logs and roles know a `PartitionContext`, but not the partition that they belong to.
+
+mod clock;
+mod context;
+mod errors;
+mod files;
+mod handle;
+mod host;
+mod host_config;
+mod housekeeping;
+mod links;
+mod metrics;
+mod partition;
+mod partition_spec;
+mod read;
+mod replica;
+mod requests;
+mod server_resources;
+mod state;
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
+mod tests;
+mod traffic;
+mod turn;
+mod write;
+
+pub use clock::{Clock, SystemClock};
+pub use errors::{AckRefusal, GoOn, MetadataUnavailable, NoMajority, PublishError, SubscribeError, SubscriptionEnd};
+pub use files::{KnownLogs, Line, LogKey, Missing, ServerShortage, clean_stop, one_line_file, place_of};
+pub use handle::{Completion, Handover};
+pub use host::PartitionHost;
+pub use host_config::HostConfig;
+pub use housekeeping::{ChangeKeys, Pace, PartitionKeys};
+pub use links::{NoLinks, PartitionLinks, PartitionMessage};
+pub use metrics::{Metrics, as_gauge};
+pub use partition::Partition;
+pub use partition_spec::PartitionSpec;
+pub use read::Subscription;
+pub use replica::{LeaseChange, MetadataChange, MetadataRequest};
+pub use requests::{
+    Acked, BatchDelivery, Copies, Delivery, EventTimes, PartitionRoute, Publish, StartPosition, StopPosition,
+};
+pub use state::{PartitionStatus, PublishedState, RunState, StateSnapshot};
+pub use traffic::{NodeTraffic, PartitionTraffic, StreamMetrics, TrafficCounts};
+pub use turn::PeerEvent;
+pub use write::{
+    Admission, AdmissionPermit, BatchOrder, PublishBatch, PublishOutcome, PublishReply, QueuedOutcome, Refusals,
+    ReplyQueue, cost_bytes,
+};

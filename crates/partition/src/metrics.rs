@@ -1,0 +1,121 @@
+//! The names and handles of what partitions count.
+//!
+//! Handles are created once and kept, so that nothing is looked up per message. `traffic` decides which partitions
+//! have lines of their own.
+
+use std::sync::Arc;
+
+use liftbridge_types::{StreamName, Timestamp};
+use metrics::{Counter, Gauge, Histogram, Unit};
+
+use crate::traffic::{NodeTraffic, StreamMetrics};
+
+const REPLICATION_LAG_MS: &str = "liftbridge_replication_lag_ms";
+const LOG_SYNC_SECONDS: &str = "liftbridge_log_sync_seconds";
+const APPEND_BATCH_MESSAGES: &str = "liftbridge_append_batch_messages";
+const DAMAGED_READS: &str = "liftbridge_damaged_reads_total";
+const PARTITION_FAILURES: &str = "liftbridge_partition_failures_total";
+const COMPACTED_MESSAGES: &str = "liftbridge_compacted_messages_total";
+const COMPACTED_BYTES: &str = "liftbridge_compacted_bytes_total";
+const SCRUBBED_BYTES: &str = "liftbridge_scrubbed_bytes_total";
+const SCRUB_DAMAGE: &str = "liftbridge_scrub_damage_total";
+const SCRUB_FINISHED: &str = "liftbridge_scrub_finished_timestamp_seconds";
+const REPAIRED: &str = "liftbridge_repaired_damage_total";
+const WAITING_BYTES: &str = "liftbridge_waiting_bytes";
+const SUBSCRIPTIONS: &str = "liftbridge_subscriptions";
+
+/// The metrics of a server's partitions and subscriptions.
+pub struct Metrics {
+    /// The messages and bytes that went into and out of partitions.
+    pub traffic: Arc<NodeTraffic>,
+    /// How long forcing a log to the medium took.
+    pub log_sync_seconds: Histogram,
+    /// How many messages shared an append.
+    pub append_batch_messages: Histogram,
+    /// Reads that met bytes other than those written.
+    pub damaged_reads: Counter,
+    /// Partitions that went offline after a storage failure.
+    pub partition_failures: Counter,
+    /// Messages that compaction removed, because a newer one has their key.
+    pub compacted_messages: Counter,
+    /// Bytes of log files that compaction freed.
+    pub compacted_bytes: Counter,
+    /// Bytes of log files that were read to find damage.
+    pub scrubbed_bytes: Counter,
+    /// Damaged ranges of messages, and damaged key files, that this search found.
+    pub scrub_damage: Counter,
+    /// Damaged ranges of messages that were fetched from another replica, and repairs of key files.
+    pub repaired: Counter,
+    scrub_finished: Gauge,
+    /// Bytes of messages that wait to be stored.
+    pub waiting_bytes: Gauge,
+    /// The number of subscriptions.
+    pub subscriptions: Gauge,
+}
+
+impl std::fmt::Debug for Metrics {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Metrics").finish_non_exhaustive()
+    }
+}
+
+impl Metrics {
+    /// Describes all metrics and creates the handles, with the recorder that is installed now.
+    pub fn new(streams: StreamMetrics) -> Self {
+        describe();
+        Self {
+            traffic: NodeTraffic::new(streams),
+            log_sync_seconds: metrics::histogram!(LOG_SYNC_SECONDS),
+            append_batch_messages: metrics::histogram!(APPEND_BATCH_MESSAGES),
+            damaged_reads: metrics::counter!(DAMAGED_READS),
+            partition_failures: metrics::counter!(PARTITION_FAILURES),
+            compacted_messages: metrics::counter!(COMPACTED_MESSAGES),
+            compacted_bytes: metrics::counter!(COMPACTED_BYTES),
+            scrubbed_bytes: metrics::counter!(SCRUBBED_BYTES),
+            scrub_damage: metrics::counter!(SCRUB_DAMAGE),
+            repaired: metrics::counter!(REPAIRED),
+            scrub_finished: metrics::gauge!(SCRUB_FINISHED),
+            waiting_bytes: metrics::gauge!(WAITING_BYTES),
+            subscriptions: metrics::gauge!(SUBSCRIPTIONS),
+        }
+    }
+
+    /// The time from the append at the leader until the commit, for messages of this stream, in milliseconds.
+    pub fn replication_lag(&self, stream: &StreamName) -> Histogram {
+        match self.traffic.names_partitions() {
+            true => metrics::histogram!(REPLICATION_LAG_MS, "stream" => stream.as_str().to_owned()),
+            false => metrics::histogram!(REPLICATION_LAG_MS),
+        }
+    }
+
+    /// Notes that a round of scrubbing ended now.
+    pub fn show_scrubbed(&self, now: Timestamp) {
+        self.scrub_finished.set(as_gauge(u64::try_from(now.as_nanos()).unwrap_or(0) / 1_000_000_000));
+    }
+}
+
+/// A count as the value of a gauge.
+#[expect(clippy::cast_precision_loss, reason = "beyond 2^53 a gauge may be off by a few")]
+pub fn as_gauge(count: u64) -> f64 {
+    count as f64
+}
+
+fn describe() {
+    let lag = "Time from the append at the leader until a batch is committed, in milliseconds, by stream.";
+    metrics::describe_histogram!(REPLICATION_LAG_MS, Unit::Milliseconds, lag);
+    metrics::describe_histogram!(LOG_SYNC_SECONDS, Unit::Seconds, "Time to force one log's appends to the medium.");
+    metrics::describe_histogram!(APPEND_BATCH_MESSAGES, Unit::Count, "Messages that shared one append.");
+    metrics::describe_counter!(DAMAGED_READS, Unit::Count, "Reads that met bytes other than those written.");
+    metrics::describe_counter!(PARTITION_FAILURES, Unit::Count, "Partitions taken offline by a storage failure.");
+    let replaced = "Messages removed because a newer one has their key.";
+    metrics::describe_counter!(COMPACTED_MESSAGES, Unit::Count, replaced);
+    metrics::describe_counter!(COMPACTED_BYTES, Unit::Bytes, "Disk space that compaction made free.");
+    metrics::describe_counter!(SCRUBBED_BYTES, Unit::Bytes, "Log files read in search of damage.");
+    metrics::describe_counter!(SCRUB_DAMAGE, Unit::Count, "Stretches of damaged messages found by that search.");
+    let finished = "When everything kept here was last searched, in seconds since 1970; 0 = not since the start.";
+    metrics::describe_gauge!(SCRUB_FINISHED, Unit::Seconds, finished);
+    let repaired = "Stretches of damaged messages fetched from another replica.";
+    metrics::describe_counter!(REPAIRED, Unit::Count, repaired);
+    metrics::describe_gauge!(WAITING_BYTES, Unit::Bytes, "Messages waiting to be stored.");
+    metrics::describe_gauge!(SUBSCRIPTIONS, Unit::Count, "Subscriptions there are.");
+}

@@ -1,0 +1,14 @@
+//! From the log to a subscriber.
+
+mod delivery;
+mod position;
+mod read_budget;
+mod subscribing;
+mod subscription;
+mod tail_budget;
+
+#[cfg(test)]
+pub(crate) use delivery::READ_BYTES_MODEST;
+pub(crate) use read_budget::ReadBudget;
+pub use subscription::Subscription;
+pub(crate) use tail_budget::{TailBudget, TailShare};

@@ -1,0 +1,477 @@
+//! From batches to delivered records: what is left of a subscription's range, what can be read of it now, and how
+//! much is delivered at once. It also decides when a subscription ends by itself. It does no I/O: the caller reads
+//! the batches.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use bytes::Bytes;
+use liftbridge_commitlog::{Batch, BatchError, LogView, Record, Records};
+use liftbridge_types::{Header, Offset, Timestamp};
+
+use crate::errors::{GoOn, SubscriptionEnd};
+use crate::read::position::ReadRange;
+use crate::read::read_budget::ReadShare;
+use crate::requests::Delivery;
+use crate::state::{RunState, StateSnapshot};
+
+/// Most records in one delivery.
+const DELIVERY_RECORDS_MAX: usize = 1024;
+
+/// Payload bytes at which a delivery is full.
+const DELIVERY_BYTES_TARGET: usize = 256 * 1024;
+
+/// Bytes of batches read at once. A single batch is read whole, even if it is larger.
+pub(crate) const READ_BYTES_TARGET: usize = 256 * 1024;
+
+/// The same for a subscriber that gets whole batches. Clients make batches of 256 KiB, so this is a few of them.
+pub(crate) const READ_BATCH_BYTES_TARGET: usize = 1024 * 1024;
+
+/// Most bytes of records that a subscription holds if the read budget has no share for it. It holds at least one
+/// record, however large.
+pub(crate) const READ_BYTES_MODEST: usize = 16 * 1024;
+
+/// What a subscription does next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// Read these offsets, or as many of them as one read gives.
+    Read(Range<Offset>),
+    /// Wait for the partition to change.
+    Wait,
+    /// End.
+    End(SubscriptionEnd),
+}
+
+impl ReadRange {
+    /// What the subscription does next, with the partition in this state.
+    pub(crate) fn step(&self, seen: &StateSnapshot) -> Step {
+        if self.is_delivered() {
+            return Step::End(SubscriptionEnd::StopReached);
+        }
+        match seen.state {
+            RunState::Deleted => return Step::End(SubscriptionEnd::Deleted),
+            RunState::Paused => return Step::End(SubscriptionEnd::Paused),
+            RunState::Stopped => return Step::End(SubscriptionEnd::ShuttingDown),
+            RunState::Released => return Step::End(SubscriptionEnd::LeadershipMoved),
+            RunState::Open | RunState::Offline { .. } => {}
+        }
+        let (next, readable_end) = match *self {
+            Self::Reverse { end, lowest } => return Step::Read(lowest..end),
+            Self::Forward { next, end } => (next, end.map_or(seen.high_watermark, |end| end.min(seen.high_watermark))),
+        };
+        if next < readable_end {
+            return Step::Read(next..readable_end);
+        }
+        match &seen.state {
+            RunState::Offline { reason } => Step::End(SubscriptionEnd::Storage { reason: reason.clone() }),
+            _ if seen.readonly && seen.high_watermark == seen.log_end => Step::End(SubscriptionEnd::ReadonlyEnd),
+            _ => Step::Wait,
+        }
+    }
+
+    /// Moves past `span`: its records were delivered, or do not exist.
+    pub(crate) fn pass(&mut self, span: &Range<Offset>) {
+        match self {
+            Self::Forward { next, .. } => *next = span.end.max(*next),
+            Self::Reverse { end, .. } => *end = span.start.min(*end),
+        }
+    }
+
+    /// How to read on behind damage, in a log that begins at `log_start`.
+    pub(crate) fn behind(&self, damaged: &Range<Offset>, log_start: Offset) -> GoOn {
+        match *self {
+            Self::Forward { .. } => GoOn::Upward(damaged.end),
+            Self::Reverse { lowest, .. } => {
+                let below = damaged.start.previous().filter(|offset| *offset >= lowest.max(log_start));
+                below.map_or(GoOn::Nowhere, GoOn::Downward)
+            }
+        }
+    }
+
+    fn is_delivered(&self) -> bool {
+        match *self {
+            Self::Forward { next, end } => end.is_some_and(|end| next >= end),
+            Self::Reverse { end, lowest } => end <= lowest,
+        }
+    }
+}
+
+/// Tells which of the stored records are not delivered.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Hidden<'a> {
+    /// The log the records are in.
+    pub(crate) view: &'a LogView,
+    /// Records whose time to live has ended by now are hidden.
+    pub(crate) now: Timestamp,
+    /// Set if the log is compacted. Tombstones from this offset on are delivered even if their time has ended,
+    /// because compaction may not have removed the older records of their keys yet.
+    pub(crate) compared_end: Option<Offset>,
+}
+
+impl Hidden<'_> {
+    fn contains(self, record: &Record) -> bool {
+        let is_news = || record.is_tombstone() && self.compared_end.is_some_and(|end| record.offset >= end);
+        self.view.has_expired(record, self.now) && !is_news()
+    }
+
+    /// The batch without the records that are hidden.
+    fn taken_out_of(self, batch: Batch) -> Result<Batch, BatchError> {
+        if !batch.header().may_expire {
+            return Ok(batch);
+        }
+        let mut gone = Vec::new();
+        for record in batch.records() {
+            let record = record?;
+            if self.contains(&record) {
+                gone.push(record.offset);
+            }
+        }
+        if gone.is_empty() { Ok(batch) } else { batch.without(&gone) }
+    }
+}
+
+/// The form in which a subscriber gets records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    /// One by one.
+    Records {
+        /// From newest to oldest.
+        reverse: bool,
+    },
+    /// In whole batches.
+    Batches,
+}
+
+impl Form {
+    /// Bytes of batches to read at once.
+    pub(crate) fn read_bytes_target(self) -> usize {
+        match self {
+            Self::Records { .. } => READ_BYTES_TARGET,
+            Self::Batches => READ_BATCH_BYTES_TARGET,
+        }
+    }
+}
+
+/// Batches that were read and are not yet delivered, in the order of delivery.
+#[derive(Debug)]
+pub(crate) struct Chunk {
+    /// The offsets that were to be read. Records outside are not delivered.
+    span: Range<Offset>,
+    reverse: bool,
+    batches: VecDeque<Batch>,
+    /// The batch that is being delivered.
+    current: Option<Current>,
+    /// The right to hold the batches in memory; `None` = the chunk holds copies of a few records.
+    _share: Option<ReadShare>,
+}
+
+/// A batch that is being delivered.
+#[derive(Debug)]
+struct Current {
+    /// The offsets it spans.
+    offsets: Range<Offset>,
+    records: Ordered,
+    /// Whether any of its records may have a time to live.
+    may_expire: bool,
+}
+
+/// The records of one batch, in the order of delivery.
+#[derive(Debug)]
+enum Ordered {
+    /// The records of a batch that is held in memory.
+    Walked(Records),
+    Listed(std::vec::IntoIter<Record>),
+}
+
+impl Ordered {
+    fn new(batch: &Batch, reverse: bool) -> Result<Self, BatchError> {
+        if !reverse {
+            return Ok(Self::Walked(batch.records()));
+        }
+        let mut records = batch.records().collect::<Result<Vec<Record>, BatchError>>()?;
+        records.reverse();
+        Ok(Self::Listed(records.into_iter()))
+    }
+
+    fn next(&mut self) -> Result<Option<Record>, BatchError> {
+        match self {
+            Self::Walked(records) => records.next().transpose(),
+            Self::Listed(records) => Ok(records.next()),
+        }
+    }
+}
+
+impl Chunk {
+    /// Creates a chunk from the batches of a read for `span`, in the order of delivery. With a `share` it holds the
+    /// batches themselves, and gives the share back when it is dropped. Without one it holds copies of a few
+    /// records.
+    ///
+    /// # Errors
+    /// As [`Chunk::deliver`].
+    pub(super) fn new(
+        span: Range<Offset>,
+        form: Form,
+        batches: Vec<Batch>,
+        share: Option<ReadShare>,
+    ) -> Result<Self, BatchError> {
+        let reverse = matches!(form, Form::Records { reverse: true });
+        if share.is_some() {
+            return Ok(Self { span, reverse, batches: batches.into(), current: None, _share: share });
+        }
+        if form == Form::Batches {
+            let first = batches.first().map(|first| copied_part(&span, first)).transpose()?;
+            return Ok(Self { span, reverse, batches: first.into_iter().collect(), current: None, _share: None });
+        }
+        let copied = copy_some(&span, reverse, &batches)?;
+        Ok(Self { span, reverse, batches: VecDeque::new(), current: Some(copied), _share: None })
+    }
+
+    /// Does not deliver records before `start` any more.
+    pub(crate) fn let_go_before(&mut self, start: Offset) {
+        self.span.start = self.span.start.max(start.min(self.span.end));
+    }
+
+    /// The next records; empty when the chunk is used up. The range moves past each batch with the batch's last
+    /// record. Records that are `hidden` are skipped.
+    ///
+    /// # Errors
+    /// When a batch holds something no writer produces, though its checksums are right.
+    pub(crate) fn deliver(&mut self, range: &mut ReadRange, hidden: Hidden<'_>) -> Result<Delivery, BatchError> {
+        let mut delivery = Delivery::new();
+        let mut bytes = 0;
+        while delivery.len() < DELIVERY_RECORDS_MAX && bytes < DELIVERY_BYTES_TARGET {
+            let Some(record) = self.next_record(range, hidden)? else { break };
+            if self.span.contains(&record.offset) {
+                bytes += record_bytes(&record);
+                delivery.push(record);
+            }
+        }
+        Ok(delivery)
+    }
+
+    /// The next batches, cut to the offsets that were to be read, without `hidden` records; empty when the chunk is
+    /// used up. The range moves past them.
+    ///
+    /// # Errors
+    /// As [`Chunk::deliver`].
+    pub(crate) fn deliver_batches(
+        &mut self,
+        range: &mut ReadRange,
+        hidden: Hidden<'_>,
+    ) -> Result<Vec<Batch>, BatchError> {
+        let (mut delivered, mut bytes) = (Vec::new(), 0);
+        while bytes < READ_BATCH_BYTES_TARGET
+            && let Some(batch) = self.batches.pop_front()
+        {
+            let offsets = batch.header().base_offset..batch.header().end_offset();
+            if let Some(part) = batch.part(&self.span)? {
+                let part = hidden.taken_out_of(part)?;
+                if part.header().record_count > 0 {
+                    // A batch that lost records is larger now if it was compressed.
+                    bytes += part.bytes().len();
+                    delivered.push(part);
+                }
+            }
+            range.pass(&(offsets.start.max(self.span.start)..offsets.end.min(self.span.end)));
+        }
+        Ok(delivered)
+    }
+
+    fn next_record(&mut self, range: &mut ReadRange, hidden: Hidden<'_>) -> Result<Option<Record>, BatchError> {
+        loop {
+            if let Some(Current { offsets, records, may_expire }) = &mut self.current {
+                if let Some(record) = records.next()? {
+                    if *may_expire && hidden.contains(&record) {
+                        continue;
+                    }
+                    return Ok(Some(record));
+                }
+                // Offsets that the batch spans but does not hold were compacted away. They must not be read for
+                // again.
+                range.pass(&(offsets.start.max(self.span.start)..offsets.end.min(self.span.end)));
+                self.current = None;
+            }
+            let Some(batch) = self.batches.pop_front() else { return Ok(None) };
+            let header = batch.header();
+            self.current = Some(Current {
+                offsets: header.base_offset..header.end_offset(),
+                records: Ordered::new(&batch, self.reverse)?,
+                may_expire: header.may_expire,
+            });
+        }
+    }
+}
+
+/// The beginning of a batch from `span` on, in memory of its own: as much as a subscriber may hold without a share.
+fn copied_part(span: &Range<Offset>, batch: &Batch) -> Result<Batch, BatchError> {
+    let open = batch.open()?;
+    let (mut bytes, mut end) = (0, batch.header().end_offset());
+    for record in open.records().filter(|record| span.contains(&record.offset)) {
+        if bytes > 0 && bytes + record.payload_bytes() > READ_BYTES_MODEST {
+            end = record.offset;
+            break;
+        }
+        bytes += record.payload_bytes().max(1);
+    }
+    let part = batch.part(&(span.start..end))?;
+    let part = part.as_ref().unwrap_or(batch);
+    // The part may share the memory of everything that was read with it.
+    Batch::verify(&Bytes::copy_from_slice(part.bytes()))
+}
+
+/// Copies the first records of these batches that are in `span`. A record shares the memory of its whole batch, so
+/// the batches are only freed if nothing but copies is left.
+fn copy_some(span: &Range<Offset>, reverse: bool, batches: &[Batch]) -> Result<Current, BatchError> {
+    let mut copies: Vec<Record> = Vec::new();
+    let mut bytes = 0;
+    let mut passed = span.start..span.start;
+    if reverse {
+        passed = span.end..span.end;
+    }
+    'full: for batch in batches {
+        let mut records = Ordered::new(batch, reverse)?;
+        while let Some(record) = records.next()? {
+            if !span.contains(&record.offset) {
+                continue;
+            }
+            let record_bytes = memory_bytes(&record);
+            if !copies.is_empty() && bytes + record_bytes > READ_BYTES_MODEST {
+                break 'full;
+            }
+            bytes += record_bytes;
+            pass_to(&mut passed, reverse, record.offset, record.offset.next());
+            copies.push(copy(&record));
+        }
+        pass_to(&mut passed, reverse, batch.header().base_offset, batch.header().end_offset());
+    }
+    let may_expire = batches.iter().any(|batch| batch.header().may_expire);
+    Ok(Current { offsets: passed, records: Ordered::Listed(copies.into_iter()), may_expire })
+}
+
+fn pass_to(passed: &mut Range<Offset>, reverse: bool, lowest: Offset, end: Offset) {
+    if reverse {
+        passed.start = passed.start.min(lowest);
+    } else {
+        passed.end = passed.end.max(end);
+    }
+}
+
+/// A copy of the record with memory of its own.
+fn copy(record: &Record) -> Record {
+    let own = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
+    let headers = record.headers.iter().map(|header| Header { name: own(&header.name), value: own(&header.value) });
+    Record {
+        offset: record.offset,
+        time: record.time,
+        key: record.key.as_ref().map(own),
+        value: own(&record.value),
+        headers: headers.collect(),
+    }
+}
+
+/// The memory that a copy of a record takes.
+fn memory_bytes(record: &Record) -> usize {
+    record_bytes(record) + size_of::<Record>() + record.headers.len() * size_of::<Header>()
+}
+
+/// The bytes of a record's key, value and headers, as size limits and metrics count them.
+pub(crate) fn record_bytes(record: &Record) -> usize {
+    let headers: usize = record.headers.iter().map(|header| header.name.len() + header.value.len()).sum();
+    record.key.as_ref().map_or(0, Bytes::len) + record.value.len() + headers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn offset(number: u64) -> Offset {
+        Offset::new(number)
+    }
+
+    fn forward(next: u64, end: Option<u64>) -> ReadRange {
+        ReadRange::Forward { next: offset(next), end: end.map(offset) }
+    }
+
+    fn reverse(end: u64, lowest: u64) -> ReadRange {
+        ReadRange::Reverse { end: offset(end), lowest: offset(lowest) }
+    }
+
+    fn seen(state: RunState, readonly: bool, high_watermark: u64, log_end: u64) -> StateSnapshot {
+        StateSnapshot {
+            state,
+            readonly,
+            leads: true,
+            led_from: Offset::ZERO,
+            leadership: 1,
+            high_watermark: offset(high_watermark),
+            log_end: offset(log_end),
+            generation: 1,
+        }
+    }
+
+    fn read(start: u64, end: u64) -> Step {
+        Step::Read(offset(start)..offset(end))
+    }
+
+    #[test]
+    fn nothing_beyond_the_watermark_is_read() {
+        assert_eq!(forward(2, None).step(&seen(RunState::Open, false, 5, 9)), read(2, 5));
+        assert_eq!(forward(2, Some(4)).step(&seen(RunState::Open, false, 5, 9)), read(2, 4));
+        assert_eq!(forward(2, Some(8)).step(&seen(RunState::Open, false, 5, 9)), read(2, 5));
+        assert_eq!(forward(5, None).step(&seen(RunState::Open, false, 5, 9)), Step::Wait);
+    }
+
+    #[test]
+    fn a_stop_ends_when_it_is_passed_even_if_it_was_never_met() {
+        let stop = Step::End(SubscriptionEnd::StopReached);
+        assert_eq!(forward(5, Some(5)).step(&seen(RunState::Open, false, 9, 9)), stop);
+        assert_eq!(forward(8, Some(5)).step(&seen(RunState::Open, false, 9, 9)), stop);
+        assert_eq!(reverse(4, 4).step(&seen(RunState::Open, false, 9, 9)), stop);
+        assert_eq!(reverse(0, 0).step(&seen(RunState::Open, true, 0, 0)), stop);
+        assert_eq!(forward(5, Some(5)).step(&seen(RunState::Deleted, false, 9, 9)), stop);
+    }
+
+    #[test]
+    fn a_readonly_partition_ends_once_everything_is_committed_and_read() {
+        let end = Step::End(SubscriptionEnd::ReadonlyEnd);
+        assert_eq!(forward(5, None).step(&seen(RunState::Open, true, 5, 5)), end);
+        assert_eq!(forward(0, None).step(&seen(RunState::Open, true, 0, 0)), end);
+        assert_eq!(forward(5, None).step(&seen(RunState::Open, true, 5, 7)), Step::Wait);
+        assert_eq!(forward(4, None).step(&seen(RunState::Open, true, 5, 5)), read(4, 5));
+    }
+
+    #[test]
+    fn the_end_of_the_partition_is_the_end_of_its_readers() {
+        #[track_caller]
+        fn check(state: RunState, expected: SubscriptionEnd) {
+            assert_eq!(forward(2, None).step(&seen(state, false, 5, 5)), Step::End(expected));
+        }
+        check(RunState::Deleted, SubscriptionEnd::Deleted);
+        check(RunState::Paused, SubscriptionEnd::Paused);
+        check(RunState::Stopped, SubscriptionEnd::ShuttingDown);
+    }
+
+    #[test]
+    fn an_offline_partition_serves_what_is_committed_before_it_says_so() {
+        let offline = seen(RunState::Offline { reason: "broken".to_owned() }, false, 5, 7);
+        assert_eq!(forward(2, None).step(&offline), read(2, 5));
+        let end = Step::End(SubscriptionEnd::Storage { reason: "broken".to_owned() });
+        assert_eq!(forward(5, None).step(&offline), end);
+    }
+
+    #[test]
+    fn behind_damage_lies_the_side_that_is_not_yet_delivered() {
+        let damaged = offset(3)..offset(6);
+        assert_eq!(forward(3, None).behind(&damaged, offset(0)), GoOn::Upward(offset(6)));
+        assert_eq!(reverse(6, 0).behind(&damaged, offset(0)), GoOn::Downward(offset(2)));
+        assert_eq!(reverse(6, 2).behind(&damaged, offset(2)), GoOn::Downward(offset(2)));
+    }
+
+    #[test]
+    fn below_the_last_record_asked_for_or_kept_nothing_is_left() {
+        let damaged = offset(3)..offset(6);
+        assert_eq!(reverse(6, 3).behind(&damaged, offset(0)), GoOn::Nowhere);
+        assert_eq!(reverse(6, 0).behind(&damaged, offset(3)), GoOn::Nowhere);
+        assert_eq!(reverse(6, 0).behind(&(offset(0)..offset(6)), offset(0)), GoOn::Nowhere);
+    }
+}

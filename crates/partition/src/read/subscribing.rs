@@ -1,0 +1,127 @@
+//! Begins subscriptions, and finds offsets by position. Readers need no turn of the partition.
+
+use std::sync::Arc;
+
+use liftbridge_commitlog::LogView;
+use liftbridge_types::Offset;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::errors::SubscribeError;
+use crate::partition::Partition;
+use crate::read::position::{LogBounds, LogByClock, ReadRange, needs_lookup, resolve};
+use crate::read::subscription::Subscription;
+use crate::requests::{StartPosition, StopPosition};
+use crate::state::{RunState, StateSnapshot};
+
+impl Partition {
+    /// Begins a subscription. It does not resume a paused partition, but fails. Cancel safe: nothing exists until
+    /// it returns.
+    pub async fn subscribe(
+        self: &Arc<Self>,
+        start: StartPosition,
+        stop: StopPosition,
+        reverse: bool,
+    ) -> Result<Subscription, SubscribeError> {
+        self.readable()?;
+        let limit = self.context.server.limits.subscriptions_max;
+        let permit = self.context.server.admit_subscription().ok_or(SubscribeError::TooManySubscriptions { limit })?;
+        self.begin_subscription(start, stop, reverse, Some(permit)).await
+    }
+
+    /// The first committed offset at or after `start`, or the high watermark if there is none.
+    pub async fn find(self: &Arc<Self>, start: StartPosition) -> Result<Offset, SubscribeError> {
+        let (seen, view) = self.readable()?;
+        match self.lookup(start, StopPosition::OnCancel, false, bounds(&seen, &view), view).await? {
+            ReadRange::Forward { next, .. } => Ok(next),
+            ReadRange::Reverse { lowest, .. } => Ok(lowest),
+        }
+    }
+
+    /// Begins a subscription of this server itself, which the limit on subscriptions does not stop.
+    pub async fn subscribe_unbounded(
+        self: &Arc<Self>,
+        start: StartPosition,
+        stop: StopPosition,
+    ) -> Result<Subscription, SubscribeError> {
+        self.begin_subscription(start, stop, false, None).await
+    }
+
+    async fn begin_subscription(
+        self: &Arc<Self>,
+        start: StartPosition,
+        stop: StopPosition,
+        reverse: bool,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<Subscription, SubscribeError> {
+        let (seen, view) = self.readable()?;
+        let bounds = bounds(&seen, &view);
+        if !reverse && start.is_beyond(seen.log_end) && !self.knows_log_end(&seen) {
+            return Err(SubscribeError::NotLeader);
+        }
+        let range = if needs_lookup(start, stop) {
+            let found = self.lookup(start, stop, reverse, bounds, view.clone()).await;
+            // The log may have been closed meanwhile, and another one opened. Then the offsets found are of no use.
+            let (now, _) = self.readable()?;
+            if now.generation != seen.generation {
+                return Err(SubscribeError::Paused);
+            }
+            found?
+        } else {
+            resolve(start, stop, reverse, bounds, &LogByClock { view: &view, now: self.context.server.now() })?
+        };
+        Ok(Subscription::new(Arc::clone(self), view, seen.generation, range, permit))
+    }
+
+    /// Whether there are certainly no records beyond the end of its log. A replica that is cut off may believe for
+    /// a while that it has everything. A subscriber that has read further from another replica would get messages
+    /// twice if it began at the end of this log.
+    fn knows_log_end(&self, seen: &StateSnapshot) -> bool {
+        !self.is_replicated() || seen.leads && !self.is_lapsed()
+    }
+
+    /// The state of its log and a view for reading it, or why it cannot be read.
+    fn readable(&self) -> Result<(StateSnapshot, LogView), SubscribeError> {
+        let (seen, view) = self.context.published_state.view();
+        match (&seen.state, view) {
+            (RunState::Paused, _) => Err(SubscribeError::Paused),
+            (RunState::Released, _) => Err(SubscribeError::NotLeader),
+            (RunState::Deleted, _) => Err(SubscribeError::NotFound),
+            (RunState::Stopped, _) => Err(SubscribeError::ShuttingDown),
+            (RunState::Open | RunState::Offline { .. }, Some(view)) => Ok((seen, view)),
+            (RunState::Offline { reason }, None) => Err(SubscribeError::Reader { reason: reason.clone() }),
+            (RunState::Open, None) => Err(SubscribeError::Reader { reason: "log is not open".to_owned() }),
+        }
+    }
+
+    /// Resolves positions that name a time, which reads the log.
+    async fn lookup(
+        self: &Arc<Self>,
+        start: StartPosition,
+        stop: StopPosition,
+        reverse: bool,
+        bounds: LogBounds,
+        view: LogView,
+    ) -> Result<ReadRange, SubscribeError> {
+        self.touch();
+        let permit = self.context.server.admit_read().await;
+        let now = self.context.server.now();
+        let lookup = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            resolve(start, stop, reverse, bounds, &LogByClock { view: &view, now })
+        });
+        match lookup.await {
+            Ok(resolved) => resolved,
+            // The runtime is shutting down, or the lookup panicked.
+            Err(error) => Err(SubscribeError::TimestampLookup { reason: error.to_string() }),
+        }
+    }
+}
+
+fn bounds(seen: &StateSnapshot, view: &LogView) -> LogBounds {
+    LogBounds {
+        log_start: view.log_start(),
+        log_end: seen.log_end,
+        high_watermark: seen.high_watermark,
+        readonly: seen.readonly,
+    }
+}

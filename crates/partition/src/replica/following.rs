@@ -1,0 +1,329 @@
+//! Following: the partition does to its log what the leader says, in the one order that keeps its promises.
+//!
+//! The replication core decides what each message leads to:
+//!
+//! 1. cut the log, or begin it anew, durably,
+//! 2. append batches, after they and their places were verified.
+//!
+//! And once for all the messages of a turn:
+//!
+//! 3. force the log to the medium, where the sync policy says so,
+//! 4. tell the leader what is durable,
+//! 5. show the new high watermark and wake readers.
+//!
+//! A crash before step 3 loses only records that the leader does not count on. The leader may commit them as soon
+//! as step 4 has reached it, and not before.
+//!
+//! A batch carries a claim about the log that it was first appended to: everything before the batch's stable end
+//! was on that log's medium. Recovery believes the claim for its own log (case `A5` in `recovery` of the commit
+//! log). So the follower makes it true before it writes the batch: it syncs everything before the stable end. A
+//! follower that catches up gets many such batches at once. With a sync for each of them it would never catch up
+//! while the leader goes on. So from the third such batch in a turn on, it does not sync. It notes instead that
+//! claims are not true here, until they are again.
+
+use bytes::Bytes;
+use liftbridge_commitlog::{AppendError, BatchHeader, Damage, LeaderPart, Repair, SyncPolicy};
+use liftbridge_replication::{Body, Follower, FollowerEffect, FollowerEvent, FollowerFault, Message};
+use liftbridge_types::{BrokerId, LeaderEpoch, Offset};
+
+use crate::context::PartitionContext;
+use crate::requests::PartitionRoute;
+use crate::state::{LogFailed, OpenLog, Until, stable_end};
+use crate::turn::PeerEvent;
+
+/// How many claims a turn makes true with a sync each. A follower that keeps up does not meet more.
+const CLAIMS_SYNCED_MAX: u32 = 2;
+
+/// Why a batch from the leader was not appended.
+enum NotAppended {
+    /// It does not continue this log. The leader will ask where the log ends.
+    Refused,
+    /// There is no room for it.
+    NoRoom,
+    /// The log cannot be written any more.
+    Failed(LogFailed),
+}
+
+/// A replica that follows.
+#[derive(Debug)]
+pub(crate) struct Following<'a> {
+    pub(crate) follower: &'a mut Follower,
+    pub(crate) open: &'a mut OpenLog,
+}
+
+impl Following<'_> {
+    /// Gives these events to the follower and carries out its decisions.
+    ///
+    /// # Errors
+    /// When the log cannot be written any more, or must not be.
+    pub(crate) fn follow(&mut self, events: impl Iterator<Item = PeerEvent>) -> Result<(), LogFailed> {
+        let watermark_before = self.follower.high_watermark();
+        let mut effects = Vec::new();
+        for event in events {
+            match event {
+                PeerEvent::Message { from, message } => {
+                    self.follower.step(FollowerEvent::Received { from: &from, message: &message }, &mut effects);
+                    self.carry_out(&mut effects, Some(&message))?;
+                }
+                PeerEvent::Link { to, is_up } if is_up && to == *self.follower.leader() => {
+                    self.follower.step(FollowerEvent::Linked, &mut effects);
+                    self.carry_out(&mut effects, None)?;
+                }
+                PeerEvent::Damage { offsets } => {
+                    // Only committed records have to be repaired. The leader sends the others anyway.
+                    if offsets.start < self.follower.high_watermark() && self.open.damaged.add(offsets) {
+                        self.follower.step(FollowerEvent::Damaged { damaged: &self.open.damaged }, &mut effects);
+                        self.carry_out(&mut effects, None)?;
+                    }
+                }
+                // These events concern a leader, or bring nothing new.
+                PeerEvent::Link { .. } | PeerEvent::Session | PeerEvent::InSyncRefused { .. } => {}
+            }
+        }
+        self.make_durable()?;
+        let is_catching_up = std::mem::take(&mut self.open.claims_settled) > CLAIMS_SYNCED_MAX;
+        if !is_catching_up {
+            self.open.log.restore_claims();
+        }
+        let end = stable_end(&self.open.log);
+        self.follower.step(FollowerEvent::DurableEnd { end }, &mut effects);
+        self.carry_out(&mut effects, None)?;
+        if self.follower.high_watermark() > watermark_before {
+            self.open.log.note_high_watermark(self.follower.high_watermark());
+            self.open.context.published_state.wake();
+        }
+        Ok(())
+    }
+
+    fn carry_out(&mut self, effects: &mut Vec<FollowerEffect>, message: Option<&Message>) -> Result<(), LogFailed> {
+        for effect in effects.drain(..) {
+            match effect {
+                FollowerEffect::Append => {
+                    if let Some(Message { leader_epoch, body: Body::Append { batches, .. } }) = message {
+                        self.append_all(*leader_epoch, batches)?;
+                    }
+                }
+                FollowerEffect::Truncate { end } => {
+                    let route = &self.open.context.route;
+                    tracing::info!(stream = %route.stream, partition = %route.partition, %end,
+                        log_end = %self.open.log.log_end(), leader = %self.follower.leader(),
+                        "cutting off messages of another leader that were never committed");
+                    self.open.log.truncate(end).map_err(failed)?;
+                    self.open.parked = false;
+                    self.open.context.published_state.show_log_end(end);
+                    self.open.damaged.truncate(end);
+                }
+                FollowerEffect::Reset { start } => {
+                    let route = &self.open.context.route;
+                    tracing::info!(stream = %route.stream, partition = %route.partition, %start,
+                        "too far behind: going on where the leader's log starts");
+                    self.open.log.reset(start).map_err(failed)?;
+                    self.open.parked = false;
+                    self.open.damaged = Damage::default();
+                    self.open.context.published_state.show_log_end(start);
+                }
+                FollowerEffect::Trim { start } => self.trim_damaged(start)?,
+                FollowerEffect::Repair => {
+                    if let Some(Message { body: Body::Repair { start, batches }, .. }) = message {
+                        self.repair(*start, batches)?;
+                    }
+                }
+                FollowerEffect::AdvanceHighWatermark { end } => self.open.context.published_state.show_committed(end),
+                FollowerEffect::Send { to, message } => self.open.context.send(&to, message),
+                FollowerEffect::Fail(fault) => return Err(self.dispute(self.follower.leader(), &fault)),
+            }
+        }
+        Ok(())
+    }
+
+    /// The failure when the leader would cut off records that are committed here. This replica keeps them: only an
+    /// operator can know which of the two logs is right.
+    fn dispute(&self, leader: &BrokerId, fault: &FollowerFault) -> LogFailed {
+        let FollowerFault { leader_epoch, cut, high_watermark } = fault;
+        let reason = format!(
+            "the leader `{leader}` (epoch {leader_epoch}) would have the log end at {cut}, below the high watermark \
+             {high_watermark}: one of the two has lost what was committed. To go on with what is here, stop `{leader}` \
+             and remove it (`liftbridge-admin cluster remove {leader} --force`); to go on with what `{leader}` has, \
+             remove `{}`. The removed server can join again with an empty data directory",
+            self.open.context.broker_id
+        );
+        LogFailed { reason, until: Until::AnotherLeads(leader.clone()) }
+    }
+
+    fn append_all(&mut self, leader_epoch: LeaderEpoch, batches: &[Bytes]) -> Result<(), LogFailed> {
+        let mut appended = Vec::with_capacity(batches.len());
+        let mut is_full = false;
+        for batch in batches {
+            match self.append_one(leader_epoch, batch) {
+                Ok(place) => appended.push(place),
+                Err(NotAppended::Refused) => break,
+                Err(NotAppended::NoRoom) => {
+                    is_full = true;
+                    break;
+                }
+                Err(NotAppended::Failed(failed)) => return Err(failed),
+            }
+        }
+        let end = self.open.log.log_end();
+        self.open.context.published_state.show_log_end(end);
+        // The follower decides nothing new here. It reports the records to the leader when they are durable.
+        self.follower.step(FollowerEvent::Appended { batches: &appended, end }, &mut Vec::new());
+        if is_full {
+            self.report(FollowerEvent::Full);
+        }
+        Ok(())
+    }
+
+    /// Appends one batch, unchanged, if it verifies and continues the log.
+    fn append_one(&mut self, leader_epoch: LeaderEpoch, batch: &Bytes) -> Result<(LeaderEpoch, Offset), NotAppended> {
+        let header = BatchHeader::peek(batch).map_err(|error| refuse(&self.open.context.route, &error))?;
+        if header.leader_epoch > leader_epoch {
+            let reason = format_args!("it is of epoch {}, the leader's is {leader_epoch}", header.leader_epoch);
+            return Err(refuse(&self.open.context.route, &reason));
+        }
+        self.settle_claim(&header).map_err(NotAppended::Failed)?;
+        match self.open.log.append_batches(batch) {
+            Ok(_) => {
+                self.open.on_appended();
+                Ok((header.leader_epoch, header.base_offset))
+            }
+            Err(AppendError::Storage(error)) => match error.shortage() {
+                Some(shortage) => {
+                    self.open.context.server.note_shortage(&error);
+                    self.open.on_shortage(shortage);
+                    Err(NotAppended::NoRoom)
+                }
+                None => Err(NotAppended::Failed(failed(error.into()))),
+            },
+            Err(error @ (AppendError::Failed { .. } | AppendError::Key(_))) => Err(NotAppended::Failed(failed(error))),
+            Err(
+                error
+                @ (AppendError::NotContiguous { .. } | AppendError::StaleEpoch { .. } | AppendError::Malformed(_)),
+            ) => Err(refuse(&self.open.context.route, &error)),
+        }
+    }
+
+    /// Makes true what a batch claims about the records before it, or notes that it is not true.
+    fn settle_claim(&mut self, header: &LeaderPart) -> Result<(), LogFailed> {
+        let is_true = header.stable_end.is_none_or(|stable| stable <= self.open.log.durable_end());
+        if is_true {
+            return Ok(());
+        }
+        self.open.claims_settled += 1;
+        if self.open.claims_settled <= CLAIMS_SYNCED_MAX && self.open.log.sync_policy() == SyncPolicy::Commit {
+            return self.make_durable();
+        }
+        match self.open.log.void_claims() {
+            // If there is no room for the note, sync instead. Then there is no room for batches either, or each
+            // costs a sync.
+            Err(AppendError::Storage(error)) if error.shortage().is_some() => self.make_durable(),
+            noted => noted.map_err(failed),
+        }
+    }
+
+    /// Removes the beginning of the log, where records are damaged that the leader does not keep any more.
+    fn trim_damaged(&mut self, start: Offset) -> Result<(), LogFailed> {
+        match self.open.log.trim(start, self.follower.high_watermark()) {
+            Err(AppendError::Storage(error)) if error.shortage().is_some() => {
+                let route = &self.open.context.route;
+                tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
+                    "damaged messages that the leader no longer keeps were not removed: trying again soon");
+                return Ok(());
+            }
+            trimmed => trimmed.map_err(failed)?,
+        }
+        let route = &self.open.context.route;
+        tracing::info!(stream = %route.stream, partition = %route.partition, %start,
+            "damaged messages need no repair any more: the leader and this replica have removed them");
+        self.open.parked = false;
+        self.open.damaged.trim(start);
+        self.open.remove_released();
+        self.report(FollowerEvent::Trimmed { start });
+        if self.open.damaged.is_empty() {
+            self.report_repaired();
+        }
+        Ok(())
+    }
+
+    /// Replaces damaged records by good ones from the leader.
+    fn repair(&mut self, start: Offset, batches: &[Bytes]) -> Result<(), LogFailed> {
+        // The leader leaves out damaged records that it cannot read, or does not keep any more. It reports the
+        // latter separately.
+        let Some(damaged) = self.open.damaged.at(start).cloned() else { return Ok(()) };
+        let mut is_more_whole = false;
+        match self.open.log.repair(start..damaged.end, batches) {
+            Ok(Repair::Wider(wider)) => {
+                self.open.damaged.add(wider);
+            }
+            Ok(Repair::Whole(whole)) => {
+                let (start, end) = (whole.start, whole.end);
+                let route = &self.open.context.route;
+                tracing::info!(stream = %route.stream, partition = %route.partition, %start, %end,
+                    "damaged messages were fetched from the leader and can be read again");
+                self.open.damaged.remove(&whole);
+                is_more_whole = !whole.is_empty();
+                self.open.context.server.metrics.repaired.increment(u64::from(is_more_whole));
+            }
+            Err(AppendError::Storage(error)) if error.shortage().is_none() => return Err(failed(error.into())),
+            Err(error @ AppendError::Failed { .. }) => return Err(failed(error)),
+            Err(error) => {
+                let route = &self.open.context.route;
+                tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
+                    "the batches from the leader did not repair the damage");
+            }
+        }
+        if self.open.damaged.is_empty() {
+            self.report_repaired();
+        } else if is_more_whole {
+            // Ask for the next damaged range at once: with many ranges, a tick for each would take long. If this
+            // repair did not help, the next tick is soon enough.
+            self.report_damage();
+        }
+        Ok(())
+    }
+
+    /// Reports a change of this replica to its leader.
+    pub(crate) fn report(&mut self, event: FollowerEvent<'_>) {
+        report(&self.open.context, self.follower, event);
+    }
+
+    /// Reports the damaged records to the leader, which sends good ones.
+    pub(crate) fn report_damage(&mut self) {
+        report(&self.open.context, self.follower, FollowerEvent::Damaged { damaged: &self.open.damaged });
+    }
+
+    /// Reports to the leader that no record is damaged any more.
+    pub(crate) fn report_repaired(&mut self) {
+        self.report(FollowerEvent::Repaired { epochs: &self.open.log.leader_epochs() });
+    }
+
+    /// Forces the log to the medium, if the sync policy requires that before the leader may count on the records.
+    fn make_durable(&mut self) -> Result<(), LogFailed> {
+        if self.open.log.sync_policy() == SyncPolicy::Commit && self.open.has_unsynced() {
+            self.open.sync().map_err(failed)?;
+        }
+        Ok(())
+    }
+}
+
+/// Gives the follower an event that can only make it send messages, and sends them.
+fn report(context: &PartitionContext, follower: &mut Follower, event: FollowerEvent<'_>) {
+    let mut effects = Vec::new();
+    follower.step(event, &mut effects);
+    context.send_messages(effects);
+}
+
+/// Reports a batch that does not continue this log.
+fn refuse(route: &PartitionRoute, reason: &dyn std::fmt::Display) -> NotAppended {
+    tracing::warn!(stream = %route.stream, partition = %route.partition, %reason,
+        "a batch from the leader was not appended");
+    NotAppended::Refused
+}
+
+fn failed(error: AppendError) -> LogFailed {
+    let until = match error {
+        AppendError::Failed { shortage: Some(_), .. } => Until::Resources,
+        _ => Until::Restart,
+    };
+    LogFailed { reason: error.to_string(), until }
+}

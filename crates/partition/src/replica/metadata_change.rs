@@ -1,0 +1,48 @@
+//! The changes of metadata that a partition asks for. The broker proposes them to the controller.
+
+use std::sync::Arc;
+
+use liftbridge_replication::{BrokerLife, InSyncChange};
+use liftbridge_types::{BrokerId, PartitionEpoch, StreamId, Timestamp};
+
+use crate::requests::PartitionRoute;
+
+/// A metadata change that a partition asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MetadataChange {
+    /// Change the in-sync replicas. If the change will certainly never be committed, the partition gets
+    /// [`PeerEvent::InSyncRefused`](crate::PeerEvent::InSyncRefused).
+    ChangeInSync(InSyncChange),
+    /// Make another replica the leader, because this one cannot lead.
+    MoveLeader {
+        /// The version of the partition that the change follows.
+        epoch: PartitionEpoch,
+        /// The replica that could lead.
+        to: BrokerId,
+        /// Whether this broker also leaves the in-sync replicas, because it can store nothing meanwhile.
+        leaves: bool,
+    },
+    /// Make another replica the leader, because it has more records.
+    GiveWay {
+        /// The version of the partition that the change follows.
+        epoch: PartitionEpoch,
+        /// The replica that has more, in the incarnation in which it reported that.
+        to: BrokerLife,
+    },
+    /// Pause the partition, because it gets no publishes.
+    Pause {
+        /// When the leader noticed that.
+        at: Timestamp,
+    },
+}
+
+/// A metadata change and the partition that asks for it.
+#[derive(Clone, Debug)]
+pub struct MetadataRequest {
+    /// The partition's stream, number and subjects.
+    pub route: Arc<PartitionRoute>,
+    /// The id of the stream.
+    pub stream: StreamId,
+    /// The change.
+    pub change: MetadataChange,
+}

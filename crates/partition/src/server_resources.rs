@@ -1,0 +1,168 @@
+//! What the partitions of a server share: volume, clocks, keys, limits, memory, metrics, and the links to other
+//! servers. `host` has the threads and the timer, and knows the partitions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_commitlog::{BATCH_BYTES_MAX, KeyRing, LogError, LogOptions, Volume};
+use liftbridge_types::Timestamp;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+use crate::clock::Clock;
+use crate::files::{FileShortages, KnownLogs, UnsyncedStreams};
+use crate::host_config::HostConfig;
+use crate::housekeeping::{ClockWarning, CompactionBudget};
+use crate::links::PartitionLinks;
+use crate::metrics::Metrics;
+use crate::read::{ReadBudget, TailBudget};
+use crate::replica::{Lease, MetadataRequest};
+use crate::write::Admission;
+
+/// Most reads of segment files at once. More would only queue in the kernel, each with a thread and a buffer.
+pub(crate) const CONCURRENT_READS_MAX: usize = 16;
+
+/// The largest message that any configuration can allow. It makes sure that a message with its headers fits into a
+/// batch.
+const MESSAGE_BYTES_LIMIT: usize = BATCH_BYTES_MAX as usize / 2;
+
+/// The free bytes at which a disk that was full counts as having room again. They are more than the largest batch,
+/// or the next one might fill the disk again.
+const ROOM_BYTES_MIN: u64 = 4 * 1024 * 1024;
+
+/// The limits that apply to every partition.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    /// Most messages in one batch.
+    pub(crate) batch_messages_max: usize,
+    /// How long a batch waits for more messages.
+    pub(crate) batch_time_max: Duration,
+    /// Most bytes in one message.
+    pub(crate) message_bytes_max: usize,
+    /// Time without activity after which files and caches are closed.
+    pub(crate) park_after: Duration,
+    /// Most subscriptions on this server at once.
+    pub(crate) subscriptions_max: usize,
+    /// How long an in-sync replica may lag behind its leader.
+    pub(crate) replica_lag_max: Duration,
+    /// Most unconfirmed bytes of one partition on their way to one follower.
+    pub(crate) replica_window_bytes: usize,
+}
+
+impl Limits {
+    fn new(config: &HostConfig) -> Self {
+        Self {
+            batch_messages_max: config.batch_messages_max.max(1),
+            batch_time_max: config.batch_time_max,
+            message_bytes_max: config.message_bytes_max.min(MESSAGE_BYTES_LIMIT),
+            park_after: config.park_after,
+            subscriptions_max: config.subscriptions_max.min(Semaphore::MAX_PERMITS),
+            replica_lag_max: config.replica_lag_max,
+            replica_window_bytes: config.replica_window_bytes.max(1),
+        }
+    }
+}
+
+/// What the partitions of a server share.
+#[derive(Debug)]
+pub(crate) struct ServerResources {
+    pub(crate) volume: Arc<dyn Volume>,
+    pub(crate) known_logs: Arc<KnownLogs>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) clock_warning: ClockWarning,
+    /// Notes on the volume that this server writes logs without syncing them before each acknowledgement.
+    pub(crate) unsynced_streams: UnsyncedStreams,
+    /// The log options that the settings of a stream do not cover.
+    pub(crate) log_options: LogOptions,
+    /// The master keys of encrypted logs.
+    pub(crate) keys: KeyRing,
+    pub(crate) limits: Limits,
+    pub(crate) compaction_budget: CompactionBudget,
+    reads: Arc<Semaphore>,
+    /// The memory that subscriptions may use together for what they have read.
+    pub(crate) read_budget: ReadBudget,
+    subscriptions: Arc<Semaphore>,
+    pub(crate) admission: Admission,
+    pub(crate) forwarded_admission: Admission,
+    pub(crate) tails: Arc<TailBudget>,
+    pub(crate) metrics: Metrics,
+    pub(crate) links: Arc<dyn PartitionLinks>,
+    /// The metadata changes that partitions ask for. Each partition asks for at most one within about a second.
+    requests: mpsc::UnboundedSender<MetadataRequest>,
+    pub(crate) file_shortages: FileShortages,
+    pub(crate) lease: Lease,
+}
+
+impl ServerResources {
+    /// Creates the resources of a server. The metadata changes that partitions ask for go to `requests`.
+    pub(crate) fn new(
+        config: &HostConfig,
+        known_logs: Arc<KnownLogs>,
+        clock: Arc<dyn Clock>,
+        requests: mpsc::UnboundedSender<MetadataRequest>,
+    ) -> Arc<Self> {
+        let limits = Limits::new(config);
+        Arc::new(Self {
+            volume: Arc::clone(&config.volume),
+            known_logs,
+            clock,
+            clock_warning: ClockWarning::default(),
+            unsynced_streams: UnsyncedStreams::new(Arc::clone(&config.volume), config.boot_id.clone()),
+            log_options: config.log_options,
+            keys: config.keys.clone(),
+            compaction_budget: CompactionBudget::default(),
+            reads: Arc::new(Semaphore::new(CONCURRENT_READS_MAX)),
+            read_budget: ReadBudget::new(config.read_bytes_max),
+            subscriptions: Arc::new(Semaphore::new(limits.subscriptions_max)),
+            limits,
+            admission: Admission::new(config.admission_bytes_max),
+            forwarded_admission: Admission::new(config.admission_bytes_max),
+            tails: TailBudget::new(config.tail_bytes_max),
+            metrics: Metrics::new(config.stream_metrics),
+            links: Arc::clone(&config.links),
+            requests,
+            file_shortages: FileShortages::default(),
+            lease: Lease::endless(),
+        })
+    }
+
+    /// Whether another broker may already lead the replicated partitions that this one leads.
+    pub(crate) fn is_session_lapsed(&self) -> bool {
+        self.lease.is_over(&*self.clock)
+    }
+
+    /// Whether a disk that was full has room again, as far as the volume can tell.
+    pub(crate) fn has_room(&self) -> bool {
+        self.volume.free_bytes().is_none_or(|free| free >= ROOM_BYTES_MIN)
+    }
+
+    /// Notes an error of a file operation, which may be due to a shortage.
+    pub(crate) fn note_shortage(&self, error: &LogError) {
+        self.file_shortages.note(error, self.clock.elapsed());
+    }
+
+    /// Asks for a metadata change.
+    pub(crate) fn request(&self, request: MetadataRequest) {
+        // If the receiver is gone, the server is stopping.
+        let _ = self.requests.send(request);
+    }
+
+    /// The number of subscriptions.
+    pub(crate) fn subscription_count(&self) -> usize {
+        self.limits.subscriptions_max - self.subscriptions.available_permits()
+    }
+
+    /// The permit for one more subscription; `None` if the limit is reached.
+    pub(crate) fn admit_subscription(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.subscriptions).try_acquire_owned().ok()
+    }
+
+    /// Waits for the permit for one blocking read. Cancel safe.
+    pub(crate) async fn admit_read(&self) -> OwnedSemaphorePermit {
+        Arc::clone(&self.reads).acquire_owned().await.expect("the semaphore is never closed")
+    }
+
+    /// The current time.
+    pub(crate) fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+}

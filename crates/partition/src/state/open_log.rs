@@ -1,0 +1,143 @@
+//! An open log with everything that exists only while it is open, and what a shortage of space or files means for
+//! publishers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_commitlog::{AppendError, CommitLog, Damage, Shortage, SyncPolicy};
+use liftbridge_types::Offset;
+
+use crate::context::PartitionContext;
+use crate::errors::PublishError;
+use crate::read::TailShare;
+use crate::write::{BatchWait, CommitTimes, PendingReplies};
+
+/// An open log and the state that belongs to it, whatever role this broker has.
+#[derive(Debug)]
+pub(crate) struct OpenLog {
+    /// The partition that the log belongs to.
+    pub(crate) context: Arc<PartitionContext>,
+    pub(crate) log: CommitLog,
+    pub(crate) pending: PendingReplies,
+    /// Which publishers the next turn waits for.
+    pub(crate) batch_wait: BatchWait,
+    /// When each uncommitted batch was appended.
+    pub(crate) commit_times: CommitTimes,
+    /// How long the last sync took.
+    pub(crate) sync_time: Duration,
+    /// Offsets that were durable and cannot be read any more. A follower fetches them from its leader.
+    pub(crate) damaged: Damage,
+    /// This log's share of the memory for the tails of all logs.
+    pub(crate) tail: TailShare,
+    /// How many batches of this turn claimed that earlier records are durable while they were not yet durable here.
+    pub(crate) claims_settled: u32,
+    /// Whether the files are as a clean stop leaves them.
+    pub(crate) parked: bool,
+    /// What the last append ran out of, unless there has been room since.
+    pub(crate) shortage: Option<Shortage>,
+    /// When this broker last asked for another leader, because it lacks room or has damaged records; in the clock's
+    /// elapsed time.
+    pub(crate) leader_move_asked_at: Option<Duration>,
+}
+
+impl OpenLog {
+    /// Creates the state for a log that was just opened.
+    pub(crate) fn new(context: Arc<PartitionContext>, log: CommitLog, damaged: Damage) -> Self {
+        let tail = context.server.tails.share();
+        Self {
+            context,
+            log,
+            pending: PendingReplies::default(),
+            batch_wait: BatchWait::default(),
+            commit_times: CommitTimes::default(),
+            sync_time: Duration::ZERO,
+            damaged,
+            tail,
+            claims_settled: 0,
+            parked: true,
+            shortage: None,
+            leader_move_asked_at: None,
+        }
+    }
+
+    /// Forces the log to the medium and measures how long that takes.
+    pub(crate) fn sync(&mut self) -> Result<Offset, AppendError> {
+        let server = &self.context.server;
+        let before = server.clock.elapsed();
+        let synced = self.log.sync();
+        self.sync_time = server.clock.elapsed().saturating_sub(before);
+        server.metrics.log_sync_seconds.record(self.sync_time.as_secs_f64());
+        synced
+    }
+
+    /// Whether records were written that are not on the medium yet.
+    pub(crate) fn has_unsynced(&self) -> bool {
+        self.log.durable_end() < self.log.log_end()
+    }
+
+    /// Shows which offsets cannot be read, and notes them in the log for the next start.
+    pub(crate) fn show_damage(&mut self) {
+        self.context.published_state.show_damage(&self.damaged);
+        self.context.warn_unless_noted(self.log.note_damage(&self.damaged));
+    }
+
+    /// Removes the files that the log has released.
+    pub(crate) fn remove_released(&mut self) {
+        let route = &self.context.route;
+        if let Err(error) = self.log.remove_released() {
+            tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
+                "could not remove old segments: trying again at the next cleaning");
+        }
+    }
+
+    /// An append succeeded.
+    pub(crate) fn on_appended(&mut self) {
+        self.parked = false;
+        self.on_room();
+    }
+
+    /// As far as this broker knows, there is room to append again.
+    pub(crate) fn on_room(&mut self) {
+        let route = &self.context.route;
+        if self.shortage.take().is_some() {
+            tracing::info!(stream = %route.stream, partition = %route.partition,
+                "there is room again: publishing goes on");
+        }
+    }
+
+    /// The next append is expected to run out of this.
+    pub(crate) fn expect_shortage(&mut self, shortage: Shortage) {
+        self.shortage.get_or_insert(shortage);
+    }
+
+    /// What appends run out of now, as far as this broker knows.
+    pub(crate) fn shortage(&self) -> Option<Shortage> {
+        self.shortage
+    }
+
+    /// An append ran out of something.
+    pub(crate) fn on_shortage(&mut self, shortage: Shortage) {
+        if self.shortage.replace(shortage) == Some(shortage) {
+            return;
+        }
+        let (reason, route) = (refusal_for(shortage), &self.context.route);
+        tracing::error!(stream = %route.stream, partition = %route.partition, %reason,
+            "publishes are refused until then");
+    }
+}
+
+/// The error that publishers get for a shortage.
+pub(crate) fn refusal_for(shortage: Shortage) -> PublishError {
+    match shortage {
+        Shortage::Space => PublishError::DiskFull,
+        Shortage::Files => PublishError::FilesExhausted,
+    }
+}
+
+/// The end of the records that count as being on stable storage, under the stream's sync policy.
+pub(crate) fn stable_end(log: &CommitLog) -> Offset {
+    match log.sync_policy() {
+        SyncPolicy::Commit => log.durable_end(),
+        SyncPolicy::Interval(_) | SyncPolicy::Never => log.log_end(),
+    }
+}

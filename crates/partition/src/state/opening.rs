@@ -1,0 +1,141 @@
+//! Opens the log of a partition: recovers it, brings everything in it to the medium, and gives this broker its role.
+
+use std::sync::Arc;
+
+use liftbridge_commitlog::{AppendError, CommitLog, Damage, LogEnds, OpenError, RecoveryReport};
+use liftbridge_replication::Role;
+
+use crate::context::PartitionContext;
+use crate::housekeeping::begin_at;
+use crate::replica::{Replica, RoleHere};
+use crate::requests::PartitionRoute;
+use crate::state::metadata::PartitionMetadata;
+use crate::state::open_log::OpenLog;
+
+/// A log of at least this size is closed cleanly right after a recovery. A smaller one is scanned again after a
+/// second crash.
+const RESCAN_BYTES_MAX: u64 = 1024 * 1024;
+
+/// Why a log could not be opened, with the storage's error text.
+pub(crate) enum NotOpened {
+    /// There was no file descriptor or no space for it, or another program has it open.
+    Passing(String),
+    /// Its master key is missing, or the server has a different one.
+    Locked(String),
+    /// The log itself is damaged, or has a format that this version cannot read.
+    Failed(String),
+}
+
+/// The opening of a partition's log, as the metadata log wants it.
+#[derive(Debug)]
+pub(crate) struct LogOpening<'a> {
+    pub(crate) context: &'a Arc<PartitionContext>,
+    pub(crate) metadata: &'a PartitionMetadata,
+}
+
+impl LogOpening<'_> {
+    /// Opens the log and begins this broker's role in it.
+    pub(crate) fn open(&self) -> Result<Replica, NotOpened> {
+        let (mut log, report) = self.recover()?;
+        // Records that were shown as committed before a pause still are. A log that could not be closed cleanly may
+        // not say so.
+        let high_watermark =
+            log.high_watermark().max(self.context.published_state.seen().high_watermark).min(log.log_end());
+        let damaged: Damage = report.damaged.into_iter().collect();
+        let role = RoleHere::new(self.context, self.metadata, &log, &damaged, high_watermark, false);
+        // A second crash must not cost a second scan of a long log. A short log is scanned faster than it is
+        // closed, and one start may open thousands of them.
+        if !report.clean && log.size_bytes() >= RESCAN_BYTES_MAX {
+            self.tolerate_shortage(log.park(role.high_watermark()))?;
+        }
+        Ok(Replica { open: OpenLog::new(Arc::clone(self.context), log, damaged), role })
+    }
+
+    /// Finds out how far the log goes. One start may have thousands of paused partitions, so a log is only opened
+    /// if its files do not tell, or if records before the committed start have to be removed.
+    pub(crate) fn ends(&self) -> Result<LogEnds, NotOpened> {
+        match LogEnds::of_parked(&*self.context.storage()) {
+            Ok(Some(ends)) if ends.log_start >= self.metadata.assignment.trimmed_to => return Ok(ends),
+            Ok(_) => {}
+            Err(error) => return Err(NotOpened::Failed(self.context.in_place(&error))),
+        }
+        let (mut log, report) = self.recover()?;
+        let found = log.high_watermark();
+        let damaged: Damage = report.damaged.into_iter().collect();
+        let high_watermark = match self.metadata.role_of(&self.context.broker_id) {
+            // A leader may know a later high watermark. It sends no messages when it begins.
+            Role::Leader => RoleHere::new(self.context, self.metadata, &log, &damaged, found, false).high_watermark(),
+            Role::Follower { .. } | Role::Waiting => found,
+        };
+        self.tolerate_shortage(log.park(high_watermark))?;
+        Ok(LogEnds { log_start: log.log_start(), log_end: log.log_end(), high_watermark, damaged })
+    }
+
+    /// Opens the log and brings everything in it to the medium.
+    fn recover(&self) -> Result<(CommitLog, RecoveryReport), NotOpened> {
+        let (context, server) = (self.context, &self.context.server);
+        let storage = server.known_logs.watched(context.log_key(), context.storage());
+        let options = server.log_options(&self.metadata.settings);
+        let opened = CommitLog::open_with_keys(storage, options, Some(context.log_keys()));
+        if let Err(OpenError::Storage(error)) = &opened {
+            server.note_shortage(error);
+        }
+        let (mut log, mut report) = opened.map_err(|error| match &error {
+            OpenError::Storage(storage) if storage.shortage().is_some() => {
+                NotOpened::Passing(self.context.in_place(&error))
+            }
+            // Another program opened the log before this server started, and will close it.
+            OpenError::InUse { .. } => NotOpened::Passing(error.to_string()),
+            OpenError::Key(_) => NotOpened::Locked(error.to_string()),
+            OpenError::Storage(_) | OpenError::NewerFormat { .. } | OpenError::EndDamaged { .. } => {
+                NotOpened::Failed(self.context.in_place(&error))
+            }
+        })?;
+        self.settle_set_aside(&mut log, &mut report)?;
+        self.log_recovery(&report);
+        context.compare_clock(&mut log);
+        // This replica keeps whatever recovery kept. Records on the medium may count as committed.
+        if log.durable_end() < log.log_end() {
+            self.tolerate_shortage(log.sync().map(drop))?;
+        }
+        self.tolerate_shortage(begin_at(&mut log, self.metadata.assignment.trimmed_to))?;
+        Ok((log, report))
+    }
+
+    /// An operator may have set damaged records aside in the files of a stopped server. Another replica may have
+    /// them whole: then they count as damaged here, and are repaired like other damage. Without another replica
+    /// they are given up.
+    fn settle_set_aside(&self, log: &mut CommitLog, report: &mut RecoveryReport) -> Result<(), NotOpened> {
+        if self.metadata.is_replicated() {
+            log.miss_set_aside();
+            report.damaged.extend_from_slice(log.what_is_set_aside().ranges());
+            return Ok(());
+        }
+        self.tolerate_shortage(log.forget_set_aside().map_err(AppendError::from))
+    }
+
+    /// A shortage that keeps a log from storing records must not keep it from being read.
+    fn tolerate_shortage(&self, result: Result<(), AppendError>) -> Result<(), NotOpened> {
+        match result {
+            Err(AppendError::Storage(error)) if error.shortage().is_some() => {
+                let route = &self.context.route;
+                tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
+                    "the log is open, but was not checkpointed");
+                Ok(())
+            }
+            other => other.map_err(|error| NotOpened::Failed(error.to_string())),
+        }
+    }
+
+    fn log_recovery(&self, report: &RecoveryReport) {
+        let PartitionRoute { stream, partition, .. } = self.context.route.as_ref();
+        if report.bytes_cut > 0 || !report.rebuilt.is_empty() {
+            tracing::info!(%stream, %partition, bytes_cut = report.bytes_cut, rebuilt = ?report.rebuilt,
+                "log recovered after an unclean stop");
+        }
+        for damaged in &report.damaged {
+            tracing::error!(%stream, %partition, start = %damaged.start, end = %damaged.end,
+                "stored messages are damaged: these offsets cannot be read, everything else is served");
+        }
+    }
+}

@@ -1,0 +1,361 @@
+//! The state that a partition's worker shows to readers. Reading it never waits for the worker.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use liftbridge_commitlog::{Damage, LogEnds, LogView};
+use liftbridge_types::{Offset, Timestamp};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+
+use crate::requests::EventTimes;
+use crate::state::status::{PartitionStatus, RunState};
+
+/// The state that readers go by.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateSnapshot {
+    /// The state the partition is in.
+    pub state: RunState,
+    /// Whether no more records are appended.
+    pub readonly: bool,
+    /// Whether this broker leads it.
+    pub leads: bool,
+    /// How many times this broker has begun to lead it.
+    pub leadership: u64,
+    /// Where the log ended when this leadership began. Records before that come from earlier leaderships.
+    pub led_from: Offset,
+    /// The end of the written records.
+    pub log_end: Offset,
+    /// The high watermark: the end of the committed records.
+    pub high_watermark: Offset,
+    /// The number of the log that this describes. A pause ends one log, and a resume begins the next. A view of one
+    /// log shows nothing of the next.
+    pub(crate) generation: u64,
+}
+
+/// The state of a partition, for all code outside its worker. The lock is held to copy the state, never during I/O.
+#[derive(Debug)]
+pub struct PublishedState {
+    shown: Mutex<Shown>,
+    changed: Notify,
+    subscription_count: AtomicUsize,
+    /// How many of them read for consumer groups.
+    group_reader_count: AtomicUsize,
+    is_replicated: AtomicBool,
+    /// Whether the log is compacted, so that only the newest message of each key stays.
+    is_compacted: AtomicBool,
+    /// Whether other brokers keep the partition. It is checked for every message, unlike the rest of the state.
+    is_released: AtomicBool,
+    /// When readers first met the present damage, in milliseconds of the clock's elapsed time; `u64::MAX` = no
+    /// reader has met any.
+    damaged_since_ms: AtomicU64,
+    /// Since when an in-sync follower is behind, in milliseconds of the clock's elapsed time; `u64::MAX` = none is
+    /// behind.
+    behind_since_ms: AtomicU64,
+}
+
+#[derive(Debug)]
+struct Shown {
+    seen: StateSnapshot,
+    messages_received: EventTimes,
+    /// The oldest offset when the log was last open.
+    log_start: Offset,
+    /// The view for reading the log, while it can be read.
+    view: Option<LogView>,
+    /// The offsets that are known to be unreadable. Kept while the log is closed.
+    damage: Damage,
+}
+
+impl PublishedState {
+    /// The state of a partition that has no log yet.
+    pub fn new(state: RunState, readonly: bool) -> Self {
+        let seen = StateSnapshot {
+            state,
+            readonly,
+            leads: false,
+            leadership: 0,
+            led_from: Offset::ZERO,
+            log_end: Offset::ZERO,
+            high_watermark: Offset::ZERO,
+            generation: 0,
+        };
+        let messages_received = EventTimes::default();
+        let shown = Shown { seen, messages_received, log_start: Offset::ZERO, view: None, damage: Damage::default() };
+        Self {
+            shown: Mutex::new(shown),
+            changed: Notify::new(),
+            subscription_count: AtomicUsize::new(0),
+            group_reader_count: AtomicUsize::new(0),
+            is_replicated: AtomicBool::new(false),
+            is_compacted: AtomicBool::new(false),
+            is_released: AtomicBool::new(false),
+            damaged_since_ms: AtomicU64::new(u64::MAX),
+            behind_since_ms: AtomicU64::new(u64::MAX),
+        }
+    }
+
+    /// The state that readers go by, now.
+    pub fn seen(&self) -> StateSnapshot {
+        self.shown.lock().seen.clone()
+    }
+
+    /// The state and the view of the log, both from the same moment. There is no view if the log cannot be read.
+    pub fn view(&self) -> (StateSnapshot, Option<LogView>) {
+        let shown = self.shown.lock();
+        (shown.seen.clone(), shown.view.clone())
+    }
+
+    /// The full status, now.
+    pub fn status(&self) -> PartitionStatus {
+        let shown = self.shown.lock();
+        let seen = shown.seen.clone();
+        PartitionStatus {
+            state: seen.state,
+            readonly: seen.readonly,
+            leads: seen.leads,
+            log_start: shown.view.as_ref().map_or(shown.log_start, LogView::log_start),
+            log_end: seen.log_end,
+            high_watermark: seen.high_watermark,
+            messages_received: shown.messages_received,
+            subscription_count: self.subscription_count(),
+        }
+    }
+
+    /// Why nothing can be stored, if the partition is offline, and which offsets are known to be unreadable.
+    pub fn storage(&self) -> (Option<String>, Damage) {
+        let shown = self.shown.lock();
+        let offline = match &shown.seen.state {
+            RunState::Offline { reason } => Some(reason.clone()),
+            RunState::Open | RunState::Paused | RunState::Released | RunState::Deleted | RunState::Stopped => None,
+        };
+        (offline, shown.damage.clone())
+    }
+
+    /// Whether the partition is offline, and whether any damage is known. Cheaper than [`PublishedState::storage`].
+    pub fn has_failed(&self) -> (bool, bool) {
+        let shown = self.shown.lock();
+        (matches!(shown.seen.state, RunState::Offline { .. }), !shown.damage.is_empty())
+    }
+
+    /// Replaces the known damage. Wakes no readers: they find the damage themselves.
+    pub(crate) fn show_damage(&self, damage: &Damage) {
+        let mut shown = self.shown.lock();
+        if shown.damage == *damage {
+            return;
+        }
+        if damage.is_empty() || !damage.without(&shown.damage).is_empty() {
+            self.damaged_since_ms.store(u64::MAX, Ordering::Relaxed);
+        }
+        shown.damage = damage.clone();
+    }
+
+    /// Notes that a reader met damage at `now`, in the clock's elapsed time. Returns how long ago a reader first
+    /// met it.
+    pub(crate) fn note_damage_met(&self, now: Duration) -> Duration {
+        let now = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+        let since = self.damaged_since_ms.fetch_min(now, Ordering::Relaxed).min(now);
+        Duration::from_millis(now - since)
+    }
+
+    /// Adds these offsets to the known damage.
+    pub(crate) fn add_damage(&self, found: Range<Offset>) {
+        self.shown.lock().damage.add(found);
+    }
+
+    /// Whether the partition has several replicas.
+    pub fn is_replicated(&self) -> bool {
+        self.is_replicated.load(Ordering::Relaxed)
+    }
+
+    /// Shows whether the partition has several replicas.
+    pub(crate) fn show_replicated(&self, is_replicated: bool) {
+        self.is_replicated.store(is_replicated, Ordering::Relaxed);
+    }
+
+    /// Whether the log is compacted.
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.is_compacted.load(Ordering::Relaxed)
+    }
+
+    /// Shows whether the log is compacted.
+    pub(crate) fn show_compacted(&self, is_compacted: bool) {
+        self.is_compacted.store(is_compacted, Ordering::Relaxed);
+    }
+
+    /// Whether other brokers keep the partition.
+    pub fn is_released(&self) -> bool {
+        self.is_released.load(Ordering::Relaxed)
+    }
+
+    /// Since when, in the clock's elapsed time, an in-sync follower of this leader is behind; `None` = none is.
+    pub(crate) fn behind_since(&self) -> Option<Duration> {
+        let since = self.behind_since_ms.load(Ordering::Relaxed);
+        (since != u64::MAX).then(|| Duration::from_millis(since))
+    }
+
+    /// Shows since when a follower is behind; `None` = none is.
+    pub(crate) fn show_behind_since(&self, since: Option<Duration>) {
+        let since = since.map_or(u64::MAX, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
+        self.behind_since_ms.store(since, Ordering::Relaxed);
+    }
+
+    /// Whether the partition is paused.
+    pub fn is_paused(&self) -> bool {
+        self.shown.lock().seen.state == RunState::Paused
+    }
+
+    /// Becomes ready at the next change. Enable it before you look at the state, or you miss a change in between.
+    pub fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
+    /// Counts a subscription that begins or ends.
+    pub(crate) fn count_subscription(&self, begins: bool) {
+        if begins {
+            self.subscription_count.fetch_add(1, Ordering::Relaxed);
+        } else {
+            self.subscription_count.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+
+    /// The number of subscriptions.
+    pub(crate) fn subscription_count(&self) -> usize {
+        self.subscription_count.load(Ordering::Relaxed)
+    }
+
+    /// Counts a subscription that begins or stops reading for a consumer group.
+    pub fn count_group_reader(&self, begins: bool) {
+        if begins {
+            self.group_reader_count.fetch_add(1, Ordering::Relaxed);
+        } else {
+            self.group_reader_count.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether a consumer group reads here.
+    pub(crate) fn has_group_readers(&self) -> bool {
+        self.group_reader_count.load(Ordering::Relaxed) > 0
+    }
+
+    /// Shows a log that was just opened.
+    pub(crate) fn show_open(&self, view: LogView, high_watermark: Offset) {
+        self.change(|shown| {
+            shown.seen.state = RunState::Open;
+            shown.seen.log_end = view.log_end();
+            shown.seen.high_watermark = high_watermark;
+            shown.seen.generation += 1;
+            shown.log_start = view.log_start();
+            shown.view = Some(view);
+        });
+    }
+
+    /// Shows that the log is open for its replicas only. They may write to it, so what readers saw of its files
+    /// does not hold any more.
+    pub(crate) fn show_touched(&self) {
+        self.shown.lock().seen.generation += 1;
+    }
+
+    /// Shows that the log was closed, or, if `readable`, that it can only be read from now on.
+    pub(crate) fn show_closed(&self, state: RunState, readable: bool) {
+        self.is_released.store(state == RunState::Released, Ordering::Relaxed);
+        self.change(|shown| {
+            shown.seen.state = state;
+            if readable {
+                return;
+            }
+            if let Some(view) = shown.view.take() {
+                shown.seen.generation += 1;
+                shown.log_start = view.log_start();
+            }
+        });
+    }
+
+    /// Shows how far a closed log goes.
+    pub(crate) fn show_ends(&self, ends: &LogEnds) {
+        self.change(|shown| {
+            shown.log_start = ends.log_start;
+            shown.seen.log_end = ends.log_end;
+            shown.seen.high_watermark = ends.high_watermark;
+        });
+    }
+
+    /// Shows that everything before `start` will be removed from a closed log.
+    pub(crate) fn show_trimmed(&self, start: Offset) {
+        let mut shown = self.shown.lock();
+        shown.log_start = shown.log_start.max(start.min(shown.seen.log_end));
+    }
+
+    /// Shows that records with the times `first..=last` were appended, up to `log_end`. Wakes no readers, as the
+    /// records are not committed.
+    pub(crate) fn show_appended(&self, log_end: Offset, first: Timestamp, last: Timestamp) {
+        let mut shown = self.shown.lock();
+        shown.seen.log_end = log_end;
+        shown.messages_received.first.get_or_insert(first);
+        shown.messages_received.latest = Some(last);
+    }
+
+    /// Shows a log end that no publish to this broker caused. Wakes no readers.
+    pub(crate) fn show_log_end(&self, log_end: Offset) {
+        self.shown.lock().seen.log_end = log_end;
+    }
+
+    /// Shows that this broker leads the partition, and has since the log ended at `led_from`. `None` = it does not
+    /// lead.
+    pub(crate) fn show_leading(&self, led_from: Option<Offset>) {
+        self.change(|shown| {
+            shown.seen.leads = led_from.is_some();
+            shown.seen.leadership += u64::from(led_from.is_some());
+            shown.seen.led_from = led_from.unwrap_or_default();
+        });
+    }
+
+    /// Whether this broker is shown to lead.
+    pub(crate) fn leads(&self) -> bool {
+        self.shown.lock().seen.leads
+    }
+
+    /// Shows that records were committed. Readers that wait for them are not woken before [`PublishedState::wake`].
+    pub(crate) fn show_committed(&self, high_watermark: Offset) {
+        self.shown.lock().seen.high_watermark = high_watermark;
+    }
+
+    /// Wakes all readers that wait for a change.
+    pub(crate) fn wake(&self) {
+        self.changed.notify_waiters();
+    }
+
+    /// Shows whether publishes are refused.
+    pub(crate) fn show_readonly(&self, readonly: bool) {
+        self.change(|shown| shown.seen.readonly = readonly);
+    }
+
+    fn change(&self, apply: impl FnOnce(&mut Shown)) {
+        apply(&mut self.shown.lock());
+        self.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_damage_has_time_to_be_repaired_whatever_else_is_damaged() {
+        let published_state = PublishedState::new(RunState::Open, false);
+        let met = |second| published_state.note_damage_met(Duration::from_secs(second)).as_secs();
+        let mut damage = Damage::default();
+        damage.add(Offset::new(3)..Offset::new(5));
+        published_state.show_damage(&damage);
+        assert_eq!((met(10), met(30)), (0, 20));
+        damage.add(Offset::new(9)..Offset::new(10));
+        published_state.show_damage(&damage);
+        assert_eq!((met(31), met(32)), (0, 1));
+        damage.remove(&(Offset::new(3)..Offset::new(5)));
+        published_state.show_damage(&damage);
+        assert_eq!(met(33), 2, "what is left is as old as before");
+        published_state.show_damage(&Damage::default());
+        assert_eq!(met(34), 0);
+    }
+}

@@ -1,0 +1,10 @@
+//! Tests of whole partitions, on volumes in memory, with a clock that only moves when the test moves it.
+
+mod compacting;
+mod explain;
+mod lifecycle;
+mod publishing;
+mod reading;
+mod replicas;
+mod scrubbing;
+mod upkeep;

@@ -1,0 +1,62 @@
+//! A log start in the metadata log holds for every replica, whatever the replica has and whenever it hears of it.
+
+use super::*;
+
+fn starts(replicas: &Replicas) -> Vec<u64> {
+    (0..3).map(|number| replicas.partition(number).status().log_start.get()).collect()
+}
+
+#[tokio::test]
+async fn all_replicas_begin_at_the_agreed_offset_also_after_another_was_elected_and_restarted() {
+    let mut replicas = replicas(3).await;
+    publish(&replicas, 0, &["a", "b", "c", "d", "e"]).await;
+    replicas.agree(|agreed| agreed.trimmed_to = Offset::new(3), &[0, 1, 2]).await;
+    assert_eq!(starts(&replicas), [3, 3, 3]);
+    replicas.elect(1, &[0, 1, 2], &[0, 1, 2]).await;
+    publish(&replicas, 1, &["f"]).await;
+    for in_order in [true, false] {
+        replicas.restart(2, in_order, |_| {}).await;
+        assert_eq!(starts(&replicas), [3, 3, 3]);
+    }
+    publish(&replicas, 1, &["g"]).await;
+    replicas.advance(A_MOMENT).await;
+    assert_eq!((0..3).map(|number| replicas.ends(number)).collect::<Vec<_>>(), [(7, 7); 3]);
+}
+
+#[tokio::test]
+async fn a_replica_that_was_down_while_all_it_had_was_removed_goes_on_behind_that() {
+    let mut replicas = replicas(3).await;
+    publish(&replicas, 0, &["a", "b"]).await;
+    replicas.cut_off(2, true).await;
+    replicas.agree(|agreed| agreed.in_sync = vec![broker(0), broker(1)], &[0, 1]).await;
+    publish(&replicas, 0, &["c", "d", "e"]).await;
+    // The replica hears of the first new start while it is cut off, and of the second only when it starts.
+    for (start, hears) in [(4, true), (5, false)] {
+        let who_hears: &[usize] = if hears { &[0, 1, 2] } else { &[0, 1] };
+        replicas.agree(|agreed| agreed.trimmed_to = Offset::new(start), who_hears).await;
+        if !hears {
+            replicas.restart(2, true, |_| {}).await;
+        }
+        assert_eq!((starts(&replicas), replicas.ends(2)), (vec![start; 3], (start, start)));
+    }
+    replicas.cut_off(2, false).await;
+    publish(&replicas, 0, &["f"]).await;
+    replicas.advance(Duration::from_secs(3)).await;
+    assert_eq!((starts(&replicas), replicas.ends(2)), (vec![5; 3], (6, 6)));
+    assert_eq!(replicas.partition(2).status().state, RunState::Open);
+}
+
+#[tokio::test]
+async fn a_paused_replica_removes_the_records_from_its_files_and_stays_paused() {
+    let mut replicas = replicas(3).await;
+    publish(&replicas, 0, &["a", "b", "c"]).await;
+    for number in 0..3 {
+        replicas.partition(number).pause().await;
+    }
+    replicas.agree(|agreed| agreed.trimmed_to = Offset::new(2), &[0, 1, 2]).await;
+    for partition in (0..3).map(|number| replicas.partition(number)) {
+        let on_disk = liftbridge_commitlog::LogEnds::of_parked(&*partition.context.storage()).unwrap().unwrap();
+        assert_eq!((on_disk.log_start.get(), on_disk.log_end.get()), (2, 3));
+        assert_eq!(partition.status().state, RunState::Paused);
+    }
+}

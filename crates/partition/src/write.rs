@@ -1,0 +1,23 @@
+//! From a publisher's message to the log, and from the log to the publisher's answer.
+//!
+//! Begin with `perform`: it appends, syncs and answers. A `proposal` is what it takes from the mailbox.
+
+mod admission;
+mod batch_wait;
+mod commit_times;
+mod pending_replies;
+mod perform;
+mod proposal;
+mod publish_batch;
+mod publish_reply;
+mod reply_queue;
+
+pub use admission::{Admission, AdmissionPermit, cost_bytes};
+pub(crate) use batch_wait::BatchWait;
+pub(crate) use commit_times::CommitTimes;
+pub(crate) use pending_replies::PendingReplies;
+pub(crate) use perform::{Buffers, Cycle};
+pub(crate) use proposal::{Proposal, Terms, batch_rules};
+pub use publish_batch::{BatchOrder, PublishBatch};
+pub use publish_reply::{PublishOutcome, PublishReply, Refusals};
+pub use reply_queue::{QueuedOutcome, ReplyQueue};

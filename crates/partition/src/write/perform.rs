@@ -1,0 +1,391 @@
+//! Carries out what the leader decides, in the one order that keeps its promises: persist before you promise.
+//!
+//! One cycle:
+//!
+//! 1. append the batches to the log,
+//! 2. answer publishers under `LEADER` (their message survives this process),
+//! 3. send the batches to the followers, so that they write and sync while this broker does,
+//! 4. force the log to the medium, once for all batches, where the sync policy says so,
+//! 5. show the new high watermark, so that a client that hears of a commit can also read the message,
+//! 6. answer publishers under `ALL` (their message survives the machine),
+//! 7. wake subscribers.
+//!
+//! With followers, steps 5 to 7 come when the last in-sync follower confirms that the batch is on its medium.
+//!
+//! A crash after step 1, 2 or 3 may lose the batch. No publisher under `ALL` has an acknowledgement for it, and no
+//! subscriber has seen it. If a follower has the batch and this broker lost it, the next leader keeps it or cuts it
+//! off. After a crash behind step 4 the batch is still here, whether or not its publishers got an answer.
+
+use std::sync::Arc;
+
+use liftbridge_commitlog::{AppendError, Appended, BATCH_BYTES_MAX, BatchBuilder, CommitLog, SyncPolicy};
+use liftbridge_replication::{Effect, Event, Proposal as LeaderProposal, Refusal};
+use liftbridge_types::{AckPolicy, Compression, LeaderEpoch, Offset, StreamCompression, Timestamp};
+use parking_lot::Mutex;
+
+use crate::errors::PublishError;
+use crate::replica::{Leading, MetadataChange};
+use crate::requests::{Acked, Copies};
+use crate::state::{LogFailed, refusal_for};
+use crate::turn::Mailbox;
+use crate::write::pending_replies::PendingReply;
+use crate::write::proposal::Proposal;
+use crate::write::publish_batch::Records;
+
+/// Payload bytes at which a batch is closed, whatever the number of its messages.
+const BATCH_BYTES_TARGET: usize = 1024 * 1024;
+
+/// Buffers of the batch under construction, lent by the worker.
+#[derive(Debug, Default)]
+pub(crate) struct Buffers {
+    builder: BatchBuilder,
+    pub(crate) effects: Vec<Effect>,
+}
+
+impl Buffers {
+    /// Whether the last batch was to be compressed.
+    pub(crate) fn compress(&self) -> bool {
+        self.builder.compression() != Compression::NONE
+    }
+}
+
+/// One cycle of one partition.
+pub(crate) struct Cycle<'a> {
+    replica: Leading<'a>,
+    mailbox: &'a Mutex<Mailbox>,
+    buffers: &'a mut Buffers,
+    /// Whether the stream checks the offsets that publishers expect.
+    concurrency_control: bool,
+    /// How many publishes wait for this cycle's sync.
+    waiting_count: usize,
+    /// Payload bytes of the batch under construction.
+    batch_payload_bytes: usize,
+    /// When the cycle began; acknowledgements are stamped with a newer time.
+    began_at: Timestamp,
+    /// The error for messages that the leader accepted and now refuses.
+    failure: Option<PublishError>,
+    /// Why the log cannot be written any more.
+    log_failed: Option<LogFailed>,
+}
+
+impl<'a> Cycle<'a> {
+    /// Creates a cycle that has done nothing yet.
+    pub(crate) fn new(
+        replica: Leading<'a>,
+        mailbox: &'a Mutex<Mailbox>,
+        buffers: &'a mut Buffers,
+        concurrency_control: bool,
+    ) -> Self {
+        // After a turn that panicked, they may hold records that were never appended.
+        buffers.builder.clear();
+        buffers.effects.clear();
+        let began_at = replica.now();
+        let mut cycle = Self {
+            replica,
+            mailbox,
+            buffers,
+            concurrency_control,
+            waiting_count: 0,
+            batch_payload_bytes: 0,
+            began_at,
+            failure: None,
+            log_failed: None,
+        };
+        cycle.pass_time();
+        cycle
+    }
+
+    /// Tells a leader with followers how much time has passed.
+    fn pass_time(&mut self) {
+        if self.replica.leader.is_replicated() {
+            self.replica.pass_time(self.began_at, &mut self.buffers.effects);
+            self.carry_out();
+        }
+    }
+
+    /// Adds the messages to the batch under construction, or refuses them. If they do not fit, appends the batch
+    /// first.
+    pub(crate) fn propose(&mut self, proposal: Proposal) {
+        let Proposal { records, payload_bytes, ack_policy, expected_offset, reply, permit } = proposal;
+        let order = records.order().cloned();
+        let records = self.as_stored(records);
+        if !self.takes(&records, payload_bytes) {
+            self.append();
+        }
+        // Look only now: the append may have refused an earlier batch.
+        if order.is_some_and(|order| order.is_broken()) {
+            return reply.answer(Err(PublishError::AfterRefused));
+        }
+        if let Some(LogFailed { reason, .. }) = &self.log_failed {
+            // Unlike the messages that the leader accepted before, this one is certainly not stored.
+            return reply.answer(Err(PublishError::Offline { reason: reason.clone() }));
+        }
+        let id = self.replica.open.pending.insert(PendingReply { reply, expected_offset, _permit: permit });
+        let expected_offset = if self.concurrency_control { expected(expected_offset) } else { None };
+        let proposal = LeaderProposal { id, message_count: records.count(), ack_policy, expected_offset };
+        self.replica.leader.step(self.began_at, Event::Proposed(proposal), &mut self.buffers.effects);
+        let let_in = self.buffers.effects.contains(&Effect::AddToBatch { id });
+        self.carry_out();
+        if let_in {
+            self.waiting_count += usize::from(ack_policy == AckPolicy::All);
+            self.batch_payload_bytes += payload_bytes;
+            match records {
+                Records::Gathered(mut records) => {
+                    self.buffers.builder.append(&mut records).expect("there is room for them");
+                }
+                Records::Encoded(batch, _) => {
+                    let message_count = batch.record_count();
+                    self.append_with(message_count, |log, _, epoch, now| log.append_encoded(batch, epoch, now));
+                }
+            }
+        }
+    }
+
+    /// The records in the form in which the log stores them. A stream with a codec of its own compresses batches again
+    /// that came with another one, or with none.
+    fn as_stored(&self, records: Records) -> Records {
+        let of_stream = self.replica.open.log.compression();
+        match records {
+            Records::Encoded(batch, _)
+                if matches!(of_stream, StreamCompression::Always(own)
+                    if own != Compression::NONE && own.codec() != batch.codec()) =>
+            {
+                Records::Gathered(batch.into_builder())
+            }
+            records => records,
+        }
+    }
+
+    /// Appends the last batch and commits everything appended.
+    ///
+    /// # Errors
+    /// When the log cannot be written any more. All waiting publishers have their answers by then.
+    pub(crate) fn finish(mut self) -> Result<(), LogFailed> {
+        self.append();
+        if self.log_failed.is_none() {
+            self.commit();
+        }
+        if self.buffers.builder.bytes() > 2 * BATCH_BYTES_TARGET {
+            // After one giant message, the worker must not keep that much memory for good.
+            self.buffers.builder = BatchBuilder::new();
+        }
+        self.log_failed.map_or(Ok(()), Err)
+    }
+
+    /// Whether these records fit into the batch under construction. Into an empty batch they always do.
+    fn takes(&self, records: &Records, payload_bytes: usize) -> bool {
+        let builder = &self.buffers.builder;
+        let Records::Gathered(records) = records else { return builder.is_empty() };
+        let message_count = builder.record_count().saturating_add(records.record_count()) as usize;
+        let is_small = self.batch_payload_bytes.saturating_add(payload_bytes) <= BATCH_BYTES_TARGET;
+        // If the stream leaves the compression to its publishers, each of them gets what it asked for.
+        let is_alike = self.replica.open.log.compression() != StreamCompression::Producer
+            || builder.compression() == records.compression();
+        // Messages can have more bytes of lengths than of payload.
+        let is_long = builder.bytes().saturating_add(records.bytes()) > BATCH_BYTES_MAX as usize / 2;
+        let is_full =
+            !is_small || is_long || message_count > self.replica.open.context.server.limits.batch_messages_max;
+        builder.is_empty() || (is_alike && !is_full)
+    }
+
+    /// Steps 1 to 3.
+    fn append(&mut self) {
+        if !self.buffers.builder.is_empty() {
+            let message_count = self.buffers.builder.record_count();
+            self.append_with(message_count, CommitLog::append);
+        }
+    }
+
+    /// Appends one batch with `write`, from the builder or from elsewhere.
+    fn append_with(
+        &mut self,
+        message_count: u32,
+        write: impl FnOnce(&mut CommitLog, &mut BatchBuilder, LeaderEpoch, Timestamp) -> Result<Appended, AppendError>,
+    ) {
+        let now = self.replica.now();
+        let Leading { leader, open } = &mut self.replica;
+        let epoch = leader.leader_epoch();
+        open.log.note_high_watermark(leader.high_watermark());
+        open.context.compare_clock(&mut open.log);
+        match write(&mut open.log, &mut self.buffers.builder, epoch, now) {
+            Ok(appended) => {
+                open.on_appended();
+                let context = &open.context;
+                open.commit_times.appended(appended.offsets.end, context.server.clock.elapsed());
+                context.traffic.came_in(message_count.into(), self.batch_payload_bytes as u64);
+                let metrics = &context.server.metrics;
+                metrics.append_batch_messages.record(f64::from(message_count));
+                let last = record_time(appended.time, u64::from(message_count) - 1);
+                context.published_state.show_appended(appended.offsets.end, appended.time, last);
+                let event = Event::Appended { offsets: appended.offsets, time: appended.time };
+                leader.step(now, event, &mut self.buffers.effects);
+            }
+            Err(error) => self.on_append_failed(&error),
+        }
+        self.buffers.builder.clear();
+        self.batch_payload_bytes = 0;
+        self.carry_out();
+    }
+
+    /// Without disk space or a file descriptor, this batch is refused. The next one is tried again, here or on a
+    /// broker that has room. Any other failure ends the leadership.
+    fn on_append_failed(&mut self, error: &AppendError) {
+        if let AppendError::Storage(storage) = error
+            && let Some(shortage) = storage.shortage()
+        {
+            self.replica.open.context.server.note_shortage(storage);
+            self.replica.open.on_shortage(shortage);
+            self.failure = Some(self.replica.move_leader_for_room(shortage));
+            self.replica.leader.step(self.began_at, Event::AppendFailed, &mut self.buffers.effects);
+        } else {
+            self.on_log_failed(error);
+        }
+    }
+
+    /// Ends the leadership. It is unknown which of the accepted messages are on the medium.
+    fn on_log_failed(&mut self, error: &AppendError) {
+        let reason = error.to_string();
+        self.failure = Some(PublishError::WentOffline { reason: reason.clone() });
+        self.log_failed = Some(reason.into());
+        self.replica.leader.step(self.began_at, Event::Resigned, &mut self.buffers.effects);
+    }
+
+    /// Steps 4 to 7.
+    fn commit(&mut self) {
+        let durable_end = match self.replica.open.log.sync_policy() {
+            SyncPolicy::Commit if self.replica.open.has_unsynced() => self.sync(),
+            SyncPolicy::Commit | SyncPolicy::Interval(_) | SyncPolicy::Never => Some(self.replica.open.log.log_end()),
+        };
+        let Some(end) = durable_end else { return };
+        let now = self.replica.now();
+        self.replica.leader.step(now, Event::DurableEnd { end }, &mut self.buffers.effects);
+        if !self.buffers.effects.is_empty() {
+            self.carry_out();
+            self.replica.open.context.published_state.wake();
+        }
+    }
+
+    /// Forces the log to the medium. Returns `None` if that failed, which ends the leadership: records appended
+    /// since the last successful sync may or may not be on the medium, and a second try proves nothing.
+    fn sync(&mut self) -> Option<Offset> {
+        let synced = self.replica.open.sync();
+        let waiting = self.mailbox.lock().len();
+        // With followers, publishers get their answers only when the followers have synced too, and send again
+        // after that.
+        let answered = if self.replica.leader.is_replicated() { 0 } else { self.waiting_count };
+        let sync_time = self.replica.open.sync_time;
+        self.replica.open.batch_wait.on_synced(answered, waiting, sync_time);
+        if let Err(error) = &synced {
+            self.on_log_failed(error);
+            self.carry_out();
+        }
+        synced.ok()
+    }
+
+    fn carry_out(&mut self) {
+        self.replica.carry_out(&mut self.buffers.effects, self.failure.as_ref());
+    }
+}
+
+impl Leading<'_> {
+    /// Gives the leader an event that belongs to no cycle, and carries out its decisions. `failure` is the error for
+    /// messages that the leader accepted and now refuses.
+    pub(crate) fn step_alone(&mut self, event: Event, failure: Option<&PublishError>) {
+        let mut effects = Vec::new();
+        self.leader.step(self.now(), event, &mut effects);
+        self.carry_out(&mut effects, failure);
+        self.open.context.published_state.wake();
+    }
+
+    /// Carries out the leader's decisions in their order. Records that followers lack are read and sent last.
+    pub(crate) fn carry_out(&mut self, effects: &mut Vec<Effect>, failure: Option<&PublishError>) {
+        let mut pushes = Vec::new();
+        loop {
+            for effect in effects.drain(..) {
+                match effect {
+                    // The cycle that holds the message does this.
+                    Effect::AddToBatch { .. } => {}
+                    Effect::AdvanceHighWatermark { end } => {
+                        self.open.context.published_state.show_committed(end);
+                        self.measure_commit(end);
+                    }
+                    Effect::Acknowledge { id, offset, received_at, acknowledged_at } => {
+                        if let Some(pending) = self.open.pending.take(id) {
+                            let copies = self.copies(offset);
+                            let route = Arc::clone(&self.open.context.route);
+                            // Each message of a batch has its own time, and the last ones may be later than now.
+                            let acked_at = acknowledged_at.max(received_at);
+                            pending.reply.answer(Ok(Acked { route, offset, received_at, acked_at, copies }));
+                        }
+                    }
+                    Effect::Refuse { id, refusal } => {
+                        if let Some(pending) = self.open.pending.take(id) {
+                            let error = self.publish_error(refusal, pending.expected_offset, failure);
+                            // Other replicas may have no room, or be down. If this one lacks room as well, the
+                            // publisher hears of that: publishing waits for room.
+                            let is_short = matches!(error, PublishError::TooFewInSync { .. });
+                            let shortage = self.open.shortage().filter(|_| is_short);
+                            pending.reply.answer(Err(shortage.map_or(error, refusal_for)));
+                        }
+                    }
+                    Effect::Send { to, message } => self.open.context.send(&to, *message),
+                    Effect::Push { to, start, bytes_max } => pushes.push((to, start, bytes_max)),
+                    Effect::Repair { to, offsets } => self.send_repair(&to, offsets),
+                    Effect::ProposeInSync(change) => self.open.context.request(MetadataChange::ChangeInSync(*change)),
+                    Effect::GiveWay { to } => self.give_way(to),
+                }
+            }
+            if pushes.is_empty() {
+                return;
+            }
+            for (to, start, bytes_max) in pushes.drain(..) {
+                let pushed = self.push(to, start, bytes_max);
+                self.leader.step(self.now(), pushed, effects);
+            }
+        }
+    }
+
+    /// The replicas that have the record at `offset`. A follower confirms records when they are on its stable storage,
+    /// or, if the server does not sync each batch, when they are written.
+    fn copies(&self, offset: Offset) -> Copies {
+        let count = u32::try_from(self.leader.followers_with(offset) + 1).unwrap_or(u32::MAX);
+        let is_synced = self.open.log.sync_policy() == SyncPolicy::Commit;
+        let synced = match (is_synced, self.leader.is_durable_here(offset)) {
+            (false, _) => 0,
+            (true, true) => count,
+            (true, false) => count - 1,
+        };
+        Copies { count, synced }
+    }
+
+    /// Records how long the newly committed batches took since they were appended.
+    fn measure_commit(&mut self, end: Offset) {
+        let context = &self.open.context;
+        let lag = context.commit_lag.get_or_init(|| context.server.metrics.replication_lag(&context.route.stream));
+        for took in self.open.commit_times.committed(end, context.server.clock.elapsed()) {
+            lag.record(took.as_secs_f64() * 1000.0);
+        }
+    }
+
+    /// The error that a publisher gets. `failure` is the reason why a message that the leader had accepted was not
+    /// acknowledged.
+    fn publish_error(&self, refusal: Refusal, expected: i64, failure: Option<&PublishError>) -> PublishError {
+        match refusal {
+            Refusal::Readonly => PublishError::Readonly { partition: self.open.context.route.partition },
+            Refusal::IncorrectOffset { next } => PublishError::IncorrectOffset { expected, next },
+            Refusal::TooFewInSync { in_sync_count, minimum } => PublishError::TooFewInSync { in_sync_count, minimum },
+            Refusal::Lapsed => PublishError::NotLeader,
+            Refusal::NotAppended | Refusal::Resigned => failure.cloned().unwrap_or(PublishError::Closed),
+        }
+    }
+}
+
+/// The offset a publisher expects; `None` = any. A negative one becomes `Offset::MAX`, which no message can get.
+fn expected(offset: i64) -> Option<Offset> {
+    if offset == -1 { None } else { Some(u64::try_from(offset).map_or(Offset::MAX, Offset::new)) }
+}
+
+/// The time of the record `index` places after one stored at `first`.
+fn record_time(first: Timestamp, index: u64) -> Timestamp {
+    Timestamp::from_nanos(first.as_nanos().saturating_add_unsigned(index))
+}

@@ -1,0 +1,281 @@
+//! Turns messages into proposals, which hold the records that the log stores. Messages in a row share a proposal if
+//! they can. A batch that a client has encoded is a proposal of its own.
+
+use bytes::Bytes;
+use liftbridge_commitlog::{BatchBuilder, EncodedBatchRules, RECORD_HEADERS_MAX};
+use liftbridge_types::{AckPolicy, Header, Message, time_to_live};
+
+use crate::errors::PublishError;
+use crate::requests::Publish;
+use crate::write::admission::AdmissionPermit;
+use crate::write::publish_batch::{PublishBatch, Records};
+use crate::write::publish_reply::PublishReply;
+
+/// The header with the subject that a message arrived on. Publishers cannot set it.
+const SUBJECT_HEADER: &[u8] = b"subject";
+/// The header with the subject on which a message's sender expects replies. Publishers cannot set it.
+const REPLY_HEADER: &[u8] = b"reply";
+/// Most headers that a publisher may send: the server adds up to two.
+const PUBLISHED_HEADERS_MAX: usize = RECORD_HEADERS_MAX - 2;
+/// Most bytes of messages that share a proposal. A larger message has a proposal of its own.
+const TOGETHER_BYTES_MAX: usize = 256 * 1024;
+/// What a record takes besides the message, for lengths and deltas. An estimate.
+const RECORD_OVERHEAD_BYTES: usize = 16;
+
+/// Messages for one partition, encoded as its log keeps them. They are stored together or not at all.
+#[derive(Debug)]
+pub(crate) struct Proposal<R = Records> {
+    /// The records to store, at least one.
+    pub(crate) records: R,
+    /// Bytes of keys, values and headers.
+    pub(crate) payload_bytes: usize,
+    /// What to wait for before `reply` is answered. With [`AckPolicy::None`] it is answered as with
+    /// [`AckPolicy::Leader`]. The API then decides whether the publisher hears of a success. It may report a
+    /// refusal under every policy.
+    pub(crate) ack_policy: AckPolicy,
+    /// The offset that the first message must get if the stream has optimistic concurrency control; -1 = any.
+    pub(crate) expected_offset: i64,
+    /// The answers owed to the publishers. If it is dropped unanswered, they get `Closed`.
+    pub(crate) reply: PublishReply,
+    /// Its share of the limit on waiting bytes, held until the answer is given.
+    pub(crate) permit: AdmissionPermit,
+}
+
+/// What a partition accepts, whatever its state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Terms {
+    /// Most bytes of one message.
+    pub(crate) message_bytes_max: usize,
+    /// Most messages of one batch.
+    pub(crate) batch_messages_max: usize,
+    /// Whether each message has its own offset that it must get. Then each needs a proposal of its own.
+    pub(crate) expects_offsets: bool,
+}
+
+impl Terms {
+    /// Encodes messages, in their order, into as few proposals as possible. Refuses messages that cannot be stored.
+    /// It works on the caller's slice, because moving the messages would cost more than encoding them.
+    pub(crate) fn propose(
+        &self,
+        messages: &mut [(Publish, PublishReply)],
+        permit: &AdmissionPermit,
+    ) -> Vec<GatheredProposal> {
+        let mut proposals: Vec<GatheredProposal> = Vec::new();
+        let mut missing = messages.len();
+        for (request, reply) in messages {
+            let reply = std::mem::replace(reply, PublishReply::unheard());
+            let payload_bytes = request.message.payload_bytes();
+            match self.check(&request.message, payload_bytes) {
+                Err(refusal) => reply.answer(Err(refusal)),
+                Ok(()) => match proposals.last_mut().filter(|last| self.go_together(last, request, payload_bytes)) {
+                    Some(last) => last.add(request, payload_bytes, reply),
+                    None => {
+                        // The messages that follow are probably similar.
+                        let alike = missing.min(self.batch_messages_max);
+                        let room = payload_bytes.saturating_add(RECORD_OVERHEAD_BYTES).saturating_mul(alike);
+                        let room = room.min(TOGETHER_BYTES_MAX.max(payload_bytes));
+                        proposals.push(Proposal::new(room, request, payload_bytes, reply, permit.clone()));
+                    }
+                },
+            }
+            missing -= 1;
+        }
+        proposals
+    }
+
+    /// Returns an error if the message cannot be stored, whatever the state of its partition.
+    fn check(&self, message: &Message, payload_bytes: usize) -> Result<(), PublishError> {
+        if payload_bytes > self.message_bytes_max {
+            return Err(PublishError::TooLarge { bytes: payload_bytes, limit: self.message_bytes_max });
+        }
+        let headers = message.headers.len();
+        if headers > PUBLISHED_HEADERS_MAX {
+            return Err(PublishError::TooManyHeaders { headers, limit: PUBLISHED_HEADERS_MAX });
+        }
+        time_to_live(message.headers.iter().map(|header| (&header.name[..], &header.value[..])))?;
+        Ok(())
+    }
+
+    /// Whether the message may be stored or refused together with those before it.
+    fn go_together(&self, before: &GatheredProposal, request: &Publish, payload_bytes: usize) -> bool {
+        !self.expects_offsets
+            && before.ack_policy == request.ack_policy
+            && before.records.compression() == request.compression
+            && (before.records.record_count() as usize) < self.batch_messages_max
+            && before.records.bytes().saturating_add(payload_bytes) <= TOGETHER_BYTES_MAX
+    }
+}
+
+/// Messages that were published one by one.
+type GatheredProposal = Proposal<BatchBuilder>;
+
+impl From<GatheredProposal> for Proposal {
+    fn from(gathered: GatheredProposal) -> Self {
+        let Proposal { records, payload_bytes, ack_policy, expected_offset, reply, permit } = gathered;
+        Self { records: Records::Gathered(records), payload_bytes, ack_policy, expected_offset, reply, permit }
+    }
+}
+
+impl Proposal {
+    /// A batch that a client has encoded.
+    pub(crate) fn of_batch(publish: PublishBatch, reply: PublishReply, permit: AdmissionPermit) -> Self {
+        let PublishBatch { batch, ack_policy, expected_offset, order } = publish;
+        Self {
+            payload_bytes: batch.payload_bytes(),
+            records: Records::Encoded(batch, order),
+            ack_policy,
+            expected_offset: expected_offset.map_or(-1, |offset| i64::try_from(offset.get()).unwrap_or(i64::MAX)),
+            reply,
+            permit,
+        }
+    }
+}
+
+/// What a server that accepts messages of at most this size accepts in batches of clients.
+pub(crate) fn batch_rules(message_bytes_max: usize) -> EncodedBatchRules<'static> {
+    let reserved_headers = &[SUBJECT_HEADER, REPLY_HEADER];
+    EncodedBatchRules { message_bytes_max, headers_max: PUBLISHED_HEADERS_MAX, reserved_headers }
+}
+
+impl GatheredProposal {
+    fn new(
+        room: usize,
+        first: &mut Publish,
+        payload_bytes: usize,
+        reply: PublishReply,
+        permit: AdmissionPermit,
+    ) -> Self {
+        let mut records = BatchBuilder::with_room_for(room);
+        records.compress_with(first.compression);
+        let mut proposal = Self {
+            records,
+            payload_bytes: 0,
+            ack_policy: first.ack_policy,
+            expected_offset: first.expected_offset,
+            reply: PublishReply::unheard(),
+            permit,
+        };
+        proposal.add(first, payload_bytes, reply);
+        proposal
+    }
+
+    fn add(&mut self, request: &mut Publish, payload_bytes: usize, reply: PublishReply) {
+        let position = self.records.record_count();
+        set_own_headers(request);
+        let Message { key, value, headers } = &request.message;
+        let pushed = self.records.push(key.as_deref(), value, headers);
+        pushed.expect("`Terms::check` refused what no batch can hold");
+        self.payload_bytes += payload_bytes;
+        self.reply.answers_also(position, reply);
+    }
+}
+
+/// Replaces the headers that were published by those that are stored. Only the server sets its own headers. It
+/// stores them only where they differ from what holds for every record of the partition.
+fn set_own_headers(request: &mut Publish) {
+    let Publish { message, arrived_on, reply_subject, .. } = request;
+    let headers = &mut message.headers;
+    headers.retain(|header| header.name != SUBJECT_HEADER && header.name != REPLY_HEADER);
+    if let Some(subject) = arrived_on {
+        let value = Bytes::copy_from_slice(subject.as_str().as_bytes());
+        headers.push(Header { name: Bytes::from_static(SUBJECT_HEADER), value });
+    }
+    if !reply_subject.is_empty() {
+        headers.push(Header { name: Bytes::from_static(REPLY_HEADER), value: std::mem::take(reply_subject) });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::Subject;
+
+    use super::*;
+    use crate::testing::request;
+
+    const TERMS: Terms = Terms { message_bytes_max: 5, batch_messages_max: 3, expects_offsets: false };
+
+    fn header(name: &'static str, value: &'static str) -> Header {
+        Header { name: Bytes::from_static(name.as_bytes()), value: Bytes::from_static(value.as_bytes()) }
+    }
+
+    #[track_caller]
+    fn check_stored(published: &[Header], arrived_on: Option<&str>, reply: &'static str, expected: &[Header]) {
+        let mut message = request(b"");
+        message.message.headers = published.to_vec();
+        message.arrived_on = arrived_on.map(|text| Subject::new(text).unwrap());
+        message.reply_subject = Bytes::from_static(reply.as_bytes());
+        set_own_headers(&mut message);
+        assert_eq!(message.message.headers, expected);
+    }
+
+    #[test]
+    fn only_what_the_partition_does_not_say_itself_is_stored() {
+        check_stored(&[], None, "", &[]);
+        check_stored(&[header("a", "1"), header("a", "2")], None, "", &[header("a", "1"), header("a", "2")]);
+        check_stored(&[header("a", "1")], Some("foo.b"), "", &[header("a", "1"), header("subject", "foo.b")]);
+        check_stored(&[], None, "inbox", &[header("reply", "inbox")]);
+    }
+
+    #[test]
+    fn publishers_cannot_forge_the_servers_headers() {
+        check_stored(&[header("subject", "forged"), header("reply", "forged")], None, "", &[]);
+        check_stored(&[header("subject", "forged")], Some("real"), "", &[header("subject", "real")]);
+        check_stored(&[header("Subject", "theirs")], None, "", &[header("Subject", "theirs")]);
+    }
+
+    #[test]
+    fn a_message_that_no_record_can_hold_is_refused() {
+        let check = |message: &Message| TERMS.check(message, message.payload_bytes());
+        assert_eq!(check(&request(b"12345").message), Ok(()));
+        assert_eq!(check(&request(b"123456").message), Err(PublishError::TooLarge { bytes: 6, limit: 5 }));
+        let mut many = request(b"12345").message;
+        many.headers = vec![header("", ""); PUBLISHED_HEADERS_MAX];
+        assert_eq!(check(&many), Ok(()));
+        many.headers.push(header("", ""));
+        let (headers, limit) = (PUBLISHED_HEADERS_MAX + 1, PUBLISHED_HEADERS_MAX);
+        assert_eq!(check(&many), Err(PublishError::TooManyHeaders { headers, limit }));
+    }
+
+    /// How many messages each proposal has, for messages with these policies.
+    fn proposed(terms: Terms, policies: &[AckPolicy]) -> Vec<u32> {
+        let requests = policies.iter().map(|policy| {
+            let message = Publish { ack_policy: *policy, ..request(b"1") };
+            (message, PublishReply::unheard())
+        });
+        let mut requests: Vec<_> = requests.collect();
+        let proposals = terms.propose(&mut requests, &AdmissionPermit::none());
+        proposals.iter().map(|proposal| proposal.records.record_count()).collect()
+    }
+
+    #[test]
+    fn messages_travel_together_as_far_as_they_are_answered_alike_and_fit_a_batch() {
+        use AckPolicy::{All, Leader};
+        assert_eq!(proposed(TERMS, &[Leader, Leader, All, All, All, All, Leader]), [2, 3, 1, 1]);
+        assert_eq!(proposed(Terms { expects_offsets: true, ..TERMS }, &[All, All]), [1, 1]);
+        assert_eq!(proposed(TERMS, &[]), [0; 0]);
+    }
+
+    #[test]
+    fn messages_travel_together_that_are_to_be_compressed_alike() {
+        let request = |compression: &str| Publish { compression: compression.parse().unwrap(), ..request(b"1") };
+        let requests = ["zstd:1", "zstd:1", "zstd:2", "none"].map(|text| (request(text), PublishReply::unheard()));
+        let proposals = TERMS.propose(&mut Vec::from(requests), &AdmissionPermit::none());
+        let proposals = proposals.iter().map(|proposal| &proposal.records);
+        let proposals: Vec<_> =
+            proposals.map(|records| (records.compression().to_string(), records.record_count())).collect();
+        assert_eq!(proposals, [("zstd:1".to_owned(), 2), ("zstd:2".to_owned(), 1), ("none".to_owned(), 1)]);
+    }
+
+    #[test]
+    fn a_refused_message_leaves_no_gap_among_the_answers() {
+        let (replies, mut answers): (Vec<_>, Vec<_>) = (0..3).map(|_| PublishReply::one()).unzip();
+        let requests = [request(b"1"), request(b"too large"), request(b"2")];
+        let mut requests: Vec<_> = requests.into_iter().zip(replies).collect();
+        let proposals = TERMS.propose(&mut requests, &AdmissionPermit::none());
+        assert!(matches!(answers[1].try_recv().unwrap(), Err(PublishError::TooLarge { .. })));
+        let [proposal] = proposals.try_into().unwrap();
+        proposal.reply.answer(Ok(crate::write::publish_reply::testing::acked(7)));
+        let offsets = [0, 2].map(|answer: usize| answers[answer].try_recv().unwrap().unwrap().offset.get());
+        assert_eq!(offsets, [7, 8]);
+    }
+}

@@ -1,0 +1,83 @@
+//! Batches that clients have encoded, on their way into the log.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use liftbridge_commitlog::{BatchBuilder, EncodedBatch};
+use liftbridge_types::{AckPolicy, Offset};
+
+use crate::write::publish_reply::{PublishOutcome, PublishReply};
+
+/// A batch to store as it is.
+#[derive(Debug)]
+pub struct PublishBatch {
+    /// The batch.
+    pub batch: EncodedBatch,
+    /// What the answer waits for.
+    pub ack_policy: AckPolicy,
+    /// The offset that the first message must get if the stream has optimistic concurrency control; `None` = any.
+    pub expected_offset: Option<Offset>,
+    /// The batches of which this is one.
+    pub order: BatchOrder,
+}
+
+/// Keeps the order of batches that are published one after the other: once one of them is not stored, the partition
+/// refuses the later ones. So their publisher can send all of them again. Clones are the same order.
+#[derive(Clone, Debug, Default)]
+pub struct BatchOrder {
+    is_broken: Arc<AtomicBool>,
+}
+
+impl BatchOrder {
+    /// The reply for the next batch. `take` gets the outcome, from any thread, and must not block.
+    pub fn reply(&self, take: impl FnOnce(PublishOutcome) + Send + 'static) -> PublishReply {
+        let order = self.clone();
+        PublishReply::calling(move |outcome| {
+            // The partition answers a batch that it refuses before it stores a later one.
+            if outcome.is_err() {
+                order.is_broken.store(true, Ordering::Release);
+            }
+            take(outcome);
+        })
+    }
+
+    /// Whether an earlier batch was not stored.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.is_broken.load(Ordering::Acquire)
+    }
+}
+
+/// The records of a proposal.
+#[derive(Debug)]
+pub(crate) enum Records {
+    /// Messages that were published one by one. The log may store others in the same batch.
+    Gathered(BatchBuilder),
+    /// A batch of its own.
+    Encoded(EncodedBatch, BatchOrder),
+}
+
+impl Records {
+    /// The number of messages.
+    pub(crate) fn count(&self) -> u32 {
+        match self {
+            Self::Gathered(builder) => builder.record_count(),
+            Self::Encoded(batch, _) => batch.record_count(),
+        }
+    }
+
+    /// The order in which the log has to store them, if they are a batch of a client.
+    pub(crate) fn order(&self) -> Option<&BatchOrder> {
+        match self {
+            Self::Gathered(_) => None,
+            Self::Encoded(_, order) => Some(order),
+        }
+    }
+
+    /// The size of the batch that they would be, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Gathered(builder) => builder.bytes(),
+            Self::Encoded(batch, _) => batch.bytes(),
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! The call `Append`: whole batches for one partition, answered in their order.
+//!
+//! The call ends with the refusal of the first batch that is not stored. The partition stores no later batch of the
+//! call then, so the client can send the rest again without changing the order.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesOrdered, unfold};
+use futures_util::{FutureExt, Stream, StreamExt};
+use liftbridge_auth::Identity;
+use liftbridge_broker::{
+    Acked, AppendBatches, BatchPublisher, EncodedBatch, PublishError, PublishOutcome, PublishedBatch,
+};
+use liftbridge_proto::v1::{AppendRequest, AppendResponse};
+use liftbridge_types::{AckPolicy, Offset};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tonic::{Code, Request, Status, Streaming};
+
+use super::{ApiService, convert, status};
+use crate::gate::identity_of;
+use crate::metrics::{Counted, StoredLatency, request_finished};
+
+/// The name of the call in metrics.
+const APPEND: &str = "Append";
+/// How many batches of one call may wait for their answers. At this limit the server reads no more of them.
+const UNDER_WAY_MAX: usize = 64;
+/// The same limit in bytes.
+const UNDER_WAY_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The answers of one call.
+pub(super) type Appended = Pin<Box<dyn Stream<Item = Result<AppendResponse, Status>> + Send>>;
+
+impl ApiService {
+    pub(super) fn on_append(&self, request: Request<Streaming<AppendRequest>>) -> Appended {
+        let (answers, receiver) = mpsc::channel(UNDER_WAY_MAX);
+        let appending = Appending {
+            answers: answers.clone(),
+            identity: identity_of(&request),
+            requests: request.into_inner(),
+            publisher: None,
+            taking: None,
+            under_way: FuturesOrdered::new(),
+            under_way_bytes: 0,
+            end: None,
+            stored: StoredLatency::of(APPEND),
+            _counted: Counted::publish_stream(),
+            service: self.clone(),
+        };
+        // A task, because other streams on the subject must get each stored batch, even if the client is gone.
+        let cut = self.lifetime.cut.clone();
+        self.lifetime.tasks.spawn(self.lifetime.publishes.track_future(async move {
+            if cut.run_until_cancelled(appending.run()).await.is_none() {
+                // The status `OK` would say that all batches are stored.
+                let _ = answers.try_send(Err(status::append(&PublishError::Stopped)));
+            }
+        }));
+        // The server's stop waits for the answers.
+        let waits = self.lifetime.publishes.token();
+        Box::pin(unfold((receiver, waits), |(mut receiver, waits)| async move {
+            Some((receiver.recv().await?, (receiver, waits)))
+        }))
+    }
+}
+
+/// A batch whose outcome is known.
+struct Done {
+    outcome: PublishOutcome,
+    /// The messages, if anything besides the partition gets them.
+    for_others: Option<EncodedBatch>,
+    bytes: usize,
+    arrived_at: Instant,
+}
+
+/// A batch that the partition has. Its outcome comes later.
+type UnderWay = BoxFuture<'static, Done>;
+
+/// A running call.
+struct Appending {
+    service: ApiService,
+    identity: Identity,
+    requests: Streaming<AppendRequest>,
+    /// Closed when the client is gone.
+    answers: mpsc::Sender<Result<AppendResponse, Status>>,
+    /// Set once the first request has named the partition.
+    publisher: Option<Arc<BatchPublisher>>,
+    /// The batch that is being handed over. This can take a while, and earlier batches are answered meanwhile.
+    taking: Option<BoxFuture<'static, Result<(UnderWay, usize), Status>>>,
+    /// The batches that wait for their outcome, in order.
+    under_way: FuturesOrdered<UnderWay>,
+    under_way_bytes: usize,
+    /// Why no more batches are accepted. The call ends with this after the last answer.
+    end: Option<Result<(), Status>>,
+    stored: StoredLatency,
+    _counted: Counted,
+}
+
+impl Appending {
+    async fn run(mut self) {
+        while let Some(answer) = self.next().await {
+            let is_last = answer.is_err();
+            // If the client is gone, the batches that the partition has are still followed to their end.
+            let _ = self.answers.send(answer).await;
+            if is_last {
+                return;
+            }
+        }
+    }
+
+    /// The next answer, or the error that ends the call. `None` at the end of a call whose batches are all stored.
+    async fn next(&mut self) -> Option<Result<AppendResponse, Status>> {
+        loop {
+            if self.under_way.is_empty()
+                && let Some(end) = self.end.take()
+            {
+                return end.err().map(Err);
+            }
+            let has_room = self.under_way.len() < UNDER_WAY_MAX && self.under_way_bytes < UNDER_WAY_BYTES_MAX;
+            let takes_more = has_room && self.taking.is_none() && self.end.is_none();
+            tokio::select! {
+                biased;
+                Some(done) = self.under_way.next(), if !self.under_way.is_empty() => return Some(self.answer(done).await),
+                // The client may have begun another call. Batches of this one must not be stored after those.
+                () = self.answers.closed(), if self.end.is_none() => {
+                    self.taking = None;
+                    self.end = Some(Ok(()));
+                }
+                taken = taken(&mut self.taking), if self.taking.is_some() => {
+                    self.taking = None;
+                    match taken {
+                        Ok((under_way, bytes)) => {
+                            self.under_way_bytes += bytes;
+                            self.under_way.push_back(under_way);
+                        }
+                        Err(refusal) => self.end = Some(Err(refusal)),
+                    }
+                }
+                request = self.requests.message(), if takes_more => match request {
+                    Ok(Some(request)) => self.take_in(request).await,
+                    Ok(None) => self.end = Some(Ok(())),
+                    Err(error) => self.end = Some(Err(not_received(&error))),
+                },
+            }
+        }
+    }
+
+    async fn answer(&mut self, done: Done) -> Result<AppendResponse, Status> {
+        let Done { outcome, for_others, bytes, arrived_at } = done;
+        self.under_way_bytes -= bytes;
+        let took = arrived_at.elapsed();
+        match outcome {
+            Ok(Acked { offset, received_at, copies, .. }) => {
+                if let (Some(publisher), Some(batch)) = (&self.publisher, for_others) {
+                    publisher.tell_others(&batch).await;
+                }
+                self.stored.add(took);
+                Ok(AppendResponse {
+                    base_offset: offset.get(),
+                    append_time: received_at.as_nanos(),
+                    copies: copies.count,
+                    synced: copies.synced,
+                })
+            }
+            Err(error) => {
+                let refusal = status::append(&error);
+                request_finished(APPEND, refusal.code(), took);
+                Err(refusal)
+            }
+        }
+    }
+
+    /// Checks a batch and begins to hand it to its partition.
+    async fn take_in(&mut self, request: AppendRequest) {
+        let arrived_at = Instant::now();
+        match self.checked(request).await {
+            Ok((publisher, batch, expected_offset)) => {
+                let giving_up = self.service.lifetime.giving_up.clone();
+                self.taking = Some(hand_over(publisher, batch, expected_offset, arrived_at, giving_up).boxed());
+            }
+            Err(refusal) => {
+                request_finished(APPEND, refusal.code(), arrived_at.elapsed());
+                self.end = Some(Err(refusal));
+            }
+        }
+    }
+
+    async fn checked(
+        &mut self,
+        request: AppendRequest,
+    ) -> Result<(Arc<BatchPublisher>, EncodedBatch, Option<Offset>), Status> {
+        let AppendRequest { stream, partition, ack_policy, expected_offset, batch } = request;
+        let publisher = match &self.publisher {
+            Some(publisher) => Arc::clone(publisher),
+            None => {
+                let begun = Arc::new(begin(&self.service, &self.identity, (stream, partition, ack_policy)).await?);
+                Arc::clone(self.publisher.insert(begun))
+            }
+        };
+        let batch = publisher.check(batch.into());
+        let batch = batch.map_err(|error| status::refused_for_good(Status::invalid_argument(error.to_string())))?;
+        Ok((publisher, batch, expected_offset.map(Offset::new)))
+    }
+}
+
+/// Finds the partition that the first request of a call names.
+async fn begin(
+    service: &ApiService,
+    identity: &Identity,
+    (stream, partition, ack_policy): (String, i32, i32),
+) -> Result<BatchPublisher, Status> {
+    let ack_policy = convert::ack_policy(ack_policy);
+    let ack_policy = ack_policy.map_err(|error| status::refused_for_good(status::invalid(&error)))?;
+    // There is an answer to each batch, so it has to wait for something.
+    let ack_policy = if ack_policy == AckPolicy::None { AckPolicy::Leader } else { ack_policy };
+    let asked = service.gate.admit(identity, AppendBatches { stream, partition, ack_policy });
+    let asked = asked.map_err(|denied| status::refused_for_good(status::denied(&denied)))?;
+    service.broker.append_batches(asked).await.map_err(|error| status::append(&error))
+}
+
+/// The batch that is being handed over, once its partition has it.
+async fn taken<T>(taking: &mut Option<BoxFuture<'static, T>>) -> T {
+    match taking {
+        Some(taking) => taking.await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Hands a batch to its partition. Returns the wait for its outcome, and its size.
+async fn hand_over(
+    publisher: Arc<BatchPublisher>,
+    batch: EncodedBatch,
+    expected_offset: Option<Offset>,
+    arrived_at: Instant,
+    giving_up: CancellationToken,
+) -> Result<(UnderWay, usize), Status> {
+    let bytes = batch.bytes();
+    let published = publisher.publish(batch, expected_offset).await;
+    let PublishedBatch { outcome, for_others } = published.map_err(|error| {
+        let refusal = status::append(&error);
+        request_finished(APPEND, refusal.code(), arrived_at.elapsed());
+        refusal
+    })?;
+    let under_way = async move {
+        let outcome = match giving_up.run_until_cancelled(outcome).await {
+            Some(outcome) => outcome.unwrap_or(Err(PublishError::Closed)),
+            None => Err(PublishError::Stopped),
+        };
+        Done { outcome, for_others, bytes, arrived_at }
+    };
+    Ok((under_way.boxed(), bytes))
+}
+
+/// The end of a call whose next request could not be received. A request above the transport's limit is the client's
+/// mistake. Otherwise the server is stopping, or the client has broken off.
+fn not_received(error: &Status) -> Status {
+    match error.code() {
+        Code::OutOfRange => status::refused_for_good(Status::invalid_argument(error.message())),
+        code => status::not_stored_yet(Status::new(code, error.message())),
+    }
+}

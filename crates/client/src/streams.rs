@@ -153,8 +153,7 @@ impl Client {
             }
             tries.pause().await;
             // If this fails, the next try reports the error.
-            let _ = self.router().refresh(stream).await;
-            let known = self.router().cache().stream(stream);
+            let known = self.router().refresh(stream).await.ok().flatten();
             let is_paused = known.and_then(|known| Some(known.partition(partition)?.paused)).unwrap_or(false);
             if is_paused && matches!(error, PartitionInfoError::NotLeader(_)) {
                 return Err(error);

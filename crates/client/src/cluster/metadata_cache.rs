@@ -109,30 +109,37 @@ impl MetadataCache {
         self.known.read().broker(id).cloned()
     }
 
+    /// Whether the client remembers the broker at `address` as the leader of a partition.
+    pub(crate) fn is_led_from(&self, stream: &str, partition: PartitionId, address: &Address) -> bool {
+        self.stream(stream).is_some_and(|known| self.leader_in(&known, partition).is_ok_and(|at| at == *address))
+    }
+
     /// The address of a partition's leader.
-    pub(crate) fn leader(&self, stream: &str, partition: PartitionId) -> Result<Address, RouteError> {
+    pub(crate) fn leader_in(&self, stream: &StreamInfo, partition: PartitionId) -> Result<Address, RouteError> {
         self.address_of(stream, partition, |info| info.leader.as_slice())
     }
 
     /// The address of one in-sync replica of a partition.
-    pub(crate) fn in_sync_replica(&self, stream: &str, partition: PartitionId) -> Result<Address, RouteError> {
+    pub(crate) fn in_sync_replica_in(
+        &self,
+        stream: &StreamInfo,
+        partition: PartitionId,
+    ) -> Result<Address, RouteError> {
         self.address_of(stream, partition, |info| &info.isr)
     }
 
     fn address_of(
         &self,
-        stream: &str,
+        stream: &StreamInfo,
         partition: PartitionId,
         candidates: impl Fn(&PartitionInfo) -> &[String],
     ) -> Result<Address, RouteError> {
+        let name = || PartitionName::new(&stream.name, partition);
+        let info = stream.partition(partition).ok_or_else(|| RouteError::UnknownPartition(name()))?;
         let known = self.known.read();
-        let info = known.streams.get(stream).ok_or_else(|| RouteError::UnknownStream { stream: stream.to_owned() })?;
-        let info = info
-            .partition(partition)
-            .ok_or_else(|| RouteError::UnknownPartition(PartitionName::new(stream, partition)))?;
         let reachable: Vec<_> = candidates(info).iter().filter_map(|id| known.broker(id)).collect();
         if reachable.is_empty() {
-            return Err(RouteError::NoLeader(PartitionName::new(stream, partition)));
+            return Err(RouteError::NoLeader(name()));
         }
         Ok(reachable[rand::random_range(0..reachable.len())].clone())
     }

@@ -322,18 +322,35 @@ impl Router {
         Ok(told.filter(|told| told.error() == wire::consumer_group_metadata::Error::Ok))
     }
 
-    /// Asks for one stream again.
-    pub(crate) async fn refresh(&self, stream: &str) -> Result<(), CallError> {
-        self.fetch_metadata(vec![stream.to_owned()]).await.map(|_| ())
+    /// Asks for one stream again; `None` when the broker that answers does not know it.
+    ///
+    /// The result comes from the answer, not from the cache. Another task may empty the cache at any moment, and then
+    /// the stream would seem not to exist.
+    pub(crate) async fn refresh(&self, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
+        let metadata = self.fetch_metadata(vec![name.to_owned()]).await?;
+        Ok(metadata.streams.into_iter().find(|stream| stream.name == name).map(Arc::new))
     }
 
     /// A stream as the client remembers it, or else as a broker describes it; `None` when it does not exist.
     pub(crate) async fn stream(&self, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
-        if let Some(stream) = self.cache.stream(name) {
-            return Ok(Some(stream));
+        match self.cache.stream(name) {
+            Some(stream) => Ok(Some(stream)),
+            None => self.refresh(name).await,
         }
-        self.refresh(name).await?;
-        Ok(self.cache.stream(name))
+    }
+
+    /// Like [`Router::stream`], but `None` only when no broker knows the stream. A broker that has just started, or
+    /// that lags behind, does not know new streams yet.
+    pub(crate) async fn stream_of_any_broker(&self, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
+        let mut stream = self.stream(name).await?;
+        for _ in 1..self.cache.addresses().len() {
+            if stream.is_some() {
+                break;
+            }
+            self.preferred.fetch_add(1, Ordering::Relaxed);
+            stream = self.refresh(name).await?;
+        }
+        Ok(stream)
     }
 
     /// The broker that answers reads of a partition.
@@ -343,18 +360,19 @@ impl Router {
         partition: PartitionId,
         read: Read,
     ) -> Result<Address, RouteError> {
-        self.stream(stream).await?;
+        let known = self.stream(stream).await?;
+        let known = known.ok_or_else(|| RouteError::UnknownStream { stream: stream.to_owned() })?;
         match read {
-            Read::Leader => self.cache.leader(stream, partition),
-            Read::InSyncReplica => self.cache.in_sync_replica(stream, partition),
+            Read::Leader => self.cache.leader_in(&known, partition),
+            Read::InSyncReplica => self.cache.in_sync_replica_in(&known, partition),
         }
     }
 
     /// The broker that takes messages for a partition: its leader or, while none is known, any broker, which forwards
     /// them.
     pub(crate) async fn publish_address(&self, stream: &str, partition: PartitionId) -> Result<Address, CallError> {
-        self.stream(stream).await?;
-        if let Ok(leader) = self.cache.leader(stream, partition) {
+        let known = self.stream(stream).await?;
+        if let Some(leader) = known.and_then(|known| self.cache.leader_in(&known, partition).ok()) {
             return Ok(leader);
         }
         // Forget the stream, so that the next message asks again. There may be a leader by then.

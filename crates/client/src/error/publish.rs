@@ -88,6 +88,11 @@ impl PublishError {
         if cause.retryable() { Self::NotSent { cause } } else { Self::Refused(cause) }
     }
 
+    /// The error for a stream that no broker knows, in the words of the servers.
+    pub(crate) fn no_stream(stream: &str) -> Self {
+        Self::NotFound { message: format!("no such stream: {stream}") }
+    }
+
     /// Whether publishing the same message again may succeed. If [`PublishError::outcome_unknown`] is true as well,
     /// the message may then be stored twice.
     pub fn retryable(&self) -> bool {

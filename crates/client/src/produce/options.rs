@@ -102,8 +102,8 @@ impl StreamProducerBuilder {
     pub async fn build(self) -> Result<StreamProducer, PublishError> {
         let Self { client, stream, memory_bytes, options } = self;
         let router = client.router();
-        let found = router.stream(&stream).await.map_err(|cause| PublishError::NotSent { cause })?;
-        let found = found.ok_or_else(|| PublishError::NotFound { message: format!("no such stream: {stream}") })?;
+        let found = router.stream_of_any_broker(&stream).await.map_err(|cause| PublishError::NotSent { cause })?;
+        let found = found.ok_or_else(|| PublishError::no_stream(&stream))?;
         let (memory, stream) = (Arc::new(Memory::new(memory_bytes)), Arc::<str>::from(stream));
         let line = |partition| {
             Line::new(Arc::clone(router), (Arc::clone(&stream), partition), options.clone(), Arc::clone(&memory))

@@ -22,6 +22,14 @@ impl AckFuture {
         Self { reply: None }
     }
 
+    /// The outcome of a message that was not sent.
+    pub(crate) fn failed(error: PublishError) -> Self {
+        let (outcome, reply) = oneshot::channel();
+        // The receiver is still here.
+        let _ = outcome.send(Err(error));
+        Self::waiting(reply)
+    }
+
     pub(crate) fn waiting(reply: oneshot::Receiver<Result<Ack, PublishError>>) -> Self {
         Self { reply: Some(reply) }
     }

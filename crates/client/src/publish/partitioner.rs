@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use liftbridge_types::PartitionId;
 
-/// How the partition of a message is chosen. If the stream does not exist, the client assumes that it has one
-/// partition.
+/// How the partition of a message is chosen.
 #[derive(Clone, Debug)]
 pub enum Partitioner {
     /// Always this partition.

@@ -84,6 +84,11 @@ impl PublishStream {
         *self.way.address.lock() == *address
     }
 
+    /// The address of the broker that the stream goes to.
+    pub(crate) fn address(&self) -> Address {
+        self.way.address()
+    }
+
     /// Makes the stream look for the leaders soon, because it gets messages of a partition without a known leader.
     pub(crate) fn look_for_leader(&self) {
         self.way.leader_unknown.notify_one();
@@ -336,8 +341,7 @@ impl Way {
         let partition = PartitionId::from_wire(partition).unwrap_or_default();
         match self.router.publish_address_after(left, &stream, partition).await {
             Ok(next) => {
-                let is_leader = self.router.cache().leader(&stream, partition).is_ok_and(|leader| leader == next);
-                if !is_leader {
+                if !self.router.cache().is_led_from(&stream, partition, &next) {
                     self.leader_unknown.notify_one();
                 }
                 *self.address.lock() = next;

@@ -70,7 +70,9 @@ impl Publisher {
         window: &Window,
     ) -> Result<AckFuture, PublishError> {
         let place = window.enter(message.payload_bytes()).await?;
-        let partition = self.partition(stream, &message).await.map_err(PublishError::unsent)?;
+        let Some(partition) = self.partition(stream, &message).await.map_err(PublishError::unsent)? else {
+            return Ok(AckFuture::failed(PublishError::no_stream(stream)));
+        };
         let repeats = message.repeats;
         let mut unsent = Unsent { request: convert::publish_request(stream, partition, message), place, repeats };
         loop {
@@ -84,13 +86,15 @@ impl Publisher {
         }
     }
 
-    async fn partition(&self, stream: &str, message: &Outgoing) -> Result<PartitionId, CallError> {
+    /// The partition of a message. `None` if that depends on the stream, and there is no such stream. A guess could put
+    /// the message into the wrong partition of a stream that is being created.
+    async fn partition(&self, stream: &str, message: &Outgoing) -> Result<Option<PartitionId>, CallError> {
         if let Partitioner::Fixed(partition) = message.partitioner {
-            return Ok(partition);
+            return Ok(Some(partition));
         }
-        let count = self.router.stream(stream).await?.map_or(0, |info| info.partitions.len());
+        let Some(stream) = self.router.stream_of_any_broker(stream).await? else { return Ok(None) };
         let key = message.key.as_deref().unwrap_or_default();
-        Ok(message.partitioner.choose(key, u32::try_from(count).unwrap_or(u32::MAX)))
+        Ok(Some(message.partitioner.choose(key, u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX))))
     }
 
     /// The stream that the partition is bound to, or else one to its leader.
@@ -112,7 +116,7 @@ impl Publisher {
                 line
             }
         };
-        if !self.router.cache().leader(stream, partition).is_ok_and(|leader| line.leads_to(&leader)) {
+        if !self.router.cache().is_led_from(stream, partition, &line.address()) {
             line.look_for_leader();
         }
         let route = lines.assign(stream, partition, &line);

@@ -35,8 +35,7 @@ impl Client {
     pub async fn subscribe_all(&self, subscribe: Subscribe) -> Result<StreamSubscription, SubscribeError> {
         // Ask again, because the stream in the cache may have been deleted and created anew. The number of partitions
         // of one stream never changes.
-        self.router().refresh(&subscribe.stream).await.map_err(SubscribeError::Call)?;
-        let stream = self.router().cache().stream(&subscribe.stream);
+        let stream = self.router().refresh(&subscribe.stream).await.map_err(SubscribeError::Call)?;
         let stream = stream.ok_or_else(|| RouteError::UnknownStream { stream: subscribe.stream.clone() })?;
         let begin = async |partition: PartitionId| match self.subscribe(subscribe.clone().partition(partition)).await {
             Ok(subscription) => Ok(Some(subscription)),

@@ -85,12 +85,34 @@ async fn round_robin_takes_the_partitions_in_turn() {
 }
 
 #[tokio::test]
-async fn keys_choose_the_partition_and_unknown_streams_have_one() {
+async fn keys_choose_the_partition_and_no_partition_of_an_unknown_stream_is_guessed() {
     let broker = broker_with_foo(2).await;
     let client = broker.client().await;
     client.publish("foo", Outgoing::new("").key("foobarbazqux").by_key()).await.unwrap();
     client.publish("foo", Outgoing::new("").key("blah").by_key()).await.unwrap();
-    client.publish("bar", Outgoing::new("").key("foobarbazqux").by_key()).await.unwrap();
+    let unknown = client.publish("bar", Outgoing::new("").key("foobarbazqux").by_key()).await;
+    assert_eq!(unknown, Err(PublishError::NotFound { message: "no such stream: bar".to_owned() }));
     let partitions: Vec<_> = broker.script().published.iter().map(|sent| sent.partition).collect();
-    assert_eq!(partitions, [1, 0, 0]);
+    assert_eq!(partitions, [1, 0]);
+}
+
+/// During a failover, every publish stream that breaks makes the client forget what it knows of streams.
+#[tokio::test]
+async fn a_key_keeps_its_partition_while_other_tasks_empty_the_cache() {
+    let broker = broker_with_foo(2).await;
+    let client = broker.client().await;
+    let (stop, stopped) = std::sync::mpsc::channel::<()>();
+    let router = std::sync::Arc::clone(client.router());
+    let emptying = std::thread::spawn(move || {
+        while stopped.try_recv() == Err(std::sync::mpsc::TryRecvError::Empty) {
+            router.cache().forget_streams();
+        }
+    });
+    for _ in 0..30 {
+        client.publish("foo", Outgoing::new("").key("foobarbazqux").by_key()).await.unwrap();
+    }
+    drop(stop);
+    emptying.join().unwrap();
+    let partitions: Vec<_> = broker.script().published.iter().map(|sent| sent.partition).collect();
+    assert_eq!(partitions, [1; 30]);
 }

@@ -21,8 +21,9 @@ impl Default for Trace {
 }
 
 impl Trace {
-    /// Adds the description of a step.
+    /// Adds the description of a step. With `RUST_LOG`, it also appears between the servers' own lines.
     pub(super) fn tell(&mut self, line: String) {
+        tracing::info!("{line}");
         self.note(&line);
         if self.newest.len() == LINES_KEPT {
             self.newest.pop_front();

@@ -27,6 +27,8 @@ pub(super) struct Replica {
     pub(super) leadership_told: Option<Leadership>,
     /// The beginning of its log when it was last read, while the log is open.
     pub(super) log_start: Option<Offset>,
+    /// Whether it was told to remove its files since it was last read. It may have got the partition back by now.
+    pub(super) was_unassigned: bool,
 }
 
 impl Replica {

@@ -94,8 +94,8 @@ pub(super) struct World {
     forgetful: Option<u64>,
     /// The server that has lost the files of a partition. For each partition there is only one.
     lost_files: BTreeMap<PartitionKey, u64>,
-    /// Whether a stream ever needed only one in-sync replica. From then on, a server may lose the only copy of a
-    /// record.
+    /// Whether a stream was ever to have only one replica, or to need only one in sync. From then on, a server may
+    /// have the only copy of a record.
     is_daring: bool,
     /// Partitions whose only complete copy an operator has given up.
     excused: BTreeSet<PartitionKey>,

@@ -26,15 +26,20 @@ pub(in crate::simulation::cluster) struct Stamp {
     pub(in crate::simulation::cluster) clock: LeaderClock,
 }
 
-/// The stamps of all acknowledged messages.
+/// The stamps of all committed messages.
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct Ages {
     partitions: BTreeMap<PartitionKey, BTreeMap<Offset, Stamp>>,
 }
 
 impl Ages {
-    /// Notes an acknowledgement.
-    pub(in crate::simulation::cluster) fn on_ack(&mut self, partition: PartitionKey, offset: Offset, stamp: Stamp) {
+    /// Notes a committed message.
+    pub(in crate::simulation::cluster) fn on_committed(
+        &mut self,
+        partition: PartitionKey,
+        offset: Offset,
+        stamp: Stamp,
+    ) {
         self.partitions.entry(partition).or_default().insert(offset, stamp);
     }
 

@@ -64,6 +64,7 @@ impl Process {
             sight: PartitionSight::default(),
             leadership_told: None,
             log_start: None,
+            was_unassigned: false,
         };
         self.replicas.insert(key, replica);
     }
@@ -74,6 +75,7 @@ impl Process {
         if agreed.epoch >= replica.epoch {
             (replica.epoch, replica.leader_epoch) = (agreed.epoch, agreed.leader_epoch);
             replica.is_in_sync = agreed.isr.contains(&self.id);
+            replica.was_unassigned |= !agreed.replicas.contains(&self.id);
             if agreed.leader.as_ref() != Some(&self.id) {
                 self.groups.let_go(key);
             }
@@ -94,7 +96,13 @@ impl Process {
 
     fn watch(&mut self, partition: PartitionKey, sight: PartitionSight) {
         let Some(replica) = self.replicas.get_mut(&partition) else { return };
-        let before = std::mem::replace(&mut replica.sight, sight);
+        let mut before = std::mem::replace(&mut replica.sight, sight);
+        if std::mem::take(&mut replica.was_unassigned) && !before.is_released {
+            // If the partition returns to this server, its log begins anew.
+            before = PartitionSight::default();
+            (replica.log_start, replica.leadership_told) = (None, None);
+            self.outbox.say(Said::Vacated { partition });
+        }
         let log_start = replica.view().filter(|_| !replica.is_offline()).map(LogView::log_start);
         if let (Some(start), Some(end)) = (std::mem::replace(&mut replica.log_start, log_start), log_start)
             && start < end
@@ -104,12 +112,7 @@ impl Process {
             self.outbox.say(Said::LetGo { partition, offsets: start..end, may_be_reset });
         }
         if replica.sight.is_released {
-            replica.leadership_told = None;
-            // If the partition returns to this server, its log begins anew.
             (replica.sight.log_end, replica.sight.high_watermark) = (Offset::ZERO, Offset::ZERO);
-            if !before.is_released {
-                self.outbox.say(Said::Vacated { partition });
-            }
             return;
         }
         let (end, log_end, leadership) = (replica.high_watermark(), replica.log_end(), replica.leadership());

@@ -101,7 +101,7 @@ impl World {
         }
     }
 
-    /// Notes the age of an acknowledged message, as it is stored.
+    /// Notes the age of a committed message, as it is stored. Before the commit, another message may take its offset.
     pub(super) fn note_age(&mut self, partition: PartitionKey, seen: &Seen) {
         if let Some(published_at) = self.when_published(&seen.value).filter(|_| self.aging.contains(&partition.stream))
         {
@@ -113,7 +113,7 @@ impl World {
             } else {
                 LeaderClock::Right
             };
-            self.rules.ages.on_ack(partition, seen.offset, Stamp { published_at, clock });
+            self.rules.ages.on_committed(partition, seen.offset, Stamp { published_at, clock });
         }
     }
 

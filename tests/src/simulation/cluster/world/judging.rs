@@ -22,9 +22,6 @@ impl World {
                 let stored = self.stored(number, partition, offset..offset.next())?;
                 let stored = stored.as_ref().and_then(|found| found.seen.first());
                 self.rules.offsets.on_ack(partition, offset, &publish.value, stored.map(|seen| &seen.value[..]))?;
-                if let Some(seen) = stored {
-                    self.note_age(partition, seen);
-                }
                 if publish.expected_offset.is_some_and(|expected| expected != offset) {
                     return Err(format!("a message that was to be at {:?} is at {offset}", publish.expected_offset));
                 }
@@ -91,6 +88,7 @@ impl World {
         }
         for seen in found.seen {
             self.rules.replicas.on_committed(partition, number, seen.offset, &seen.value)?;
+            self.note_age(partition, &seen);
         }
         Ok(())
     }

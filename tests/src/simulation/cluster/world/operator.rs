@@ -26,6 +26,8 @@ impl World {
                 // The server that keeps the last replica may just have lost its files.
                 let fewest = if self.has_lost_nothing() { 1 } else { 2 };
                 let count = fewest + u32::try_from(self.dice.below(3)).expect("it is small");
+                // The change may be committed much later, and then any server may be left with the only copy.
+                self.is_daring |= count == 1;
                 Command::SetReplicaCount(SetReplicaCount { name: self.some_stream(), count })
             }
             _ => match self.other_replicas(&state) {

@@ -99,6 +99,7 @@ async fn keys_choose_the_partition_and_no_partition_of_an_unknown_stream_is_gues
 /// During a failover, every publish stream that breaks makes the client forget what it knows of streams.
 #[tokio::test]
 async fn a_key_keeps_its_partition_while_other_tasks_empty_the_cache() {
+    const TRIES: usize = 500;
     let broker = broker_with_foo(2).await;
     let client = broker.client().await;
     let (stop, stopped) = std::sync::mpsc::channel::<()>();
@@ -108,11 +109,11 @@ async fn a_key_keeps_its_partition_while_other_tasks_empty_the_cache() {
             router.cache().forget_streams();
         }
     });
-    for _ in 0..30 {
+    for _ in 0..TRIES {
         client.publish("foo", Outgoing::new("").key("foobarbazqux").by_key()).await.unwrap();
     }
     drop(stop);
     emptying.join().unwrap();
     let partitions: Vec<_> = broker.script().published.iter().map(|sent| sent.partition).collect();
-    assert_eq!(partitions, [1; 30]);
+    assert_eq!(partitions.iter().filter(|partition| **partition == 1).count(), TRIES);
 }

@@ -269,16 +269,27 @@ impl FollowerProgress {
         match self.incarnation {
             Some(known) if incarnation < known => return false,
             Some(known) if incarnation == known => {}
-            Some(_) | None => {
-                self.incarnation = Some(incarnation);
-                self.durable_end = None;
-                self.set_damaged(Damage::default(), &Damage::default(), now);
-                self.full = false;
-                self.seek(now);
-            }
+            Some(_) | None => self.begin_incarnation(incarnation, now),
         }
         self.heard_at = Some(now);
         true
+    }
+
+    /// The controller has registered this incarnation of the follower. If the leader only knows an earlier one, it asks
+    /// the follower again, because the first report of the new one may be lost. Otherwise it would go on proposing the
+    /// earlier incarnation as in sync, and the controller would refuse every set with it.
+    pub(crate) fn on_registered(&mut self, incarnation: BrokerIncarnation, now: Duration) {
+        if self.incarnation.is_some_and(|known| known < incarnation) {
+            self.begin_incarnation(incarnation, now);
+        }
+    }
+
+    fn begin_incarnation(&mut self, incarnation: BrokerIncarnation, now: Duration) {
+        self.incarnation = Some(incarnation);
+        self.durable_end = None;
+        self.set_damaged(Damage::default(), &Damage::default(), now);
+        self.full = false;
+        self.seek(now);
     }
 
     /// The follower's log ends at `end` and is the beginning of the leader's log. The follower gets the records

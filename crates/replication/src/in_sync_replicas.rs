@@ -171,10 +171,12 @@ impl InSyncReplicas {
             .map(|life| {
                 let joined = joined(&life.id);
                 let is_same = |known: &FollowerProgress| known.id == life.id && known.joined == joined;
-                match known.iter().position(is_same) {
+                let mut follower = match known.iter().position(is_same) {
                     Some(index) => known.swap_remove(index),
                     None => FollowerProgress::new(life.id.clone(), joined, self.linked.contains(&life.id), elapsed),
-                }
+                };
+                follower.on_registered(life.incarnation, elapsed);
+                follower
             })
             .collect();
     }

@@ -186,3 +186,17 @@ fn a_leaders_successor_has_the_most_and_can_be_reached_read_and_written() {
     fixture.agree(&["a", "b", "c"]);
     assert_eq!(fixture.leader.successor(), None);
 }
+
+#[test]
+fn a_follower_that_has_restarted_is_asked_again_and_not_proposed_in_its_earlier_incarnation() {
+    let mut fixture = Fixture::pair();
+    let (epoch, replicas) = (PartitionEpoch::new(31), vec![life("a", 1), life("b", 2)]);
+    let assignment = Assignment { epoch, replicas, in_sync: vec![broker("a")], ..fixture.leader.assignment().clone() };
+    assert_eq!(fixture.step(Event::Assigned(Box::new(assignment))), []);
+    let question = Effect::Send { to: broker("b"), message: Box::new(Message::new(EPOCH, Body::Begin)) };
+    assert_eq!(fixture.tick(1), [question]);
+    let effects = fixture.position("b", 2, None, 0, 0);
+    let proposes_it =
+        |effect: &Effect| matches!(effect, Effect::ProposeInSync(to) if to.in_sync.contains(&life("b", 2)));
+    assert!(effects.iter().any(proposes_it), "{effects:?}");
+}

@@ -226,8 +226,12 @@ impl CommitLog {
     /// When the medium cannot be read.
     pub fn is_in(storage: &dyn Storage) -> Result<bool, LogError> {
         let files = storage.list().map_err(|error| LogError::new("list", ".", error))?;
-        let is_of_log = |name: &str| name == file_names::CHECKPOINT || file_names::parse_log(name).is_some();
-        Ok(files.iter().any(|file| is_of_log(&file.name)))
+        Ok(files.iter().any(|file| Self::is_shown_by(&file.name)))
+    }
+
+    /// Whether a file with this name makes [`CommitLog::is_in`] true. A log may create other files before it.
+    pub fn is_shown_by(name: &str) -> bool {
+        name == file_names::CHECKPOINT || file_names::parse_log(name).is_some()
     }
 
     /// The reading side. It is cheap to clone and can be sent to other threads.

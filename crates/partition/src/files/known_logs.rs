@@ -3,7 +3,7 @@
 //!
 //! A log has no directory before its first record. Without a note, a server that lost a partition's files would
 //! believe that nothing was ever published to it. It would report that it has every record, and that would count.
-//! So a log is noted when its first file is on the medium, and before that file has any content. If the note came
+//! So a log is noted when its first segment is on the medium, and before that file has any content. If the note came
 //! first and the file could then not be created, the file would be missed as if it had held records. If that was
 //! the only in-sync replica, no broker could lead.
 //!
@@ -16,7 +16,7 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use liftbridge_commitlog::{DirectoryLockError, FileEntry, LogLock, Storage, StorageFile, Volume};
+use liftbridge_commitlog::{CommitLog, DirectoryLockError, FileEntry, LogLock, Storage, StorageFile, Volume};
 use liftbridge_types::{PartitionId, StreamId};
 use parking_lot::Mutex;
 
@@ -202,9 +202,19 @@ struct Watched {
 }
 
 impl Watched {
-    fn note(&self) -> io::Result<()> {
-        if !self.is_noted.load(Ordering::Relaxed) {
-            self.begun.note(self.log)?;
+    /// Whether this file is the first one to show that there is a log. A key comes before its segment, and a start that
+    /// finds only the key must not take the log for lost.
+    fn begins_with(&self, name: &str) -> bool {
+        !self.is_noted.load(Ordering::Relaxed) && CommitLog::is_shown_by(name)
+    }
+
+    /// Notes the log if this existing file is the first one to show it.
+    fn note_for(&self, name: &str) -> io::Result<()> {
+        if self.begins_with(name) {
+            if !self.begun.has(self.log) {
+                self.directory.sync_directory()?;
+                self.begun.note(self.log)?;
+            }
             self.is_noted.store(true, Ordering::Relaxed);
         }
         Ok(())
@@ -214,7 +224,7 @@ impl Watched {
 impl Storage for Watched {
     fn create(&self, name: &str) -> io::Result<Arc<dyn StorageFile>> {
         let file = self.directory.create(name)?;
-        if !self.is_noted.load(Ordering::Relaxed) {
+        if self.begins_with(name) {
             let written = self.directory.sync_directory().and_then(|()| self.begun.write(self.log));
             // A caller that is told that there is no file must be able to create it later.
             let note = written.inspect_err(|_| drop(self.directory.remove(name)))?;
@@ -228,7 +238,7 @@ impl Storage for Watched {
     fn open(&self, name: &str) -> io::Result<Arc<dyn StorageFile>> {
         let file = self.directory.open(name)?;
         // A crash may have come between the file and the note.
-        self.note()?;
+        self.note_for(name)?;
         Ok(file)
     }
 
@@ -241,7 +251,8 @@ impl Storage for Watched {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.directory.rename(from, to)
+        self.directory.rename(from, to)?;
+        self.note_for(to)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -283,6 +294,8 @@ mod tests {
         assert_eq!(KnownLogs::open(&volume).unwrap().all().len(), 3);
     }
 
+    const SEGMENT: &str = "00000000000000000000.log";
+
     /// How many operations it takes to create the first file of a log, and a few more.
     const OPERATIONS: u64 = 12;
 
@@ -292,7 +305,7 @@ mod tests {
         let begun = Arc::new(KnownLogs::open(&volume).unwrap());
         let directory = begun.watched(log(7, 0), volume.directory("log"));
         fault(&volume);
-        let is_made = directory.create("first").is_ok();
+        let is_made = directory.create(SEGMENT).is_ok();
         assert!(begun.has(log(7, 0)) || !is_made);
         (volume, is_made)
     }
@@ -320,9 +333,9 @@ mod tests {
     #[test]
     fn a_log_is_noted_when_it_is_opened_if_a_crash_came_before_the_note() {
         let volume = MemoryVolume::new();
-        volume.directory("log").create("first").unwrap();
+        volume.directory("log").create(SEGMENT).unwrap();
         let begun = Arc::new(KnownLogs::open(&volume).unwrap());
-        begun.watched(log(7, 0), volume.directory("log")).open("first").unwrap();
+        begun.watched(log(7, 0), volume.directory("log")).open(SEGMENT).unwrap();
         assert_eq!(begun.all(), [log(7, 0)].into());
     }
 
@@ -343,13 +356,17 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_noted_with_its_first_file() {
+    fn a_log_is_noted_with_its_first_segment() {
         let volume = MemoryVolume::new();
         let begun = Arc::new(KnownLogs::open(&volume).unwrap());
         let directory = begun.watched(log(7, 0), volume.directory("streams/7-orders/0"));
         assert!(directory.list().unwrap().is_empty());
         assert!(begun.all().is_empty(), "it was only looked at");
-        directory.create("00000000000000000000.log").unwrap();
+        directory.create("key.tmp").unwrap();
+        directory.rename("key.tmp", "00000000000000000000.key").unwrap();
+        directory.open("00000000000000000000.key").unwrap();
+        assert!(begun.all().is_empty(), "after a crash here, the next start would take the log for lost");
+        directory.create(SEGMENT).unwrap();
         assert_eq!(begun.all(), [log(7, 0)].into());
     }
 

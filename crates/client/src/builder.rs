@@ -81,6 +81,14 @@ impl ClientBuilder {
         self
     }
 
+    /// Makes [`Client::publish`], [`Client::producer`] and [`Client::subscribe`] use only the calls of the Liftbridge
+    /// API, one message at a time, as clients in other languages do. By default they use whole batches where the server
+    /// has them.
+    pub fn without_batches(mut self) -> Self {
+        self.limits.uses_batches = false;
+        self
+    }
+
     /// Connects to the first address that answers, and learns from it which brokers the cluster has.
     ///
     /// # Errors

@@ -21,6 +21,8 @@ pub(crate) struct Limits {
     pub message_bytes_max: usize,
     pub window: ProducerWindow,
     pub compression: Compression,
+    /// Whether `Producer` and `Subscription` use `liftbridge.v1.Batches` where they can.
+    pub uses_batches: bool,
     pub retries: RetryPlan,
 }
 
@@ -34,6 +36,7 @@ impl Default for Limits {
             message_bytes_max: MESSAGE_BYTES_LIMIT + MESSAGE_SLACK_BYTES,
             window: ProducerWindow::default(),
             compression: Compression::NONE,
+            uses_batches: true,
             retries: RetryPlan::DEFAULT,
         }
     }

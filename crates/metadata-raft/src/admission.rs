@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use liftbridge_types::BrokerId;
 use thiserror::Error;
 
-use crate::cluster_state::ClusterState;
+use crate::cluster_state::{CLUSTER_LEVEL, ClusterState};
 use crate::node_id::{DirectoryId, RaftId};
 
 /// A server's request to join the cluster.
@@ -109,7 +109,7 @@ pub(crate) fn admission(state: &ClusterState, join: &Join) -> Admission {
             Admission::Refuse(JoinRefusal::IdTaken { id: join.broker.clone() })
         }
         // The founder must register first.
-        None if agreed < 2 || state.nodes.iter().len() == 0 => Admission::Later,
+        None if agreed < CLUSTER_LEVEL || state.nodes.iter().len() == 0 => Admission::Later,
         None => Admission::Add(state.nodes.last_id().next()),
     }
 }

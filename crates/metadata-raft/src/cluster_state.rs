@@ -14,7 +14,14 @@ use crate::state::{ActivityBacklog, Brokers, Groups, Nodes, Streams};
 /// The newest feature level this software supports. A state with a higher one was written by a newer version.
 ///
 /// Level 1 is a cluster of one server. Level 2 allows several: members, fencing, and changes of the in-sync replicas.
-pub const FEATURE_LEVEL: u32 = 2;
+/// Level 3 is not used. Level 4 allows the journal.
+pub const FEATURE_LEVEL: u32 = JOURNAL_LEVEL;
+
+/// The feature level that a cluster of several servers needs. Every release supports it.
+pub const CLUSTER_LEVEL: u32 = 2;
+
+/// The feature level from which a server may keep messages in its journal.
+pub const JOURNAL_LEVEL: u32 = 4;
 
 /// The committed metadata up to one index of the metadata log.
 ///
@@ -42,12 +49,12 @@ pub struct ClusterState {
 }
 
 impl ClusterState {
-    /// The state of a cluster that was just founded.
+    /// The state of a cluster that was just founded, at the feature level that every release supports.
     pub fn founded(cluster_id: String) -> Self {
         Self {
             digest: Some(Digest::founded(&cluster_id)),
             cluster_id,
-            feature_level: FEATURE_LEVEL,
+            feature_level: CLUSTER_LEVEL,
             nodes: Nodes::default(),
             brokers: Brokers::default(),
             streams: Streams::default(),

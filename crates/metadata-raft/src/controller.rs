@@ -10,7 +10,7 @@ use liftbridge_types::BrokerId;
 
 use crate::apply::MembershipChange;
 use crate::balance::leaderless;
-use crate::cluster_state::{ClusterState, FEATURE_LEVEL};
+use crate::cluster_state::{CLUSTER_LEVEL, ClusterState, FEATURE_LEVEL};
 use crate::command::{Command, ElectUnclean};
 use crate::log_index::LogIndex;
 use crate::node_id::RaftId;
@@ -75,7 +75,7 @@ impl Controller {
         if let Some(level) = next_feature_level(state) {
             duties.push(Duty::Propose(Command::SetFeatureLevel(level)));
         }
-        if state.feature_level < 2 {
+        if state.feature_level < CLUSTER_LEVEL {
             return duties;
         }
         duties.extend(self.sessions.due(now, applied, &state.brokers).into_iter().map(Duty::Propose));

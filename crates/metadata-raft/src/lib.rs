@@ -39,6 +39,7 @@ mod sessions;
 mod snapshot_store;
 mod standing;
 mod state;
+mod stored_level;
 mod stream_counts;
 #[cfg(test)]
 mod test_commands;
@@ -47,7 +48,7 @@ pub use admission::{Admitted, Join, JoinRefusal};
 pub use assignment::Assignment;
 pub use call_reply::{CallReply, JoinAnswer, Unanswered};
 pub use cluster_event::{AlteredStream, Applied, ChangedPartitions, ClusterEvent, DeletedStream, ReassignedPartitions};
-pub use cluster_state::{ClusterState, FEATURE_LEVEL};
+pub use cluster_state::{CLUSTER_LEVEL, ClusterState, FEATURE_LEVEL, JOURNAL_LEVEL};
 pub use codec::DecodeError;
 pub use command::{
     AlterStream, AssignReplicas, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream, DrainBroker,

@@ -18,7 +18,7 @@ use crate::admission::Join;
 use crate::agreed_state::AgreedState;
 use crate::call_reply::{CallReply, JoinAnswer};
 use crate::cluster_event::{Applied, ClusterEvent, DeletedStream};
-use crate::cluster_state::ClusterState;
+use crate::cluster_state::{ClusterState, FEATURE_LEVEL};
 use crate::codec::encode_command;
 use crate::command::Command;
 use crate::controller::ControllerOptions;
@@ -31,6 +31,7 @@ use crate::raft_storage::{OpenMetadataError, OpenedStorage, RaftStorage};
 use crate::scrub::{DamagedFiles, StoredFiles};
 use crate::sessions::{Heartbeat, HeartbeatAnswer};
 use crate::state::Stream;
+use crate::stored_level::StoredLevel;
 
 /// The most proposals that callers should have waiting at once. All requests share one queue to raft's thread. A
 /// proposal that finds it full is refused as [`Unavailable::Busy`].
@@ -52,6 +53,8 @@ pub struct MetadataOptions {
     pub snapshot_retain: usize,
     /// The id of the cluster if it has to be founded.
     pub new_cluster_id: String,
+    /// The feature level of the cluster if it has to be founded.
+    pub new_feature_level: u32,
     /// Whether the cluster may be founded. It must not be where there is data already, because a new cluster would
     /// not know of it.
     pub may_found: bool,
@@ -74,6 +77,7 @@ impl MetadataOptions {
             snapshot_threshold: 8192,
             snapshot_retain: 2,
             new_cluster_id,
+            new_feature_level: FEATURE_LEVEL,
             may_found: true,
             session_timeout: Duration::from_secs(2),
             voters_max: 0,
@@ -84,8 +88,9 @@ impl MetadataOptions {
     }
 
     pub(crate) fn open_storage(&self, volume: &dyn Volume) -> Result<OpenedStorage, OpenMetadataError> {
-        let new_cluster_id = self.may_found.then_some(&self.new_cluster_id);
-        RaftStorage::open(volume, self.snapshot_retain, new_cluster_id, &self.at_rest)
+        let mut founding = ClusterState::founded(self.new_cluster_id.clone());
+        founding.feature_level = self.new_feature_level;
+        RaftStorage::open(volume, self.snapshot_retain, self.may_found.then_some(&founding), &self.at_rest)
     }
 
     pub(crate) fn of_node(&self) -> NodeOptions {
@@ -125,6 +130,7 @@ pub struct Metadata {
 struct Shared {
     state: Arc<AgreedState>,
     carried_out: AtomicU64,
+    stored_level: StoredLevel,
     /// Whether a [`Request::CarriedOut`] is on its way to the thread. One at a time is enough.
     nudged: AtomicBool,
     failure: RwLock<Option<Unavailable>>,
@@ -178,17 +184,20 @@ impl Metadata {
         let OpenedStorage { storage, state, founded } = options.open_storage(volume)?;
         let (carried_out, raft_id, files) = (storage.snapshot_index(), storage.raft_id(), storage.files(volume));
         let state = Arc::new(AgreedState::new(state, carried_out));
-        let (node, deleted) = replay(storage, &state, options.of_node(), ports)?;
+        let (mut node, deleted) = replay(storage, &state, options.of_node(), ports)?;
+        node.store_feature_level(carried_out).map_err(|error| OpenMetadataError::Raft { reason: error.to_string() })?;
         let recovery = Recovery { founded, raft_id, index: node.applied(), deleted };
         let shared = Arc::new(Shared {
             state,
             carried_out: AtomicU64::new(carried_out.get()),
+            stored_level: StoredLevel::default(),
             nudged: AtomicBool::new(false),
             failure: RwLock::new(None),
             files,
             damaged: RwLock::default(),
             thread: Mutex::new(None),
         });
+        shared.stored_level.note(node.stored_feature_level());
         // One place more than for proposals and messages, for [`Request::CarriedOut`].
         let (requests, received) = sync_channel(PROPOSALS_WAITING_MAX + MESSAGES_WAITING_MAX + 1);
         let of_thread = shared.clone();
@@ -291,6 +300,12 @@ impl Metadata {
         }
     }
 
+    /// Calls `then` once the cluster has reached the feature `level`, and this server's data directory makes releases
+    /// of lower levels refuse to start. That may be now, or later on raft's thread. `then` must not block.
+    pub fn once_level_is_stored(&self, level: u32, then: impl FnOnce() + Send + 'static) {
+        self.shared.stored_level.once_at(level, Box::new(then));
+    }
+
     /// Why nothing can be committed any more. `None` while the metadata works.
     pub fn failure(&self) -> Option<Unavailable> {
         self.shared.failure.read().clone()
@@ -374,6 +389,8 @@ impl Shared {
             node.drive()?;
             let carried_out = LogIndex::new(self.carried_out.load(Ordering::Acquire));
             node.maybe_write_snapshot(carried_out)?;
+            node.store_feature_level(carried_out)?;
+            self.stored_level.note(node.stored_feature_level());
             if node.maybe_renew(carried_out)? {
                 self.damaged.write().clear();
             }

@@ -109,6 +109,7 @@ impl MetadataNode {
     pub fn settle(&mut self, carried_out: LogIndex) -> Result<(), Unavailable> {
         self.node.drive().map_err(failed)?;
         self.node.maybe_write_snapshot(carried_out).map_err(failed)?;
+        self.node.store_feature_level(carried_out).map_err(failed)?;
         self.node.replenish_reserve();
         Ok(())
     }

@@ -10,6 +10,7 @@
 mod applying;
 mod comparing;
 mod controlling;
+mod feature_level;
 mod peers;
 mod renewing;
 
@@ -37,6 +38,7 @@ use crate::raft_storage::{InstallSnapshotError, OpenMetadataError, REJOIN, RaftS
 use crate::standing::Standing;
 
 use controlling::PendingJoin;
+use feature_level::SnapshotLevels;
 
 /// The most bytes of entries in one message, and of committed entries in one step.
 const STEP_BYTES_MAX: u64 = 1024 * 1024;
@@ -131,6 +133,7 @@ struct DueSnapshot {
     index: LogIndex,
     term: u64,
     membership: ConfState,
+    feature_level: u32,
     body: Vec<u8>,
 }
 
@@ -160,6 +163,7 @@ pub(crate) struct RaftNode {
     shortage: Option<Shortage>,
     commands_since_snapshot: u64,
     due_snapshot: Option<DueSnapshot>,
+    snapshot_levels: SnapshotLevels,
     /// Whether damaged files must be rewritten, and if so, whether the log is one of them.
     renewal: Option<bool>,
     /// The current time, counted from any fixed moment, and the time of the latest tick.
@@ -209,6 +213,7 @@ impl RaftNode {
         let refused = |error: raft::Error| OpenMetadataError::Raft { reason: error.to_string() };
         let mut digests = DigestHistory::default();
         digests.begin(applied, state.read().digest);
+        let snapshot_levels = SnapshotLevels::opened(applied, &state.read());
         let raw = RawNode::new(&config, storage, &raft_logger()).map_err(refused)?;
         let mut node = Self {
             raw,
@@ -223,6 +228,7 @@ impl RaftNode {
             shortage: None,
             commands_since_snapshot: 0,
             due_snapshot: None,
+            snapshot_levels,
             renewal: None,
             now: Duration::ZERO,
             ticked: Duration::ZERO,
@@ -383,9 +389,12 @@ impl RaftNode {
     /// and the next start takes longer, but nothing else happens. It is tried again at the next threshold.
     pub(crate) fn maybe_write_snapshot(&mut self, carried_out: LogIndex) -> Result<(), NodeFailure> {
         let Some(due) = self.due_snapshot.take_if(|due| due.index <= carried_out) else { return Ok(()) };
-        let DueSnapshot { index, term, membership, body } = due;
+        let DueSnapshot { index, term, membership, feature_level, body } = due;
         match self.raw.mut_store().install_snapshot(index, term, membership, &body) {
-            Ok(()) => Ok(()),
+            Ok(()) => {
+                self.snapshot_levels.on_written(feature_level);
+                Ok(())
+            }
             Err(InstallSnapshotError::Storage(error)) => {
                 tracing::warn!(%error, "metadata snapshot was not written");
                 Ok(())

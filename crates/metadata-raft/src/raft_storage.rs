@@ -123,11 +123,11 @@ pub(crate) struct OpenedStorage {
 }
 
 impl RaftStorage {
-    /// Opens the storage on the volume. If there is none, founds the cluster `new_cluster_id`, if that is given.
+    /// Opens the storage on the volume. If there is none, founds a cluster in the state `founding`, if that is given.
     pub(crate) fn open(
         volume: &dyn Volume,
         snapshot_retain: usize,
-        new_cluster_id: Option<&String>,
+        founding: Option<&ClusterState>,
         at_rest: &EncryptionAtRest,
     ) -> Result<OpenedStorage, OpenMetadataError> {
         let mut snapshots =
@@ -136,10 +136,9 @@ impl RaftStorage {
         let joined = MemberFile::open(volume.directory(LOG_DIRECTORY))?;
         let founded = joined.is_none() && snapshots.kept().is_empty() && log.is_empty();
         if founded {
-            let cluster_id = new_cluster_id.ok_or(OpenMetadataError::Missing)?;
-            let state = ClusterState::founded(cluster_id.clone());
+            let state = founding.ok_or(OpenMetadataError::Missing)?;
             let founder = [RaftId::FOUNDER.get()];
-            snapshots.write(FOUNDING_INDEX, &encode_snapshot(FOUNDING_INDEX, FOUNDING_TERM, &founder, &[], &state))?;
+            snapshots.write(FOUNDING_INDEX, &encode_snapshot(FOUNDING_INDEX, FOUNDING_TERM, &founder, &[], state))?;
         }
         let contents = match &joined {
             Some(file) if snapshots.kept().is_empty() => nothing_yet(file.member(), &replayed)?,
@@ -148,9 +147,8 @@ impl RaftStorage {
         let has_nothing = contents.index == NOTHING_YET;
         let hard_state = match replayed.hard_state {
             Some(state) => state,
-            // Nothing was ever committed. That is certain only if the volume holds no data, which `new_cluster_id`
-            // tells.
-            None if contents.index == FOUNDING_INDEX && replayed.entries.is_empty() && new_cluster_id.is_some() => {
+            // Nothing was ever committed. That is certain only if the volume holds no data, which `founding` tells.
+            None if contents.index == FOUNDING_INDEX && replayed.entries.is_empty() && founding.is_some() => {
                 HardState::default()
             }
             // This raft id is new, so no other server has asked for its vote yet.

@@ -116,13 +116,28 @@ impl SnapshotStore {
         self.kept = whole.into_iter().chain(newest).collect();
         let surplus = self.kept.len().saturating_sub(self.retain);
         for index in self.kept.drain(..surplus).chain(damaged).collect::<Vec<_>>() {
-            let name = file_name(index);
-            match self.storage.remove(&name) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed("remove", &name)(error)),
-                _ => {}
-            }
+            self.remove_file(index)?;
         }
         Ok(self.kept.first().copied())
+    }
+
+    /// Removes these snapshots, durably. After a failure they count as kept, so that a later call finishes the work.
+    pub(crate) fn remove(&mut self, indexes: &[LogIndex]) -> Result<(), LogError> {
+        if indexes.is_empty() {
+            return Ok(());
+        }
+        indexes.iter().try_for_each(|index| self.remove_file(*index))?;
+        self.storage.sync_directory().map_err(failed("sync", "raft/snapshots"))?;
+        self.kept.retain(|index| !indexes.contains(index));
+        Ok(())
+    }
+
+    fn remove_file(&self, index: LogIndex) -> Result<(), LogError> {
+        let name = file_name(index);
+        match self.storage.remove(&name) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("remove", &name)(error)),
+            _ => Ok(()),
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 mod crashes;
 mod damage;
+mod feature_level;
 mod shortages;
 
 use std::ops::ControlFlow;

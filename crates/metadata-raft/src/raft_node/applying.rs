@@ -102,6 +102,7 @@ impl RaftNode {
             }
         }
         tracing::info!(index = %contents.index, "received a metadata snapshot from another server");
+        self.snapshot_levels.on_written(contents.state.feature_level);
         self.digests.begin(contents.index, contents.state.digest);
         self.state.change(contents.index, |state| *state = contents.state);
         (self.applied, self.applied_term) = (contents.index, contents.term);
@@ -146,7 +147,8 @@ impl RaftNode {
     pub(super) fn prepare_snapshot(&mut self, index: LogIndex, term: u64) {
         let body = self.raw.store().encode_snapshot(index, term, &self.state.read());
         let membership = self.raw.store().membership().clone();
-        self.due_snapshot = Some(DueSnapshot { index, term, membership, body });
+        let feature_level = self.state.read().feature_level;
+        self.due_snapshot = Some(DueSnapshot { index, term, membership, feature_level, body });
         self.commands_since_snapshot = 0;
     }
 }

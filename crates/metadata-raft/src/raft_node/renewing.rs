@@ -33,7 +33,9 @@ impl RaftNode {
         let Some(log_is_damaged) = self.renewal.take_if(|_| is_settled) else { return Ok(false) };
         let term = self.raw.store().term(self.applied.get())?;
         self.prepare_snapshot(self.applied, term);
-        let Some(DueSnapshot { index, term, membership, body }) = self.due_snapshot.take() else { return Ok(false) };
+        let Some(DueSnapshot { index, term, membership, body, .. }) = self.due_snapshot.take() else {
+            return Ok(false);
+        };
         match self.raw.mut_store().renew(index, term, membership, &body, log_is_damaged) {
             Ok(()) => {
                 tracing::info!(%index, "damaged metadata was written anew");

@@ -196,7 +196,7 @@ impl World {
     pub(crate) fn start(&mut self, number: u64) {
         let options = self.options(number);
         let server = self.servers.get_mut(&number).unwrap();
-        let (founded, at_rest) = ("test".to_owned(), EncryptionAtRest::default());
+        let (founded, at_rest) = (ClusterState::founded("test".to_owned()), EncryptionAtRest::default());
         let opened = RaftStorage::open(&server.volume, 2, (number == 1).then_some(&founded), &at_rest).unwrap();
         server.carried_out = opened.storage.snapshot_index();
         server.state = Arc::new(AgreedState::new(opened.state, server.carried_out));

@@ -1,10 +1,14 @@
-//! Rewrites damaged files of raft's storage, and gives access to the files to check them.
+//! Replaces damaged and outdated files of raft's storage, and gives access to the files to check them.
 
-use liftbridge_commitlog::{KeyFileError, Volume};
+use std::io::ErrorKind;
+
+use liftbridge_commitlog::{KeyFileError, LogError, Volume};
 use liftbridge_types::Offset;
 use raft::eraftpb::ConfState;
 
 use super::{InstallSnapshotError, RaftStorage, SNAPSHOT_DIRECTORY};
+use crate::codec::decode_snapshot;
+use crate::framed_file::FramedReadError;
 use crate::log_index::LogIndex;
 use crate::scrub::StoredFiles;
 
@@ -25,6 +29,26 @@ impl RaftStorage {
             self.log.reset(index, &self.hard_state)?;
         }
         Ok(())
+    }
+
+    /// Removes the older snapshots whose feature level is below `level`, durably.
+    pub(crate) fn remove_snapshots_below(&mut self, level: u32) -> Result<(), LogError> {
+        let mut outdated = Vec::new();
+        for index in self.snapshots.kept().iter().copied().filter(|index| *index < self.snapshot_index) {
+            match self.snapshots.read(index) {
+                Ok(body) if decode_snapshot(&body).is_ok_and(|older| older.state.feature_level() < level) => {
+                    outdated.push(index);
+                }
+                // An earlier call has removed it, and could not make that durable.
+                Err(FramedReadError::Storage(error)) if error.source.kind() == ErrorKind::NotFound => {
+                    outdated.push(index);
+                }
+                Err(FramedReadError::Storage(error)) => return Err(error),
+                // No release starts from a snapshot that cannot be read.
+                Ok(_) | Err(_) => {}
+            }
+        }
+        self.snapshots.remove(&outdated)
     }
 
     /// Encrypts log and snapshots with the current master key, so that older ones can be removed. Returns how many

@@ -9,7 +9,9 @@ fn entry(index: u64, term: u64) -> Entry {
 }
 
 fn open(volume: &dyn Volume) -> RaftStorage {
-    RaftStorage::open(volume, 2, Some(&"test".to_owned()), &EncryptionAtRest::default()).unwrap().storage
+    RaftStorage::open(volume, 2, Some(&ClusterState::founded("test".to_owned())), &EncryptionAtRest::default())
+        .unwrap()
+        .storage
 }
 
 fn hard_state(term: u64, commit: u64) -> HardState {

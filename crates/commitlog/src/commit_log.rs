@@ -103,6 +103,8 @@ pub struct CommitLog {
     /// Batches from this offset on may claim a durable end that this log did not have. A file beside the log stores
     /// the offset.
     void_from: Option<Offset>,
+    /// Whether new batches claim no durable end above the high watermark.
+    claims_only_committed: bool,
     /// Grows with every truncation. A sync that started before a truncation does not count as a sync of what was
     /// written after it.
     truncation_count: u64,
@@ -193,6 +195,7 @@ impl CommitLog {
             checkpointed: None,
             bytes_since_checkpoint: 0,
             void_from: None,
+            claims_only_committed: false,
             truncation_count: 0,
             spare: Vec::new(),
             released: Vec::new(),

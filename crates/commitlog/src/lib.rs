@@ -32,7 +32,7 @@
 //!   `LeaderEpoch::new(1)` as the epoch. As the high watermark it passes the log end or [`CommitLog::durable_end`],
 //!   because without replicas a durable record is committed.
 //!
-//! Any number of readers use a [`LogView`].
+//! Any number of readers use a [`LogView`]. Many logs with small appends can share their syncs through a [`Journal`].
 //!
 //! A directory holds one log, and a log can be open only once: a second opening fails with [`OpenError::InUse`]. On a
 //! network file system, this only works between programs on the same machine. To read a log that another process has
@@ -60,6 +60,7 @@ mod file_copy;
 mod file_names;
 mod foreign_files;
 mod group_commit;
+mod journal;
 mod known_damage;
 mod leader_epochs;
 mod log_lock;
@@ -104,6 +105,7 @@ pub use encryption::{
 pub use error::{AppendError, KeyFileError, LogError, OpenError, ReadError, Shortage, TimeLookupError};
 pub use foreign_files::{has_go_metadata, is_foreign_log};
 pub use group_commit::GroupCommitLog;
+pub use journal::{JOURNAL_DIRECTORY, Journal, JournalContent, JournalOptions, JournaledSync};
 pub use known_damage::{DamageNote, KNOWN_DAMAGE};
 pub use liftbridge_types::{
     Codec, Compression, Damage, Header, InvalidCompression, LeaderEpoch, Offset, StreamCompression, SyncPolicy,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use liftbridge_types::{LeaderEpoch, Offset, StreamCompression, SyncPolicy, Timestamp};
 
+use super::durability::sync_unless_failed;
 use super::{Active, CommitLog};
 use crate::batch::{Batch, BatchBuilder, BatchHeader, EncodedBatch, Standing};
 use crate::encryption::data_key::ENCRYPTION_BYTES;
@@ -92,7 +93,8 @@ impl CommitLog {
 
     /// What is durable and committed now, for the header of the next batch.
     fn standing(&self) -> Standing {
-        let stable_end = (self.options.sync == SyncPolicy::Commit).then(|| self.durable_end());
+        let claimed = if self.claims_only_committed { self.high_watermark } else { Offset::MAX };
+        let stable_end = (self.options.sync == SyncPolicy::Commit).then(|| self.durable_end().min(claimed));
         Standing { stable_end, high_watermark: Some(self.high_watermark) }
     }
 
@@ -177,7 +179,8 @@ impl CommitLog {
         let error = LogError::new("write", active.segment.log_name(), error);
         // Synced at once, because the segment may be sealed without another sync. A crash must not bring these bytes
         // back then.
-        let taken_back = active.file.truncate(position).and_then(|()| active.file.sync());
+        let taken_back =
+            active.file.truncate(position).and_then(|()| sync_unless_failed(&*active.file, &active.sync_failed));
         let name = active.segment.log_name();
         match taken_back.map_err(|e| LogError::new("take back what was written to", name, e)) {
             Ok(()) if error.is_disk_full() => Err(error.into()),

@@ -17,6 +17,12 @@ use crate::storage::Storage;
 pub(crate) const VOID_CLAIMS: OffsetNote = OffsetNote { name: file_names::VOID_CLAIMS, magic: *b"LBV\x01" };
 
 impl CommitLog {
+    /// From now on, new batches claim only records as durable that are committed, too. Every in-sync follower has
+    /// these on stable storage already, so it can copy the batches without a sync in between.
+    pub fn claim_only_committed(&mut self) {
+        self.claims_only_committed = true;
+    }
+
     /// Whether the durable ends stored in all batches are true for this log.
     pub fn claims_hold(&self) -> bool {
         self.void_from.is_none()

@@ -1,12 +1,15 @@
 //! Makes appended records durable: sync, checkpoint and parking. The caller decides when each of them is due.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use liftbridge_types::{Offset, SyncPolicy};
 use parking_lot::Mutex;
 
 use super::CommitLog;
+use crate::batch::Batch;
 use crate::checkpoint::Checkpoint;
 use crate::committed_note;
 use crate::error::{AppendError, LogError, Shortage};
@@ -23,8 +26,10 @@ use crate::storage::StorageFile;
 #[must_use = "nothing is durable before it ran and was handed back to `CommitLog::finish_sync`"]
 pub struct PendingSync {
     file: Arc<dyn StorageFile>,
+    file_name: Arc<str>,
     failed: Arc<Mutex<bool>>,
-    log_bytes: u64,
+    /// The part of the file that is not durable yet.
+    unsynced: Range<u64>,
     end: Offset,
     truncation_count: u64,
 }
@@ -35,14 +40,47 @@ impl PendingSync {
     /// # Errors
     /// The error of the medium, also if an earlier sync of the same file failed.
     pub fn run(&self) -> io::Result<()> {
-        let mut failed = self.failed.lock();
-        if *failed {
-            return Err(io::Error::other("an earlier sync of this file failed"));
-        }
-        let outcome = self.file.sync();
-        *failed = outcome.is_err();
-        outcome
+        sync_unless_failed(&*self.file, &self.failed)
     }
+
+    /// How many bytes it makes durable.
+    pub fn bytes(&self) -> u64 {
+        self.unsynced.end.saturating_sub(self.unsynced.start)
+    }
+
+    pub(crate) fn file_name(&self) -> &str {
+        &self.file_name
+    }
+
+    /// Another sync of the same file, which shares its failures with this one.
+    pub(crate) fn duplicate(&self) -> Self {
+        let (file, file_name, failed) = (Arc::clone(&self.file), Arc::clone(&self.file_name), Arc::clone(&self.failed));
+        Self { file, file_name, failed, unsynced: self.unsynced.clone(), ..*self }
+    }
+
+    /// The bytes that it makes durable, and their file position. `None` if the file does not show whole batches there,
+    /// for example because the system has failed to write them and has dropped them.
+    pub(crate) fn read_back(&self) -> Option<(u64, Bytes)> {
+        let mut bytes = vec![0; usize::try_from(self.bytes()).ok()?];
+        self.file.read_at(&mut bytes, self.unsynced.start).ok().filter(|count| *count == bytes.len())?;
+        let bytes = Bytes::from(bytes);
+        let mut verified = 0;
+        while verified < bytes.len() {
+            verified += Batch::verify(&bytes.slice(verified..)).ok()?.bytes().len();
+        }
+        Some((self.unsynced.start, bytes))
+    }
+}
+
+/// Syncs a file, unless an earlier sync of it has `failed`.
+pub(super) fn sync_unless_failed(file: &dyn StorageFile, failed: &Mutex<bool>) -> io::Result<()> {
+    let mut failed = failed.lock();
+    if *failed {
+        return Err(io::Error::other("an earlier sync of this file failed"));
+    }
+    let outcome = file.sync();
+    *failed = outcome.is_err();
+    outcome
 }
 
 impl CommitLog {
@@ -68,8 +106,9 @@ impl CommitLog {
         let due = self.active.as_ref().filter(|_| self.durable_end() < end);
         Ok(due.map(|active| PendingSync {
             file: Arc::clone(&active.file),
+            file_name: active.segment.log_name().into(),
             failed: Arc::clone(&active.sync_failed),
-            log_bytes: active.segment.log_bytes(),
+            unsynced: active.durable_bytes..active.segment.log_bytes(),
             end,
             truncation_count: self.truncation_count,
         }))
@@ -88,7 +127,7 @@ impl CommitLog {
             Ok(()) if pending.truncation_count != self.truncation_count => Ok(self.durable_end()),
             Ok(()) => {
                 if let Some(active) = active {
-                    active.durable_bytes = active.durable_bytes.max(pending.log_bytes);
+                    active.durable_bytes = active.durable_bytes.max(pending.unsynced.end);
                 }
                 let durable_end = self.durable_end().max(pending.end);
                 self.shared.set_durable_end(durable_end);

@@ -1,0 +1,141 @@
+//! A log's directory that keeps the journal's entries true.
+//!
+//! After a crash, each entry is written to the file that has its name then. So the journal is settled before a file
+//! with entries is cut, and before another file gets its name. A file may be removed at any time: entries without a
+//! file are left out.
+
+use std::io::{self, IoSlice};
+use std::sync::{Arc, Weak};
+
+use crate::directory_lock::DirectoryLockError;
+use crate::file_names;
+use crate::journal::covered_files::Need;
+use crate::journal::{Journal, path_of};
+use crate::log_lock::LogLock;
+use crate::storage::{FileEntry, Storage, StorageFile};
+
+#[derive(Debug)]
+pub(super) struct GuardedDirectory {
+    journal: Arc<Journal>,
+    path: String,
+    below: Arc<dyn Storage>,
+}
+
+impl GuardedDirectory {
+    pub(super) fn new(journal: Arc<Journal>, path: &str) -> Self {
+        Self { below: journal.volume.directory(path), journal, path: path.to_owned() }
+    }
+
+    /// The path of a file that can have entries.
+    fn log_path(&self, name: &str) -> Option<String> {
+        file_names::parse_log(name).map(|_| path_of(&self.path, name))
+    }
+
+    /// Runs `work`, which gives this name to another file.
+    fn replacing<T>(&self, name: &str, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let Some(path) = self.log_path(name) else { return work() };
+        self.journal.make_way(|covered| covered.reaching(&path, 0))?;
+        work().inspect(|_| self.journal.state.lock().covered.forget_failure(&path))
+    }
+
+    fn guarded(&self, name: &str, below: Arc<dyn StorageFile>) -> Arc<dyn StorageFile> {
+        match self.log_path(name) {
+            Some(path) => Arc::new(GuardedFile { journal: Arc::downgrade(&self.journal), path, below }),
+            None => below,
+        }
+    }
+}
+
+impl Storage for GuardedDirectory {
+    fn create(&self, name: &str) -> io::Result<Arc<dyn StorageFile>> {
+        Ok(self.guarded(name, self.replacing(name, || self.below.create(name))?))
+    }
+
+    fn open(&self, name: &str) -> io::Result<Arc<dyn StorageFile>> {
+        Ok(self.guarded(name, self.below.open(name)?))
+    }
+
+    fn open_medium(&self, name: &str) -> io::Result<Arc<dyn StorageFile>> {
+        self.below.open_medium(name)
+    }
+
+    /// Every opening of a log begins with this. It must not judge a file that lacks the bytes of its entries.
+    fn list(&self) -> io::Result<Vec<FileEntry>> {
+        self.journal.make_way(|covered| {
+            let mut files = covered.in_directory(&self.path);
+            files.find(|(_, need)| matches!(need, Need::Rewrite)).map(|(path, _)| Arc::clone(path))
+        })?;
+        self.below.list()
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.replacing(to, || self.below.rename(from, to))
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.below.remove(name)
+    }
+
+    fn sync_directory(&self) -> io::Result<()> {
+        self.below.sync_directory()
+    }
+
+    fn lock(&self) -> Result<Option<LogLock>, DirectoryLockError> {
+        self.below.lock()
+    }
+
+    fn check_unlocked(&self) -> Result<(), DirectoryLockError> {
+        self.below.check_unlocked()
+    }
+}
+
+/// A log file.
+#[derive(Debug)]
+struct GuardedFile {
+    /// Weak, because the journal holds the files that it has to sync. A log holds its directory, and so the journal.
+    journal: Weak<Journal>,
+    path: String,
+    below: Arc<dyn StorageFile>,
+}
+
+impl GuardedFile {
+    fn journal(&self) -> io::Result<Arc<Journal>> {
+        self.journal.upgrade().ok_or_else(|| io::Error::other("its journal is closed"))
+    }
+}
+
+impl StorageFile for GuardedFile {
+    fn append(&self, position: u64, buffers: &mut [IoSlice<'_>]) -> io::Result<()> {
+        self.below.append(position, buffers)
+    }
+
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        self.below.read_at(buffer, position)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let journal = self.journal()?;
+        if journal.state.lock().covered.has_failed(&self.path) {
+            return Err(io::Error::other("an earlier sync of this file failed"));
+        }
+        self.below.sync().inspect_err(|_| journal.state.lock().covered.note_failed_sync(&self.path))
+    }
+
+    fn truncate(&self, bytes: u64) -> io::Result<()> {
+        self.journal()?.make_way(|covered| covered.reaching(&self.path, bytes))?;
+        self.below.truncate(bytes)
+    }
+
+    fn drop_cache(&self) -> io::Result<()> {
+        let journal = self.journal()?;
+        // Without the cache, a file may lack the bytes of entries that have to be written again.
+        journal.make_way(|covered| covered.reaching(&self.path, 0).filter(|path| covered.has_failed(path)))?;
+        self.below.drop_cache()?;
+        journal.state.lock().covered.forget_failure(&self.path);
+        Ok(())
+    }
+
+    fn bytes(&self) -> io::Result<u64> {
+        self.below.bytes()
+    }
+}

@@ -1,0 +1,165 @@
+//! The files of the journal: reading them, writing their entries back to the logs, and removing them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, IoSlice};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::error::LogError;
+use crate::journal::entry::{self, Entry, FORMAT_VERSION};
+use crate::journal::patched::{Patch, PatchedDirectory, Patches};
+use crate::journal::{JOURNAL_DIRECTORY, path_of, split_path};
+use crate::small_file;
+use crate::storage::{Storage, Volume};
+
+const SUFFIX: &str = ".journal";
+/// The file that the remaining entries are written to before they replace the oldest file.
+const UNFINISHED: &str = "remaining.tmp";
+/// No journal writes a larger file.
+const FILE_BYTES_MAX: u64 = 512 * 1024 * 1024;
+
+/// The name of the journal file with this number.
+pub(super) fn name(number: u64) -> String {
+    format!("{number:020}{SUFFIX}")
+}
+
+/// The error of an operation on the journal file with this number.
+pub(super) fn error(operation: &'static str, number: u64, source: io::Error) -> LogError {
+    LogError::new(operation, &path_of(JOURNAL_DIRECTORY, &name(number)), source)
+}
+
+/// The numbers of the journal's files, ascending.
+pub(super) fn numbers(storage: &dyn Storage) -> Result<Vec<u64>, LogError> {
+    let files = storage.list().map_err(|error| LogError::new("list", JOURNAL_DIRECTORY, error))?;
+    let number = |file: &str| file.strip_suffix(SUFFIX)?.parse().ok().filter(|number| name(*number) == file);
+    let mut numbers: Vec<u64> = files.iter().filter_map(|file| number(&file.name)).collect();
+    numbers.sort_unstable();
+    Ok(numbers)
+}
+
+/// The content of a journal file. Empty if the file is gone.
+pub(super) fn read(storage: &dyn Storage, number: u64) -> Result<Bytes, LogError> {
+    let read = || {
+        let file = storage.open(&name(number))?;
+        let bytes = Some(file.bytes()?).filter(|bytes| *bytes <= FILE_BYTES_MAX).and_then(|b| usize::try_from(b).ok());
+        let mut content = vec![0; bytes.ok_or_else(|| io::Error::other("it is larger than any journal"))?];
+        let count = file.read_at(&mut content, 0)?;
+        content.truncate(count);
+        match entry::newer_version(&content) {
+            None => Ok(Bytes::from(content)),
+            Some(version) => Err(io::Error::other(format!(
+                "it has format {version}, and this version reads format {FORMAT_VERSION}: start the newer version that \
+                 wrote it"
+            ))),
+        }
+    };
+    match read() {
+        Err(gone) if gone.kind() == io::ErrorKind::NotFound => Ok(Bytes::new()),
+        read => read.map_err(|source| error("read", number, source)),
+    }
+}
+
+/// The entries in these journal files that are `wanted`, by the path of their log file.
+fn patches(storage: &dyn Storage, numbers: &[u64], wanted: impl Fn(&str) -> bool) -> Result<Patches, LogError> {
+    let mut patches = Patches::new();
+    for number in numbers {
+        let content = read(storage, *number)?;
+        for Entry { path, position, bytes } in entry::entries(&content).filter(|entry| wanted(entry.path)) {
+            patches.entry(path.to_owned()).or_default().push(Patch { position, bytes: content.slice_ref(bytes) });
+        }
+    }
+    Ok(patches)
+}
+
+/// Writes the entries of the `unwritten` files to these files, and syncs them. Returns the files for which that failed.
+pub(super) fn write_back(
+    volume: &dyn Volume,
+    storage: &dyn Storage,
+    numbers: &[u64],
+    unwritten: &BTreeSet<Arc<str>>,
+) -> Result<BTreeMap<String, LogError>, LogError> {
+    if unwritten.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let failed = |(path, patches): (String, Vec<Patch>)| {
+        let source = write_to_file(volume, &path, &patches).err()?;
+        Some((path.clone(), LogError::new("write the journal's entries to", &path, source)))
+    };
+    Ok(patches(storage, numbers, |path| unwritten.contains(path))?.into_iter().filter_map(failed).collect())
+}
+
+/// Writes the bytes even if the file seems to have them. After a failed sync, the cache shows bytes that never reach
+/// the medium.
+fn write_to_file(volume: &dyn Volume, path: &str, patches: &[Patch]) -> io::Result<()> {
+    let (directory, name) = split_path(path);
+    let directory = volume.directory(directory);
+    let file = match directory.open(name) {
+        // The file was removed. The listing fails if its disk is not mounted, and after the sync no crash brings the
+        // file back without these bytes.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return directory.list().and_then(|_| directory.sync_directory());
+        }
+        opened => opened?,
+    };
+    for run in patches.chunk_by(|before, after| before.end() == after.position) {
+        let mut buffers: Vec<_> = run.iter().map(|patch| IoSlice::new(&patch.bytes)).collect();
+        file.append(run.first().map_or(0, |first| first.position), &mut buffers)?;
+    }
+    file.sync()
+}
+
+/// Removes these journal files durably. If files have `failed`, their entries stay in the oldest one.
+pub(super) fn keep_only(
+    storage: &dyn Storage,
+    numbers: &mut Vec<u64>,
+    failed: &BTreeMap<String, LogError>,
+) -> Result<(), LogError> {
+    let Some(oldest) = numbers.first() else { return Ok(()) };
+    if !failed.is_empty() {
+        let mut content = Vec::new();
+        for (path, patches) in patches(storage, numbers, |path| failed.contains_key(path))? {
+            for Patch { position, bytes } in patches {
+                content.extend(Entry { path: &path, position, bytes: &bytes }.header().unwrap_or_default());
+                content.extend_from_slice(&bytes);
+            }
+        }
+        small_file::replace_file(storage, UNFINISHED, &name(*oldest), &[&content])?;
+    }
+    let kept = usize::from(!failed.is_empty());
+    numbers.iter().skip(kept).try_for_each(|number| small_file::remove(storage, &name(*number)))?;
+    small_file::sync_directory(storage)?;
+    numbers.truncate(kept);
+    Ok(())
+}
+
+/// The entries that a volume's journal has at one moment. For offline tools, which must not change any file.
+#[derive(Debug)]
+pub struct JournalContent {
+    by_directory: BTreeMap<String, Arc<Patches>>,
+}
+
+impl JournalContent {
+    /// Reads the journal of a volume.
+    ///
+    /// # Errors
+    /// When the journal cannot be read, or a newer version wrote it.
+    pub fn read(volume: &dyn Volume) -> Result<Self, LogError> {
+        let storage = volume.directory(JOURNAL_DIRECTORY);
+        let mut by_directory: BTreeMap<String, Patches> = BTreeMap::new();
+        for (path, patches) in patches(&*storage, &numbers(&*storage)?, |_| true)? {
+            let (directory, name) = split_path(&path);
+            by_directory.entry(directory.to_owned()).or_default().insert(name.to_owned(), patches);
+        }
+        Ok(Self { by_directory: by_directory.into_iter().map(|(path, files)| (path, Arc::new(files))).collect() })
+    }
+
+    /// Shows a log's directory as [`Journal::open`](crate::Journal::open) would leave it. `storage` is the directory at
+    /// `path` of the volume. The result is only for reading, for example by a [`Rehearsal`](crate::Rehearsal).
+    pub fn applied_to(&self, path: &str, storage: Arc<dyn Storage>) -> Arc<dyn Storage> {
+        match self.by_directory.get(path) {
+            Some(patches) => Arc::new(PatchedDirectory { below: storage, patches: Arc::clone(patches) }),
+            None => storage,
+        }
+    }
+}

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use liftbridge_commitlog::{KeyRing, LogOptions, MasterKey, Volume};
 use liftbridge_metadata_raft::ActivityEvent;
-use liftbridge_partition::{HostConfig, PartitionLinks, StreamMetrics};
+use liftbridge_partition::{HostConfig, PartitionLinks, StreamMetrics, SyncRules};
 use liftbridge_types::{AckPolicy, BrokerId, StreamSettings};
 
 use crate::cluster_config::ClusterConfig;
@@ -63,6 +63,8 @@ pub struct BrokerConfig {
     pub subscriptions_max: usize,
     /// Threads that append and sync. This is also how many partitions can be written at the same time.
     pub log_workers: usize,
+    /// When a log is synced beside its appends, and when by the journal.
+    pub syncs: SyncRules,
     /// Threads that compact logs. This is also how many logs can be compacted at the same time.
     pub compactors: usize,
     /// How stored data is scrubbed for damage; `None` = damage is found only when data is read.
@@ -108,6 +110,7 @@ impl BrokerConfig {
             read_bytes_max: 128 * 1024 * 1024,
             subscriptions_max: 65_536,
             log_workers: 16,
+            syncs: SyncRules::default(),
             compactors: 1,
             scrub: Some(ScrubConfig::default()),
             snapshot_threshold: 8192,
@@ -138,6 +141,7 @@ impl BrokerConfig {
             read_bytes_max: self.read_bytes_max,
             subscriptions_max: self.subscriptions_max,
             log_workers: self.log_workers,
+            syncs: self.syncs,
             compactors: self.compactors,
             scrub_bytes_per_second: self.scrub.unwrap_or_default().bytes_per_second,
             park_after: self.park_after,

@@ -71,7 +71,12 @@ impl PartitionContext {
 
     /// The directory with its files.
     pub(crate) fn storage(&self) -> Arc<dyn Storage> {
-        self.server.volume.directory(&self.directory)
+        self.server.syncers.journal().directory(&self.directory)
+    }
+
+    /// Its log has closed its files.
+    pub(crate) fn on_closed(&self) {
+        self.server.syncers.on_closed(&self.directory);
     }
 
     /// The key of its log among the logs known to this server.

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use liftbridge_commitlog::{EncodedBatchRules, KeyRing};
+use liftbridge_commitlog::{EncodedBatchRules, Journal, KeyRing};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -19,7 +19,7 @@ use crate::partition::Partition;
 use crate::replica::{LeaseChange, MetadataRequest};
 use crate::server_resources::ServerResources;
 use crate::turn::{Upkeep, Workers};
-use crate::write::{Admission, batch_rules};
+use crate::write::{Admission, Syncers, batch_rules};
 
 /// Runs the partitions of a server.
 #[derive(Debug)]
@@ -38,8 +38,18 @@ pub struct PartitionHost {
     upkeep_task: Mutex<Option<JoinHandle<()>>>,
 }
 
+/// The files that the logs of a server share. They are opened before any log.
+#[derive(Clone, Debug)]
+pub struct SharedFiles {
+    /// The logs that were begun on this server.
+    pub known_logs: Arc<KnownLogs>,
+    /// The journal of the volume.
+    pub journal: Arc<Journal>,
+}
+
 /// The threads that do the work of partitions.
 struct Pools {
+    syncers: Syncers,
     workers: Workers<Partition>,
     compactors: Workers<CompactionPass>,
     scrubbers: Workers<ScrubPass>,
@@ -47,46 +57,48 @@ struct Pools {
 
 impl PartitionHost {
     /// Starts the threads and the timer that partitions need. Must be called within a tokio runtime.
-    pub fn start(config: &HostConfig, known_logs: Arc<KnownLogs>, clock: Arc<dyn Clock>) -> Arc<Self> {
-        let host = Self::without_timer(config, known_logs, clock);
+    pub fn start(config: &HostConfig, files: SharedFiles, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let host = Self::without_timer(config, files, clock);
         let upkeep = Arc::clone(&host.upkeep);
         *host.upkeep_task.lock() = Some(tokio::spawn(async move { upkeep.run().await }));
         host
     }
 
     /// Creates a host whose duties run only when [`Upkeep::run_due`] is called.
-    pub(crate) fn without_timer(config: &HostConfig, known_logs: Arc<KnownLogs>, clock: Arc<dyn Clock>) -> Arc<Self> {
+    pub(crate) fn without_timer(config: &HostConfig, files: SharedFiles, clock: Arc<dyn Clock>) -> Arc<Self> {
         let pools = Pools {
+            syncers: Syncers::new(config.syncs, files.journal, Arc::clone(&clock), Some(config.log_workers)),
             workers: Workers::new(config.log_workers),
             compactors: Workers::named("compactor", config.compactors),
             scrubbers: Workers::named("scrubber", 1),
         };
         let scrub_rate = config.scrub_bytes_per_second;
-        Self::new(config, known_logs, clock, pools, scrub_rate)
+        Self::new(config, files.known_logs, clock, pools, scrub_rate)
     }
 
     /// Creates a host without threads of its own: [`PartitionHost::work`] does everything on the calling thread.
-    pub fn without_threads(config: &HostConfig, known_logs: Arc<KnownLogs>, clock: Arc<dyn Clock>) -> Arc<Self> {
+    pub fn without_threads(config: &HostConfig, files: SharedFiles, clock: Arc<dyn Clock>) -> Arc<Self> {
         let pools = Pools {
+            syncers: Syncers::new(config.syncs, files.journal, Arc::clone(&clock), None),
             workers: Workers::without_threads(),
             compactors: Workers::without_threads(),
             scrubbers: Workers::without_threads(),
         };
         // A rest would never end, because time passes only between two calls.
-        Self::new(config, known_logs, clock, pools, u64::MAX)
+        Self::new(config, files.known_logs, clock, pools, u64::MAX)
     }
 
     fn new(
         config: &HostConfig,
         known_logs: Arc<KnownLogs>,
         clock: Arc<dyn Clock>,
-        Pools { workers, compactors, scrubbers }: Pools,
+        Pools { syncers, workers, compactors, scrubbers }: Pools,
         scrub_rate: u64,
     ) -> Arc<Self> {
         let (sender, requests) = mpsc::unbounded_channel();
         Arc::new(Self {
             upkeep: Arc::new(Upkeep::new(Arc::clone(&clock))),
-            server: ServerResources::new(config, known_logs, clock, sender),
+            server: ServerResources::new(config, known_logs, syncers, clock, sender),
             workers,
             compactors,
             scrubbers,
@@ -95,6 +107,12 @@ impl PartitionHost {
             requests: Mutex::new(Some(requests)),
             upkeep_task: Mutex::new(None),
         })
+    }
+
+    /// Lets partitions share syncs through the journal. Call this only when no release that lacks the journal can open
+    /// this data directory any more: after a crash it would lose acknowledged messages.
+    pub fn allow_journal(&self) {
+        self.server.syncers.allow_journal();
     }
 
     /// The limit on the bytes that wait to be stored. Acquire a permit from it before you publish.
@@ -174,13 +192,14 @@ impl PartitionHost {
         self.upkeep.run_due();
         self.workers.run_queued();
         // The partitions take the results at the next call. With threads, too, much may happen in between.
+        self.server.syncers.run_queued();
         self.compactors.run_queued();
         self.scrubbers.run_queued();
     }
 
     /// Stops the workers and the upkeep, and blocks until the threads have ended. With `finish`, the workers first
-    /// run what is queued: call [`Partition::shutdown`] on every partition and await it before. Without it, they
-    /// stop at once.
+    /// run what is queued, and the journal is emptied: call [`Partition::shutdown`] on every partition and await it
+    /// before. Without it, they stop at once.
     pub fn stop(&self, finish: bool) {
         if let Some(task) = self.upkeep_task.lock().take() {
             task.abort();
@@ -190,7 +209,11 @@ impl PartitionHost {
         self.is_stopping.store(true, Ordering::SeqCst);
         self.compactors.stop(false);
         self.scrubbers.stop(false);
+        self.server.syncers.stop();
         self.workers.stop(finish);
+        if finish {
+            self.server.syncers.settle_journal();
+        }
     }
 
     /// Whether work beside the partitions' turns, such as compaction, may go on.

@@ -7,6 +7,7 @@ use liftbridge_commitlog::{KeyRing, LogOptions, Volume};
 
 use crate::links::{NoLinks, PartitionLinks};
 use crate::traffic::StreamMetrics;
+use crate::write::SyncRules;
 
 /// The parameters that all partitions of a server share.
 #[derive(Clone, Debug)]
@@ -38,6 +39,8 @@ pub struct HostConfig {
     pub subscriptions_max: usize,
     /// Threads that append and sync. As many partitions can be written at the same time.
     pub log_workers: usize,
+    /// When a log is synced beside its appends, and when by the journal.
+    pub syncs: SyncRules,
     /// Threads that compact logs. As many logs can be compacted at the same time.
     pub compactors: usize,
     /// Most bytes read in a second by a search for damage.
@@ -69,6 +72,7 @@ impl HostConfig {
             read_bytes_max: 128 * 1024 * 1024,
             subscriptions_max: 65_536,
             log_workers: 16,
+            syncs: SyncRules::default(),
             compactors: 1,
             scrub_bytes_per_second: 16 * 1024 * 1024,
             park_after: Duration::from_secs(10),

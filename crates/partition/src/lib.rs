@@ -46,7 +46,7 @@ pub use clock::{Clock, SystemClock};
 pub use errors::{AckRefusal, GoOn, MetadataUnavailable, NoMajority, PublishError, SubscribeError, SubscriptionEnd};
 pub use files::{KnownLogs, Line, LogKey, Missing, ServerShortage, clean_stop, one_line_file, place_of};
 pub use handle::{Completion, Handover};
-pub use host::PartitionHost;
+pub use host::{PartitionHost, SharedFiles};
 pub use host_config::HostConfig;
 pub use housekeeping::{ChangeKeys, Pace, PartitionKeys};
 pub use links::{NoLinks, PartitionLinks, PartitionMessage};
@@ -63,5 +63,5 @@ pub use traffic::{NodeTraffic, PartitionTraffic, StreamMetrics, TrafficCounts};
 pub use turn::PeerEvent;
 pub use write::{
     Admission, AdmissionPermit, BatchOrder, PublishBatch, PublishOutcome, PublishReply, QueuedOutcome, Refusals,
-    ReplyQueue, cost_bytes,
+    ReplyQueue, SyncRules, cost_bytes,
 };

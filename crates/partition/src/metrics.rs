@@ -12,6 +12,7 @@ use crate::traffic::{NodeTraffic, StreamMetrics};
 
 const REPLICATION_LAG_MS: &str = "liftbridge_replication_lag_ms";
 const LOG_SYNC_SECONDS: &str = "liftbridge_log_sync_seconds";
+const JOURNALED_SYNCS: &str = "liftbridge_journaled_syncs_total";
 const APPEND_BATCH_MESSAGES: &str = "liftbridge_append_batch_messages";
 const DAMAGED_READS: &str = "liftbridge_damaged_reads_total";
 const PARTITION_FAILURES: &str = "liftbridge_partition_failures_total";
@@ -30,6 +31,8 @@ pub struct Metrics {
     pub traffic: Arc<NodeTraffic>,
     /// How long forcing a log to the medium took.
     pub log_sync_seconds: Histogram,
+    /// Syncs of logs that went through the journal.
+    pub journaled_syncs: Counter,
     /// How many messages shared an append.
     pub append_batch_messages: Histogram,
     /// Reads that met bytes other than those written.
@@ -66,6 +69,7 @@ impl Metrics {
         Self {
             traffic: NodeTraffic::new(streams),
             log_sync_seconds: metrics::histogram!(LOG_SYNC_SECONDS),
+            journaled_syncs: metrics::counter!(JOURNALED_SYNCS),
             append_batch_messages: metrics::histogram!(APPEND_BATCH_MESSAGES),
             damaged_reads: metrics::counter!(DAMAGED_READS),
             partition_failures: metrics::counter!(PARTITION_FAILURES),
@@ -104,6 +108,7 @@ fn describe() {
     let lag = "Time from the append at the leader until a batch is committed, in milliseconds, by stream.";
     metrics::describe_histogram!(REPLICATION_LAG_MS, Unit::Milliseconds, lag);
     metrics::describe_histogram!(LOG_SYNC_SECONDS, Unit::Seconds, "Time to force one log's appends to the medium.");
+    metrics::describe_counter!(JOURNALED_SYNCS, Unit::Count, "Syncs of logs that went through the shared journal.");
     metrics::describe_histogram!(APPEND_BATCH_MESSAGES, Unit::Count, "Messages that shared one append.");
     metrics::describe_counter!(DAMAGED_READS, Unit::Count, "Reads that met bytes other than those written.");
     metrics::describe_counter!(PARTITION_FAILURES, Unit::Count, "Partitions taken offline by a storage failure.");

@@ -16,7 +16,7 @@ use crate::links::PartitionLinks;
 use crate::metrics::Metrics;
 use crate::read::{ReadBudget, TailBudget};
 use crate::replica::{Lease, MetadataRequest};
-use crate::write::Admission;
+use crate::write::{Admission, Syncers};
 
 /// Most reads of segment files at once. More would only queue in the kernel, each with a thread and a buffer.
 pub(crate) const CONCURRENT_READS_MAX: usize = 16;
@@ -67,6 +67,7 @@ impl Limits {
 pub(crate) struct ServerResources {
     pub(crate) volume: Arc<dyn Volume>,
     pub(crate) known_logs: Arc<KnownLogs>,
+    pub(crate) syncers: Syncers,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) clock_warning: ClockWarning,
     /// Notes on the volume that this server writes logs without syncing them before each acknowledgement.
@@ -97,6 +98,7 @@ impl ServerResources {
     pub(crate) fn new(
         config: &HostConfig,
         known_logs: Arc<KnownLogs>,
+        syncers: Syncers,
         clock: Arc<dyn Clock>,
         requests: mpsc::UnboundedSender<MetadataRequest>,
     ) -> Arc<Self> {
@@ -104,6 +106,7 @@ impl ServerResources {
         Arc::new(Self {
             volume: Arc::clone(&config.volume),
             known_logs,
+            syncers,
             clock,
             clock_warning: ClockWarning::default(),
             unsynced_streams: UnsyncedStreams::new(Arc::clone(&config.volume), config.boot_id.clone()),

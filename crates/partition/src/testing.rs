@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_commitlog::{MemoryVolume, Volume};
+use liftbridge_commitlog::{Journal, MemoryVolume, Volume};
 use liftbridge_replication::Assignment;
 use liftbridge_types::{
     AckPolicy, BrokerId, Compression, LeaderEpoch, Message, PartitionId, StreamId, StreamName, StreamSettings, Subject,
@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 
 use crate::clock::Clock;
 use crate::files::KnownLogs;
-use crate::host::PartitionHost;
+use crate::host::{PartitionHost, SharedFiles};
 use crate::host_config::HostConfig;
 use crate::partition::Partition;
 use crate::partition_spec::PartitionSpec;
@@ -85,8 +85,7 @@ impl Node {
         let mut config = HostConfig::new(volume);
         config.log_workers = 2;
         change(&mut config);
-        let known_logs = Arc::new(KnownLogs::open(&*config.volume).unwrap());
-        let host = PartitionHost::without_timer(&config, known_logs, Arc::clone(&clock) as Arc<dyn Clock>);
+        let host = PartitionHost::without_timer(&config, shared_files(&config), Arc::clone(&clock) as Arc<dyn Clock>);
         Self { clock, host }
     }
 
@@ -110,6 +109,12 @@ impl Node {
         self.clock.advance(time);
         self.host.upkeep.run_due();
     }
+}
+
+/// Opens the files that the logs of a server share.
+pub(crate) fn shared_files(config: &HostConfig) -> SharedFiles {
+    let known_logs = Arc::new(KnownLogs::open(&*config.volume).unwrap());
+    SharedFiles { known_logs, journal: Journal::open(Arc::clone(&config.volume), config.syncs.journal).unwrap() }
 }
 
 pub(crate) fn spec(number: u32) -> PartitionSpec {

@@ -7,4 +7,5 @@ mod publishing;
 mod reading;
 mod replicas;
 mod scrubbing;
+mod syncing;
 mod upkeep;

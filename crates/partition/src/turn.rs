@@ -1,6 +1,7 @@
 //! How a partition gets its turn: events queue in its mailbox, and a worker carries out all of them in one turn.
 
 mod activity;
+mod durability;
 mod duties;
 mod event;
 mod mailbox;

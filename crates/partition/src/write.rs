@@ -1,6 +1,7 @@
 //! From a publisher's message to the log, and from the log to the publisher's answer.
 //!
-//! Begin with `perform`: it appends, syncs and answers. A `proposal` is what it takes from the mailbox.
+//! Begin with `perform`: it appends and answers. A `proposal` is what it takes from the mailbox, and `syncers` decides
+//! how the log is synced.
 
 mod admission;
 mod batch_wait;
@@ -11,6 +12,7 @@ mod proposal;
 mod publish_batch;
 mod publish_reply;
 mod reply_queue;
+mod syncers;
 
 pub use admission::{Admission, AdmissionPermit, cost_bytes};
 pub(crate) use batch_wait::BatchWait;
@@ -21,3 +23,5 @@ pub(crate) use proposal::{Proposal, Terms, batch_rules};
 pub use publish_batch::{BatchOrder, PublishBatch};
 pub use publish_reply::{PublishOutcome, PublishReply, Refusals};
 pub use reply_queue::{QueuedOutcome, ReplyQueue};
+pub use syncers::SyncRules;
+pub(crate) use syncers::{Started, Synced, Syncers};

@@ -10,18 +10,19 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_commitlog::{LogError, LogView, Volume};
+use liftbridge_commitlog::{EncodedBatch, Journal, LogError, LogView, Volume};
 use liftbridge_metadata_raft::{
     ClusterState, DeletedStream, DirectoryId, IncompletePause, LogIndex, Partition as AgreedPartition, ProposeError,
     RaftId, Stream,
 };
 use liftbridge_partition::{
-    AdmissionPermit, Clock, HostConfig, KnownLogs, LeaseChange, LogKey, MetadataRequest, Missing, Partition,
-    PartitionHost, PartitionLinks, PartitionMessage, PartitionSpec, PeerEvent, Publish, PublishOutcome, PublishReply,
-    RunState, clean_stop,
+    AdmissionPermit, BatchOrder, Clock, HostConfig, KnownLogs, LeaseChange, LogKey, MetadataRequest, Missing,
+    Partition, PartitionHost, PartitionLinks, PartitionMessage, PartitionSpec, PeerEvent, Publish, PublishBatch,
+    PublishOutcome, PublishReply, RunState, SharedFiles, clean_stop,
 };
 use liftbridge_types::{
-    BrokerId, BrokerIncarnation, Offset, PartitionId, SettingOverrides, StreamId, StreamName, StreamSettings, Timestamp,
+    AckPolicy, BrokerId, BrokerIncarnation, Offset, PartitionId, SettingOverrides, StreamId, StreamName,
+    StreamSettings, Timestamp,
 };
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -87,7 +88,11 @@ impl SteppedPartitions {
         let clock = Arc::new(SetClock(Mutex::new((Duration::ZERO, Timestamp::EPOCH))));
         let for_host = Arc::clone(&clock) as Arc<dyn Clock>;
         let host_config = HostConfig { links, ..config.of_partitions() };
-        let host = PartitionHost::without_threads(&host_config, Arc::clone(&known_logs), for_host);
+        let journal = Journal::open(Arc::clone(&volume), config.syncs.journal).map_err(io::Error::other)?;
+        let files = SharedFiles { known_logs: Arc::clone(&known_logs), journal };
+        let host = PartitionHost::without_threads(&host_config, files, for_host);
+        // All simulated servers run this version.
+        host.allow_journal();
         let requests = host.take_requests().expect("no other part has the host yet");
         Ok(Self {
             me: config.server_id.clone(),
@@ -119,7 +124,14 @@ impl SteppedPartitions {
 
     /// Begins the registration of this incarnation.
     pub fn registration(&self, config: &BrokerConfig, raft_id: RaftId, directory: DirectoryId) -> Registration {
-        Registration::new(config, self.me.clone(), raft_id, directory, self.missing)
+        Registration::new(
+            config,
+            self.me.clone(),
+            raft_id,
+            directory,
+            self.missing,
+            liftbridge_metadata_raft::CLUSTER_LEVEL,
+        )
     }
 
     /// The cluster has registered this incarnation, and its metadata tells which logs are lost.
@@ -269,6 +281,28 @@ impl SteppedPartitions {
         true
     }
 
+    /// The same for a batch that a client has encoded. Returns `false` also if the batch is not valid.
+    pub fn publish_batch(
+        &self,
+        key: (StreamId, PartitionId),
+        (batch, ack_policy, expected_offset): (Vec<u8>, AckPolicy, Option<Offset>),
+        take: impl FnOnce(PublishOutcome) + Send + 'static,
+    ) -> bool {
+        let (Some(partition), Ok(batch)) =
+            (self.partitions.get(&key), EncodedBatch::check(batch, &self.host.batch_rules()))
+        else {
+            return false;
+        };
+        let order = BatchOrder::default();
+        let reply = order.reply(take);
+        partition.publish_batch(
+            PublishBatch { batch, ack_policy, expected_offset, order },
+            reply,
+            AdmissionPermit::none(),
+        );
+        true
+    }
+
     /// Takes the metadata changes that partitions have asked for since the last call. Leaves out those that are
     /// certain to be refused in `state`, and tells their partitions.
     pub fn take_wanted(&mut self, state: &ClusterState) -> Vec<RequestedChange> {
@@ -313,6 +347,7 @@ impl SteppedPartitions {
             drop(partition.shutdown());
         }
         self.work();
+        self.host.stop(true);
         if let Err(error) = clean_stop::end(&*self.volume) {
             tracing::warn!(%error, "could not record the clean shutdown: the next start treats it as a crash");
         }

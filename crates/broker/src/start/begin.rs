@@ -3,7 +3,8 @@
 //! 1. Find the server's id, under which everything else is stored, and the id of its data directory.
 //! 2. Open the metadata. If there is none, join a cluster that lets this server in, or found a new one. This is
 //!    refused if the volume holds streams that the new metadata would not know.
-//! 3. Remove what deleted streams left. Their names cannot be used again before that.
+//! 3. Write what a crash has left in the journal to the logs. Remove what deleted streams left: their names cannot be
+//!    used again before that.
 //! 4. Register the broker, which ends all its earlier incarnations. With peers, this takes as long as they need to
 //!    agree.
 //! 5. Open the partitions that this broker keeps, in the state that was committed at one index.
@@ -19,11 +20,12 @@ use std::num::NonZero;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use liftbridge_commitlog::Journal;
 use liftbridge_metadata_raft::{
-    Applied, DeletedStream, EncryptionAtRest, LogIndex, Metadata, MetadataOptions, NoteJoinedError, Part, Ports,
-    Presence, Recovery, Standing, Stream, note_joined,
+    Applied, CLUSTER_LEVEL, DeletedStream, EncryptionAtRest, LogIndex, Metadata, MetadataOptions, NoteJoinedError,
+    Part, Ports, Presence, Recovery, Standing, Stream, note_joined,
 };
-use liftbridge_partition::{Clock, Missing, SystemClock, clean_stop};
+use liftbridge_partition::{Clock, Missing, SharedFiles, SystemClock, clean_stop};
 use liftbridge_types::BrokerId;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
@@ -40,6 +42,7 @@ use crate::follow::{
 use crate::node::Node;
 use crate::read::{Coordinator, Cursors, make_cursors_stream, put_out_the_silent, read_ahead, tell_of_the_unread};
 use crate::start::directories;
+use crate::start::feature_level::{allow_journal_when_safe, tell_of_held_level};
 use crate::start::identity::{Identity, check_identity, identify};
 use crate::start::join_cluster::{Membership, join_cluster};
 use crate::start::readiness::Readiness;
@@ -58,6 +61,7 @@ const DECISIONS_WAITING_MAX: usize = 262_144;
 struct Opened {
     metadata: Metadata,
     recovery: Recovery,
+    journal: Arc<Journal>,
     /// Deleted streams whose files are still there.
     unremoved: Vec<DeletedStream>,
     missing: Missing,
@@ -120,11 +124,12 @@ async fn begin_node(config: BrokerConfig, clock: Arc<dyn Clock>) -> Result<(Arc<
     let (stand, standing) = watch::channel(Standing { part: Part::Member, controller: None, alone: true });
     let for_opening = identity.clone();
     let opened = on_a_thread(&config, move |config| open_metadata(config, &for_opening, deliver, stand)).await?;
-    let Opened { metadata, recovery, unremoved, missing } = opened;
+    let Opened { metadata, recovery, journal, unremoved, missing } = opened;
     let (carried_out, progress) = Progress::starting_at(recovery.index);
     let peers = Arc::clone(&config.cluster.peers);
     let member = Arc::new(ClusterMember::new(identity.id.clone(), metadata, peers, standing, progress));
-    let replicas = LocalReplicas::start(Arc::clone(&member), &config, Arc::clone(&identity.known_logs), clock);
+    let files = SharedFiles { known_logs: Arc::clone(&identity.known_logs), journal };
+    let replicas = LocalReplicas::start(Arc::clone(&member), &config, files, clock);
     let node = Arc::new(Node {
         member,
         replicas: Arc::new(replicas),
@@ -161,6 +166,8 @@ impl Start {
             return Err(StartError::Metadata { reason: failure.to_string() });
         }
         node.member.on_registered(incarnation);
+        tell_of_held_level(&node.member, &config.cluster);
+        allow_journal_when_safe(&node.replicas);
         let opened_at = open_streams(&node, config.log_workers).await?;
         follower.begin_after(&node, opened_at).await;
         if let Some(stream) = node.replicas.streams.get(CURSORS) {
@@ -246,6 +253,7 @@ fn open_metadata(
     let options = MetadataOptions {
         snapshot_threshold: config.snapshot_threshold,
         snapshot_retain: config.snapshot_retain,
+        new_feature_level: config.cluster.feature_level_offered(CLUSTER_LEVEL),
         may_found: !identity.had_streams,
         session_timeout: config.cluster.session_timeout(),
         voters_max: config.cluster.voters_max.unwrap_or(0),
@@ -270,6 +278,8 @@ fn open_metadata(
     if let Some(warning) = missing.warning() {
         tracing::warn!("{warning}");
     }
+    let journal = Journal::open(Arc::clone(&config.volume), config.syncs.journal)
+        .map_err(|error| StartError::Storage { reason: error.to_string() })?;
     if let Err(error) = directories::remove_leftovers(volume) {
         tracing::warn!(%error, "could not remove files left by interrupted deletions; the next start tries again");
     }
@@ -277,7 +287,7 @@ fn open_metadata(
     if unremoved.is_empty() {
         metadata.carried_out(recovery.index);
     }
-    Ok(Opened { metadata, recovery, unremoved, missing })
+    Ok(Opened { metadata, recovery, journal, unremoved, missing })
 }
 
 /// Opens the links: the other servers can call this one, and this one can call those that it knows.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use liftbridge_commitlog::Volume;
 use liftbridge_metadata_raft::{ClusterState, Partition as AgreedPartition, Stream};
-use liftbridge_partition::{Clock, KnownLogs, Partition, PartitionHost, PartitionRoute, PartitionSpec};
+use liftbridge_partition::{Clock, Partition, PartitionHost, PartitionRoute, PartitionSpec, SharedFiles};
 use liftbridge_replication::{Assignment, BrokerLife};
 use liftbridge_types::{BrokerId, BrokerIncarnation, PartitionEpoch, PartitionId, StreamName, StreamSettings, Subject};
 use tokio::sync::Notify;
@@ -44,14 +44,14 @@ impl LocalReplicas {
     pub(crate) fn start(
         member: Arc<ClusterMember>,
         config: &BrokerConfig,
-        known_logs: Arc<KnownLogs>,
+        files: SharedFiles,
         clock: Arc<dyn Clock>,
     ) -> Self {
         Self {
             member,
             volume: Arc::clone(&config.volume),
             stream_defaults: config.stream_defaults.clone(),
-            host: PartitionHost::start(&config.of_partitions(), known_logs, Arc::clone(&clock)),
+            host: PartitionHost::start(&config.of_partitions(), files, Arc::clone(&clock)),
             clock,
             streams: LocalStreams::default(),
             subjects: Subjects::new(),

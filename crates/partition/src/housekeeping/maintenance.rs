@@ -136,6 +136,7 @@ impl<'a> LogMaintenance<'a> {
         let parked = open.log.park(role.high_watermark());
         open.tail.resize(open.log.tail_bytes());
         open.parked = parked.is_ok();
+        open.context.on_closed();
         self.tolerate_shortage(parked)
     }
 

@@ -5,7 +5,7 @@
 //! 1. cut the log, or begin it anew, durably,
 //! 2. append batches, after they and their places were verified.
 //!
-//! And once for all the messages of a turn:
+//! And once for all the messages of a turn, or for all that came during a sync (`turn::durability`):
 //!
 //! 3. force the log to the medium, where the sync policy says so,
 //! 4. tell the leader what is durable,
@@ -16,7 +16,8 @@
 //!
 //! A batch carries a claim about the log that it was first appended to: everything before the batch's stable end
 //! was on that log's medium. Recovery believes the claim for its own log (case `A5` in `recovery` of the commit
-//! log). So the follower makes it true before it writes the batch: it syncs everything before the stable end. A
+//! log). A leader claims only committed records, so the claim is true for a follower that is in sync. Any other
+//! follower makes it true before it writes the batch: it syncs everything before the stable end. A
 //! follower that catches up gets many such batches at once. With a sync for each of them it would never catch up
 //! while the leader goes on. So from the third such batch in a turn on, it does not sync. It notes instead that
 //! claims are not true here, until they are again.
@@ -58,6 +59,7 @@ impl Following<'_> {
     /// When the log cannot be written any more, or must not be.
     pub(crate) fn follow(&mut self, events: impl Iterator<Item = PeerEvent>) -> Result<(), LogFailed> {
         let watermark_before = self.follower.high_watermark();
+        self.open.claims_settled = 0;
         let mut effects = Vec::new();
         for event in events {
             match event {
@@ -80,19 +82,31 @@ impl Following<'_> {
                 PeerEvent::Link { .. } | PeerEvent::Session | PeerEvent::InSyncRefused { .. } => {}
             }
         }
-        self.make_durable()?;
-        let is_catching_up = std::mem::take(&mut self.open.claims_settled) > CLAIMS_SYNCED_MAX;
+        self.show_committed_since(watermark_before);
+        Ok(())
+    }
+
+    /// Steps 4 and 5, for the records that are durable now.
+    ///
+    /// # Errors
+    /// As [`Following::follow`].
+    pub(crate) fn report_durable(&mut self) -> Result<(), LogFailed> {
+        let is_catching_up = self.open.claims_settled > CLAIMS_SYNCED_MAX;
         if !is_catching_up {
             self.open.log.restore_claims();
         }
-        let end = stable_end(&self.open.log);
-        self.follower.step(FollowerEvent::DurableEnd { end }, &mut effects);
+        let (watermark_before, mut effects) = (self.follower.high_watermark(), Vec::new());
+        self.follower.step(FollowerEvent::DurableEnd { end: stable_end(&self.open.log) }, &mut effects);
         self.carry_out(&mut effects, None)?;
+        self.show_committed_since(watermark_before);
+        Ok(())
+    }
+
+    fn show_committed_since(&mut self, watermark_before: Offset) {
         if self.follower.high_watermark() > watermark_before {
             self.open.log.note_high_watermark(self.follower.high_watermark());
             self.open.context.published_state.wake();
         }
-        Ok(())
     }
 
     fn carry_out(&mut self, effects: &mut Vec<FollowerEffect>, message: Option<&Message>) -> Result<(), LogFailed> {
@@ -299,7 +313,7 @@ impl Following<'_> {
 
     /// Forces the log to the medium, if the sync policy requires that before the leader may count on the records.
     fn make_durable(&mut self) -> Result<(), LogFailed> {
-        if self.open.log.sync_policy() == SyncPolicy::Commit && self.open.has_unsynced() {
+        if self.open.awaits_sync() {
             self.open.sync().map_err(failed)?;
         }
         Ok(())
@@ -320,7 +334,8 @@ fn refuse(route: &PartitionRoute, reason: &dyn std::fmt::Display) -> NotAppended
     NotAppended::Refused
 }
 
-fn failed(error: AppendError) -> LogFailed {
+/// A follower that lacked space or files begins again when they are there.
+pub(super) fn failed(error: AppendError) -> LogFailed {
     let until = match error {
         AppendError::Failed { shortage: Some(_), .. } => Until::Resources,
         _ => Until::Restart,

@@ -58,10 +58,13 @@ impl Turn<'_> {
         if let State::Open(replica) = &mut self.core.state {
             replica.open.show_damage();
         }
-        match taken {
-            Ok(()) => self.follow_append(),
-            Err(failed) => self.become_offline(failed),
+        if let Err(failed) = taken {
+            return self.become_offline(failed);
         }
+        if self.core.state.replica().is_some_and(|replica| replica.following().is_some()) {
+            self.make_durable(0);
+        }
+        self.follow_append();
     }
 
     /// Answers the other servers while this replica has no role. A sender with an older epoch learns that there is

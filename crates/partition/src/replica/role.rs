@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use liftbridge_commitlog::{CommitLog, Shortage};
+use liftbridge_commitlog::{AppendError, CommitLog, Shortage};
 use liftbridge_replication::{
     BrokerLife, Event, Follower, FollowerEvent, History, Leader, LeaderOptions, LogState, Role,
 };
@@ -14,9 +14,9 @@ use liftbridge_types::{Damage, LeaderEpoch, Offset};
 
 use crate::context::PartitionContext;
 use crate::errors::PublishError;
-use crate::replica::following::Following;
+use crate::replica::following::{self, Following};
 use crate::replica::leading::Leading;
-use crate::state::{OpenLog, PartitionMetadata, stable_end};
+use crate::state::{LogFailed, OpenLog, PartitionMetadata, stable_end};
 
 /// An open log and this broker's role in it.
 #[derive(Debug)]
@@ -132,6 +132,22 @@ impl Replica {
         if let Some(mut leading) = self.leading() {
             leading.step_alone(event, None);
         }
+    }
+
+    /// Tells the leader or the follower how far the log is durable, and carries out what follows.
+    ///
+    /// # Errors
+    /// When the log cannot be written any more, or must not be.
+    pub(crate) fn report_durable(&mut self) -> Result<(), LogFailed> {
+        if let Some(mut leading) = self.leading() {
+            leading.report_durable();
+        }
+        self.following().map_or(Ok(()), |mut following| following.report_durable())
+    }
+
+    /// What a failed sync means for this replica.
+    pub(crate) fn sync_failure(&self, error: AppendError) -> LogFailed {
+        if self.role.leads() { error.to_string().into() } else { following::failed(error) }
     }
 
     /// Ends this broker's leadership, if it leads. Publishers that still wait get `cause` as their answer. Their

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_commitlog::{AppendError, CommitLog, Damage, Shortage, SyncPolicy};
+use liftbridge_commitlog::{AppendError, CommitLog, Damage, PendingSync, Shortage, SyncPolicy};
 use liftbridge_types::Offset;
 
 use crate::context::PartitionContext;
@@ -23,13 +23,15 @@ pub(crate) struct OpenLog {
     pub(crate) batch_wait: BatchWait,
     /// When each uncommitted batch was appended.
     pub(crate) commit_times: CommitTimes,
+    /// The sync that runs outside of the turns, until its outcome is there.
+    pub(crate) sync_under_way: Option<Arc<PendingSync>>,
     /// How long the last sync took.
     pub(crate) sync_time: Duration,
     /// Offsets that were durable and cannot be read any more. A follower fetches them from its leader.
     pub(crate) damaged: Damage,
     /// This log's share of the memory for the tails of all logs.
     pub(crate) tail: TailShare,
-    /// How many batches of this turn claimed that earlier records are durable while they were not yet durable here.
+    /// How many batches of the leader's last messages claimed that earlier records are durable while they were not yet durable here.
     pub(crate) claims_settled: u32,
     /// Whether the files are as a clean stop leaves them.
     pub(crate) parked: bool,
@@ -50,6 +52,7 @@ impl OpenLog {
             pending: PendingReplies::default(),
             batch_wait: BatchWait::default(),
             commit_times: CommitTimes::default(),
+            sync_under_way: None,
             sync_time: Duration::ZERO,
             damaged,
             tail,
@@ -64,10 +67,20 @@ impl OpenLog {
     pub(crate) fn sync(&mut self) -> Result<Offset, AppendError> {
         let server = &self.context.server;
         let before = server.clock.elapsed();
-        let synced = self.log.sync();
-        self.sync_time = server.clock.elapsed().saturating_sub(before);
-        server.metrics.log_sync_seconds.record(self.sync_time.as_secs_f64());
+        let synced = server.syncers.run_in_turn(|| self.log.sync());
+        self.note_sync_time(server.clock.elapsed().saturating_sub(before));
         synced
+    }
+
+    /// Notes how long a sync took.
+    pub(crate) fn note_sync_time(&mut self, took: Duration) {
+        self.sync_time = took;
+        self.context.server.metrics.log_sync_seconds.record(took.as_secs_f64());
+    }
+
+    /// Whether records were written that the sync policy does not count as durable yet.
+    pub(crate) fn awaits_sync(&self) -> bool {
+        stable_end(&self.log) < self.log.log_end()
     }
 
     /// Whether records were written that are not on the medium yet.
@@ -123,6 +136,12 @@ impl OpenLog {
         let (reason, route) = (refusal_for(shortage), &self.context.route);
         tracing::error!(stream = %route.stream, partition = %route.partition, %reason,
             "publishes are refused until then");
+    }
+}
+
+impl Drop for OpenLog {
+    fn drop(&mut self) {
+        self.context.on_closed();
     }
 }
 

@@ -93,6 +93,7 @@ impl LogOpening<'_> {
         })?;
         self.settle_set_aside(&mut log, &mut report)?;
         self.log_recovery(&report);
+        log.claim_only_committed();
         context.compare_clock(&mut log);
         // This replica keeps whatever recovery kept. Records on the medium may count as committed.
         if log.durable_end() < log.log_end() {

@@ -206,8 +206,7 @@ async fn the_timer_of_a_running_node_does_what_is_due() {
     let _id = liftbridge_types::BrokerId::new("a").unwrap();
     let mut config = crate::host_config::HostConfig::new(Arc::new(MemoryVolume::new()));
     config.batch_time_max = Duration::from_millis(1);
-    let known_logs = Arc::new(crate::files::KnownLogs::open(&*config.volume).unwrap());
-    let host = crate::host::PartitionHost::start(&config, known_logs, clock);
+    let host = crate::host::PartitionHost::start(&config, crate::testing::shared_files(&config), clock);
     let partition = host.open(crate::testing::spec(0));
     partition.publish_and_wait("a", AckPolicy::All).await.unwrap();
     partition.shutdown().await;

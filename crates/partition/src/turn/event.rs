@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::housekeeping::{ChangeKeys, KeysReply};
 use crate::turn::upkeep::Duty;
-use crate::write::Proposal;
+use crate::write::{Proposal, Synced};
 
 /// Everything that can happen to a partition.
 #[derive(Debug)]
@@ -21,6 +21,8 @@ pub(crate) enum Event {
     Command(Command, oneshot::Sender<()>),
     /// An event from the other servers, or about them.
     Peer(PeerEvent),
+    /// A sync that ran outside of the turns has ended.
+    Synced(Synced),
     /// A scheduled duty is due.
     Duty(Duty),
     /// A part of the log was compacted and has to be put in its place. A compactor that waits goes on with the pass

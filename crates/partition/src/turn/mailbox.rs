@@ -114,7 +114,7 @@ impl Mailbox {
     pub(crate) fn push(&mut self, event: Event, lingering: Lingering) -> Wake {
         let message_count = match &event {
             Event::Publish(proposal) => proposal.records.count() as usize,
-            Event::Command(..) | Event::Peer(_) | Event::Duty(_) | Event::Compacted(..) => 0,
+            Event::Command(..) | Event::Peer(_) | Event::Synced(_) | Event::Duty(_) | Event::Compacted(..) => 0,
         };
         let is_publish = message_count > 0;
         let may_linger = |messages: usize| lingering.enabled && is_publish && messages < lingering.messages_max;
@@ -167,7 +167,7 @@ impl Mailbox {
             bytes += match &event {
                 Event::Publish(proposal) => proposal.records.bytes(),
                 Event::Peer(peer) => peer.batch_bytes(),
-                Event::Command(..) | Event::Duty(_) | Event::Compacted(..) => 0,
+                Event::Command(..) | Event::Synced(_) | Event::Duty(_) | Event::Compacted(..) => 0,
             };
             into.push(event);
         }
@@ -357,6 +357,7 @@ mod tests {
             Event::Peer(peer) => format!("{peer:?}"),
             Event::Duty(duty) => format!("{duty:?}"),
             Event::Compacted(..) => "compacted".to_owned(),
+            Event::Synced(_) => "synced".to_owned(),
         };
         taken.iter().map(word).collect::<Vec<String>>().join(" ")
     }

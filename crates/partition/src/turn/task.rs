@@ -49,6 +49,7 @@ impl Job for Partition {
                     let _ = done.send(());
                 }
                 Event::Peer(first) => turn.on_peer_events(first, &mut events, &mut scratch.buffers),
+                Event::Synced(synced) => turn.on_synced(synced),
                 Event::Duty(duty) => turn.on_duty(duty),
                 Event::Compacted(compaction, go_on) => turn.take_compacted(compaction, go_on),
             }
@@ -87,7 +88,7 @@ impl Job for Partition {
 /// One turn of a partition. For as long as it lasts, only this turn uses the partition's core.
 ///
 /// The file of each room that changes the state has a part of its methods: `state` opens and closes the partition,
-/// `replica` changes its role, and `duties` looks after the log.
+/// `replica` changes its role, `durability` syncs the log, and `duties` looks after it.
 #[derive(Debug)]
 pub(crate) struct Turn<'a> {
     pub(crate) partition: &'a Arc<Partition>,
@@ -124,7 +125,7 @@ impl<'a> Turn<'a> {
             first.reply.answer(Err(refusal.clone()));
             return refuse_publishes(rest, &refusal);
         };
-        let mut cycle = Cycle::new(leading, &self.partition.mailbox, buffers, concurrency_control);
+        let mut cycle = Cycle::new(leading, buffers, concurrency_control);
         cycle.propose(first);
         let mut message_count = 1;
         while let Some(Event::Publish(_)) = rest.as_slice().first()
@@ -133,19 +134,17 @@ impl<'a> Turn<'a> {
             cycle.propose(proposal);
             message_count += 1;
         }
-        let finished = cycle.finish();
+        match cycle.finish() {
+            Ok(waiting_count) => self.make_durable(waiting_count),
+            Err(failure) => return self.become_offline(failure),
+        }
         if buffers.compress()
             && let Some(replica) = self.core.state.replica()
         {
             replica.open.batch_wait.on_packed(message_count);
         }
-        match finished {
-            Ok(()) => {
-                self.note_published();
-                self.follow_append();
-            }
-            Err(failure) => self.become_offline(failure),
-        }
+        self.note_published();
+        self.follow_append();
     }
 
     /// Does and schedules what new records make necessary.
@@ -157,6 +156,7 @@ impl<'a> Turn<'a> {
     }
 
     fn on_command(&mut self, command: Command) {
+        self.catch_up_with_sync();
         match command {
             Command::Pause => self.begin_pause(),
             Command::Resume => self.end_pause(),

@@ -1,4 +1,4 @@
-//! Threads that run turns: those of partitions, which append and sync, and the passes of compaction and scrubbing.
+//! Threads that run turns: those of partitions, syncs beside them, and the passes of compaction and scrubbing.
 //! This module bounds the number of threads and keeps the order of the turns.
 
 use std::collections::VecDeque;
@@ -100,6 +100,11 @@ impl<J: Job> Workers<J> {
     /// Whether jobs run on threads of their own, beside the caller.
     pub(crate) fn has_threads(&self) -> bool {
         self.threads_max > 0
+    }
+
+    /// How many jobs wait for their turn.
+    pub(crate) fn queued(&self) -> usize {
+        self.shared.queue.lock().jobs.len()
     }
 
     /// Runs all queued turns on the calling thread, in their order, and also the turns that these lead to. A panic

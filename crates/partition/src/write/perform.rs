@@ -10,7 +10,8 @@
 //! 6. answer publishers under `ALL` (their message survives the machine),
 //! 7. wake subscribers.
 //!
-//! With followers, steps 5 to 7 come when the last in-sync follower confirms that the batch is on its medium.
+//! Step 4 is in `turn::durability`. It may take longer than the turn, and the next cycles do not wait for it. With
+//! followers, steps 5 to 7 come when the last in-sync follower confirms that the batch is on its medium.
 //!
 //! A crash after step 1, 2 or 3 may lose the batch. No publisher under `ALL` has an acknowledgement for it, and no
 //! subscriber has seen it. If a follower has the batch and this broker lost it, the next leader keeps it or cuts it
@@ -21,13 +22,11 @@ use std::sync::Arc;
 use liftbridge_commitlog::{AppendError, Appended, BATCH_BYTES_MAX, BatchBuilder, CommitLog, SyncPolicy};
 use liftbridge_replication::{Effect, Event, Proposal as LeaderProposal, Refusal};
 use liftbridge_types::{AckPolicy, Compression, LeaderEpoch, Offset, StreamCompression, Timestamp};
-use parking_lot::Mutex;
 
 use crate::errors::PublishError;
 use crate::replica::{Leading, MetadataChange};
 use crate::requests::{Acked, Copies};
-use crate::state::{LogFailed, refusal_for};
-use crate::turn::Mailbox;
+use crate::state::{LogFailed, refusal_for, stable_end};
 use crate::write::pending_replies::PendingReply;
 use crate::write::proposal::Proposal;
 use crate::write::publish_batch::Records;
@@ -52,7 +51,6 @@ impl Buffers {
 /// One cycle of one partition.
 pub(crate) struct Cycle<'a> {
     replica: Leading<'a>,
-    mailbox: &'a Mutex<Mailbox>,
     buffers: &'a mut Buffers,
     /// Whether the stream checks the offsets that publishers expect.
     concurrency_control: bool,
@@ -70,19 +68,13 @@ pub(crate) struct Cycle<'a> {
 
 impl<'a> Cycle<'a> {
     /// Creates a cycle that has done nothing yet.
-    pub(crate) fn new(
-        replica: Leading<'a>,
-        mailbox: &'a Mutex<Mailbox>,
-        buffers: &'a mut Buffers,
-        concurrency_control: bool,
-    ) -> Self {
+    pub(crate) fn new(replica: Leading<'a>, buffers: &'a mut Buffers, concurrency_control: bool) -> Self {
         // After a turn that panicked, they may hold records that were never appended.
         buffers.builder.clear();
         buffers.effects.clear();
         let began_at = replica.now();
         let mut cycle = Self {
             replica,
-            mailbox,
             buffers,
             concurrency_control,
             waiting_count: 0,
@@ -156,20 +148,17 @@ impl<'a> Cycle<'a> {
         }
     }
 
-    /// Appends the last batch and commits everything appended.
+    /// Appends the last batch. Returns how many publishes wait for the log's sync.
     ///
     /// # Errors
     /// When the log cannot be written any more. All waiting publishers have their answers by then.
-    pub(crate) fn finish(mut self) -> Result<(), LogFailed> {
+    pub(crate) fn finish(mut self) -> Result<usize, LogFailed> {
         self.append();
-        if self.log_failed.is_none() {
-            self.commit();
-        }
         if self.buffers.builder.bytes() > 2 * BATCH_BYTES_TARGET {
             // After one giant message, the worker must not keep that much memory for good.
             self.buffers.builder = BatchBuilder::new();
         }
-        self.log_failed.map_or(Ok(()), Err)
+        self.log_failed.map_or(Ok(self.waiting_count), Err)
     }
 
     /// Whether these records fit into the batch under construction. Into an empty batch they always do.
@@ -250,44 +239,26 @@ impl<'a> Cycle<'a> {
         self.replica.leader.step(self.began_at, Event::Resigned, &mut self.buffers.effects);
     }
 
-    /// Steps 4 to 7.
-    fn commit(&mut self) {
-        let durable_end = match self.replica.open.log.sync_policy() {
-            SyncPolicy::Commit if self.replica.open.has_unsynced() => self.sync(),
-            SyncPolicy::Commit | SyncPolicy::Interval(_) | SyncPolicy::Never => Some(self.replica.open.log.log_end()),
-        };
-        let Some(end) = durable_end else { return };
-        let now = self.replica.now();
-        self.replica.leader.step(now, Event::DurableEnd { end }, &mut self.buffers.effects);
-        if !self.buffers.effects.is_empty() {
-            self.carry_out();
-            self.replica.open.context.published_state.wake();
-        }
-    }
-
-    /// Forces the log to the medium. Returns `None` if that failed, which ends the leadership: records appended
-    /// since the last successful sync may or may not be on the medium, and a second try proves nothing.
-    fn sync(&mut self) -> Option<Offset> {
-        let synced = self.replica.open.sync();
-        let waiting = self.mailbox.lock().len();
-        // With followers, publishers get their answers only when the followers have synced too, and send again
-        // after that.
-        let answered = if self.replica.leader.is_replicated() { 0 } else { self.waiting_count };
-        let sync_time = self.replica.open.sync_time;
-        self.replica.open.batch_wait.on_synced(answered, waiting, sync_time);
-        if let Err(error) = &synced {
-            self.on_log_failed(error);
-            self.carry_out();
-        }
-        synced.ok()
-    }
-
     fn carry_out(&mut self) {
         self.replica.carry_out(&mut self.buffers.effects, self.failure.as_ref());
     }
 }
 
 impl Leading<'_> {
+    /// Steps 5 to 7, for the records that are durable now.
+    pub(crate) fn report_durable(&mut self) {
+        let (now, mut effects) = (self.now(), Vec::new());
+        if self.leader.is_replicated() {
+            // The lease may have ended during the sync.
+            self.pass_time(now, &mut effects);
+        }
+        self.leader.step(now, Event::DurableEnd { end: stable_end(&self.open.log) }, &mut effects);
+        if !effects.is_empty() {
+            self.carry_out(&mut effects, None);
+            self.open.context.published_state.wake();
+        }
+    }
+
     /// Gives the leader an event that belongs to no cycle, and carries out its decisions. `failure` is the error for
     /// messages that the leader accepted and now refuses.
     pub(crate) fn step_alone(&mut self, event: Event, failure: Option<&PublishError>) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use liftbridge_commitlog::scan::{ScanItem, log_files, scan_file};
-use liftbridge_commitlog::{FaultyVolume, SyncPolicy, Volume};
+use liftbridge_commitlog::{FaultyVolume, JOURNAL_DIRECTORY, JournalContent, Storage, SyncPolicy, Volume};
 use liftbridge_types::Offset;
 use parking_lot::Mutex;
 
@@ -47,9 +47,15 @@ impl Witness {
     }
 }
 
+/// The files of a log that would survive a power cut now, with the bytes that the journal has of them.
+pub(super) fn durable_files(volume: &FaultyVolume, directory: &str) -> Arc<dyn Storage> {
+    let journal = JournalContent::read(&volume.synced(JOURNAL_DIRECTORY)).expect("it is in memory");
+    journal.applied_to(directory, volume.synced(directory).directory(directory))
+}
+
 /// The end of the records that would survive a power cut now; `None` if the log has no file.
 fn durable_end(volume: &FaultyVolume, directory: &str) -> Option<Offset> {
-    let storage = volume.synced(directory).directory(directory);
+    let storage = durable_files(volume, directory);
     let files = log_files(&*storage).unwrap_or_default();
     let last_end = files.iter().rev().find_map(|file| {
         let mut end = None;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_broker::{BrokerConfig, ClusterConfig};
+use liftbridge_broker::{BrokerConfig, ClusterConfig, SyncRules};
 use liftbridge_commitlog::{FaultyVolume, KeyRing, LogOptions, MasterKey, SyncPolicy};
 use liftbridge_types::{BrokerId, StreamSettings};
 
@@ -24,6 +24,7 @@ pub(super) struct Settings {
     park_after: Duration,
     batch_messages_max: usize,
     window_bytes: usize,
+    syncs: SyncRules,
 }
 
 impl Settings {
@@ -48,7 +49,17 @@ impl Settings {
             park_after: Duration::from_millis(500 + dice.below(10_000)),
             batch_messages_max: 1 + dice.index(8),
             window_bytes: 500 + dice.index(3000),
+            syncs: Self::roll_syncs(dice),
         }
+    }
+
+    /// Some worlds sync every log in its turn, some beside it, some through the journal, and most in all three ways.
+    fn roll_syncs(dice: &mut Dice) -> SyncRules {
+        let mut syncs = SyncRules::default();
+        syncs.beside_bytes_min = [0, 300, 300, 600, u64::MAX][dice.index(5)];
+        syncs.journal_waiting_min = [0, 0, 0, 1, usize::MAX][dice.index(5)];
+        syncs.journal.settle_bytes = 500 + dice.below(8000);
+        syncs
     }
 
     /// Whether a server may lose acknowledged records when its power fails. Then other replicas must have them.
@@ -75,6 +86,7 @@ impl Settings {
             boot_id: Some(format!("boot {boot}")),
             batch_messages_max: self.batch_messages_max,
             park_after: self.park_after,
+            syncs: self.syncs,
             replica_window_bytes: self.window_bytes,
             cluster: ClusterConfig { replica_lag_max: LAG_MAX, ..ClusterConfig::default() },
             ..BrokerConfig::new(Arc::new(volume), id)

@@ -3,14 +3,14 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use liftbridge_broker::{PartitionSight, partition_directory};
-use liftbridge_commitlog::LogView;
+use liftbridge_broker::{PartitionSight, PublishOutcome, partition_directory};
+use liftbridge_commitlog::{BatchBuilder, LogView};
 use liftbridge_metadata_raft::{Partition, Stream};
 use liftbridge_types::{AckPolicy, Compression, Message, Offset, PartitionId};
 
 use super::Process;
 use crate::simulation::cluster::replica::Replica;
-use crate::simulation::cluster::words::{PartitionKey, Publish, Said, Vouching, key_of};
+use crate::simulation::cluster::words::{Leadership, PartitionKey, Publish, Said, Vouching, key_of};
 
 impl Process {
     /// Publishes a message to a partition, if this server takes itself for its leader.
@@ -29,14 +29,50 @@ impl Process {
             ack_policy: publish.ack_policy,
             expected_offset: publish.expected_offset.map_or(-1, |offset| offset.get().cast_signed()),
         };
+        let report = self.reporter(partition, leadership, vec![publish]);
+        self.partitions.publish((partition.stream, partition.partition), request, report);
+    }
+
+    /// The same for messages that a client has encoded as one batch. The first one decides the ack policy and the
+    /// expected offset.
+    pub(in crate::simulation::cluster) fn publish_batch(
+        &mut self,
+        partition: PartitionKey,
+        mut publishes: Vec<Publish>,
+        compression: Compression,
+    ) {
+        let Some(leadership) = self.replicas.get(&partition).and_then(Replica::leadership) else { return };
+        let Some(&Publish { ack_policy, expected_offset, .. }) = publishes.first() else { return };
+        let mut builder = BatchBuilder::new();
+        builder.compress_with(compression);
+        for (publish, index) in publishes.iter_mut().zip(0..) {
+            (publish.ack_policy, publish.expected_offset) =
+                (ack_policy, expected_offset.map(|first| first.plus(index)));
+            builder.push(Some(&[key_of(&publish.value)]), &publish.value, &[]).expect("it is small");
+        }
+        let batch = (builder.encode().expect("it has a message").to_vec(), ack_policy, expected_offset);
+        let report = self.reporter(partition, leadership, publishes);
+        let is_taken = self.partitions.publish_batch((partition.stream, partition.partition), batch, report);
+        assert!(is_taken, "the server refuses a valid batch");
+    }
+
+    /// Reports the outcome of messages that are stored one after the other.
+    fn reporter(
+        &self,
+        partition: PartitionKey,
+        leadership: Leadership,
+        publishes: Vec<Publish>,
+    ) -> impl FnOnce(PublishOutcome) + Send + 'static {
         let (outbox, witness) = (self.outbox.clone(), self.witness.clone());
-        self.partitions.publish((partition.stream, partition.partition), request, move |outcome| {
+        move |outcome| {
             let Ok(acked) = outcome else { return outbox.say(Said::Refused) };
-            if publish.ack_policy == AckPolicy::All {
-                witness.on_vouched(partition, Vouching::Acknowledging, acked.offset.next());
+            if publishes.iter().any(|publish| publish.ack_policy == AckPolicy::All) {
+                witness.on_vouched(partition, Vouching::Acknowledging, acked.offset.plus(publishes.len() as u64));
             }
-            outbox.say(Said::Acked { partition, leadership, publish, offset: acked.offset });
-        });
+            for (publish, index) in publishes.into_iter().zip(0..) {
+                outbox.say(Said::Acked { partition, leadership, publish, offset: acked.offset.plus(index) });
+            }
+        }
     }
 
     /// Reports a damaged range that a reader has found.

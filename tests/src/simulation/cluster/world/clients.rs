@@ -4,7 +4,7 @@ use liftbridge_metadata_raft::{
     Command, CreateStream, DeleteStream, MoveLeader, PartitionName, PauseStream, ReplicaCount, ResumeStream,
     SetReadonly, TrimPartition,
 };
-use liftbridge_types::{AckPolicy, Offset, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{AckPolicy, Compression, Offset, SettingOverrides, StreamName, Subject};
 
 use super::{Step, World};
 use crate::simulation::cluster::checkers::{AgreedOrder, Change};
@@ -18,6 +18,8 @@ const NAMES: u64 = 4;
 /// The most messages that arrive together, and the most bytes of a value.
 const TOGETHER_MAX: u64 = 5;
 const VALUE_BYTES_MAX: usize = 120;
+/// How often messages that arrive together are one batch that their client has encoded.
+const BATCH_PERCENT: u64 = 35;
 
 impl World {
     /// Sends messages to a server that takes itself for the leader of a partition.
@@ -29,6 +31,11 @@ impl World {
         let publishes: Vec<Publish> =
             (0..=self.dice.below(TOGETHER_MAX)).map(|_| self.new_message(number, key)).collect();
         let told = format!("{} to {key} on server {number}", publishes.len());
+        if self.dice.percent(BATCH_PERCENT) {
+            let compression = if self.dice.percent(30) { "lz4".parse().expect("a codec") } else { Compression::NONE };
+            self.with(number, |process| process.publish_batch(key, publishes, compression))?;
+            return Ok(format!("a batch of {told}"));
+        }
         self.with(number, |process| publishes.into_iter().for_each(|publish| process.publish(key, publish)))?;
         Ok(told)
     }

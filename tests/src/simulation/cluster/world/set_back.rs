@@ -3,12 +3,14 @@
 //! usual rules apply.
 
 use std::io::IoSlice;
+use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_broker::partition_directory;
-use liftbridge_commitlog::{FaultyVolume, MemoryVolume, Volume};
+use liftbridge_commitlog::{FaultyVolume, Journal, JournalOptions, Storage, Volume};
 
 use super::World;
+use crate::simulation::cluster::medium::durable_files;
 use crate::simulation::cluster::words::broker;
 
 /// How long messages are published that the older files do not have.
@@ -36,8 +38,10 @@ impl World {
         numbers.iter().for_each(|number| self.end(*number));
         self.trace.tell(format!("{:?} {} partitions of server {number} are set back", self.now, copies.len()));
         let volume = &self.servers[&number].power.volume;
+        // The older files come without the journal's newer entries.
+        Journal::open(Arc::new(volume.clone()), JournalOptions::default()).map_err(|error| error.to_string())?;
         for (path, copy) in &copies {
-            put_back(volume, path, copy).map_err(|error| format!("{path} cannot be put back: {error}"))?;
+            put_back(volume, path, &**copy).map_err(|error| format!("{path} cannot be put back: {error}"))?;
         }
         self.set_back = Some(number);
         while !numbers.is_empty() {
@@ -54,7 +58,7 @@ impl World {
 
     /// The files of a server's partitions that also have other replicas. Leaves out streams that need only one
     /// in-sync replica: there, the others follow any leader, even one that lacks records.
-    fn copies_of(&self, number: u64) -> Vec<(String, MemoryVolume)> {
+    fn copies_of(&self, number: u64) -> Vec<(String, Arc<dyn Storage>)> {
         let Some(state) = self.furthest_state() else { return Vec::new() };
         let volume = &self.servers[&number].power.volume;
         let mut copies = Vec::new();
@@ -62,7 +66,7 @@ impl World {
             for (partition, agreed) in stream.numbered_partitions() {
                 if agreed.replicas.len() > 1 && agreed.replicas.contains(&broker(number)) {
                     let path = partition_directory(stream, partition);
-                    let copy = volume.synced(&path);
+                    let copy = durable_files(volume, &path);
                     copies.push((path, copy));
                 }
             }
@@ -71,8 +75,8 @@ impl World {
     }
 }
 
-fn put_back(volume: &FaultyVolume, path: &str, copy: &MemoryVolume) -> std::io::Result<()> {
-    let (now, then) = (volume.directory(path), copy.directory(path));
+fn put_back(volume: &FaultyVolume, path: &str, then: &dyn Storage) -> std::io::Result<()> {
+    let now = volume.directory(path);
     for file in now.list()? {
         now.remove(&file.name)?;
     }

@@ -1,0 +1,125 @@
+//! Syncs beside the turns, and through the journal.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_commitlog::{FaultyVolume, JOURNAL_DIRECTORY, Volume};
+use liftbridge_types::{AckPolicy, Offset};
+
+use crate::errors::PublishError;
+use crate::host_config::HostConfig;
+use crate::testing::{GatedVolume, Node, PartitionTesting};
+
+fn always_beside(config: &mut HostConfig) {
+    config.syncs.beside_bytes_min = 0;
+}
+
+fn always_crowded(config: &mut HostConfig) {
+    config.syncs.journal_waiting_min = 0;
+}
+
+fn journal_files(volume: &dyn Volume) -> usize {
+    volume.directory(JOURNAL_DIRECTORY).list().unwrap().len()
+}
+
+#[tokio::test]
+async fn a_partition_appends_while_its_sync_runs_and_acknowledges_only_what_is_synced() {
+    let volume = GatedVolume::default();
+    let node = Node::new(Arc::new(volume.clone()), always_beside);
+    let partition = node.open(0);
+    partition.publish_and_wait("first", AckPolicy::All).await.unwrap();
+    let syncs_before = volume.log_syncs();
+    volume.close_gate();
+    let mut held = partition.post_publish("held", AckPolicy::All, -1);
+    volume.wait_for_sync();
+    let mut behind = partition.post_publish("behind", AckPolicy::All, -1);
+    assert_eq!(partition.publish_and_wait("written", AckPolicy::Leader).await.unwrap().offset, Offset::new(3));
+    assert!(held.try_recv().is_err() && behind.try_recv().is_err());
+    assert_eq!(partition.status().high_watermark, Offset::new(1));
+    volume.open_gate();
+    assert_eq!([held.await.unwrap().unwrap().offset, behind.await.unwrap().unwrap().offset], [1, 2].map(Offset::new));
+    assert_eq!(volume.log_syncs() - syncs_before, 2, "all that came during one sync shares the next");
+}
+
+#[tokio::test]
+async fn a_stop_acknowledges_the_publishes_before_it_although_their_sync_has_not_ended() {
+    let volume = GatedVolume::default();
+    let node = Node::new(Arc::new(volume.clone()), always_beside);
+    let partition = node.open(0);
+    partition.publish_and_wait("first", AckPolicy::All).await.unwrap();
+    volume.close_gate();
+    let held = partition.post_publish("held", AckPolicy::All, -1);
+    volume.wait_for_sync();
+    let behind = partition.post_publish("behind", AckPolicy::All, -1);
+    let stopped = partition.shutdown();
+    volume.open_gate();
+    stopped.await;
+    assert!(held.await.unwrap().is_ok() && behind.await.unwrap().is_ok());
+}
+
+#[tokio::test]
+async fn a_sync_that_fails_outside_of_the_turn_acknowledges_nothing() {
+    for rules in [always_beside, always_crowded] {
+        let volume = FaultyVolume::new(1);
+        let node = Node::new(Arc::new(volume.clone()), rules);
+        node.host.allow_journal();
+        let partition = node.open(0);
+        partition.publish_and_wait("first", AckPolicy::All).await.unwrap();
+        volume.fail_syncs(Some(std::io::ErrorKind::Other));
+        let outcome = partition.publish_and_wait("second", AckPolicy::All).await;
+        assert!(matches!(outcome, Err(PublishError::WentOffline { .. })), "{outcome:?}");
+        assert_eq!(partition.status().high_watermark, Offset::new(1));
+    }
+}
+
+#[tokio::test]
+async fn messages_that_only_the_journal_has_survive_a_power_cut() {
+    for seed in 0..8 {
+        let volume = FaultyVolume::new(seed);
+        let node = Node::new(Arc::new(volume.clone()), always_crowded);
+        node.host.allow_journal();
+        let partitions = [0, 1, 2].map(|number| node.open(number));
+        for answer in partitions.each_ref().map(|partition| partition.post_publish("kept", AckPolicy::All, -1)) {
+            answer.await.unwrap().unwrap();
+        }
+        assert_eq!(journal_files(&volume), 1);
+        node.host.stop(false);
+        volume.crash();
+        let node = Node::new(Arc::new(volume.clone()), |_| {});
+        assert_eq!([0, 1, 2].map(|number| node.open(number).status().high_watermark), [Offset::new(1); 3]);
+        assert_eq!(journal_files(&volume), 0);
+    }
+}
+
+#[tokio::test]
+async fn the_journal_is_not_used_before_it_is_allowed_and_is_empty_after_a_clean_stop() {
+    let volume = FaultyVolume::new(1);
+    let node = Node::new(Arc::new(volume.clone()), always_crowded);
+    let partition = node.open(0);
+    partition.publish_and_wait("own sync", AckPolicy::All).await.unwrap();
+    assert_eq!(journal_files(&volume), 0);
+    node.host.allow_journal();
+    partition.publish_and_wait("shared sync", AckPolicy::All).await.unwrap();
+    assert_eq!(journal_files(&volume), 1);
+    partition.shutdown().await;
+    node.host.stop(true);
+    assert_eq!(journal_files(&volume), 0);
+}
+
+#[tokio::test]
+async fn the_journal_keeps_no_file_of_an_idle_partition_open() {
+    let volume = GatedVolume::default();
+    let node = Node::new(Arc::new(volume.clone()), always_crowded);
+    node.host.allow_journal();
+    let partition = node.open(0);
+    partition.publish_and_wait("shared sync", AckPolicy::All).await.unwrap();
+    assert_eq!(volume.open_files(), 2);
+    node.advance(Duration::from_secs(60));
+    let closed = async {
+        let mut looks = tokio::time::interval(Duration::from_millis(1));
+        while volume.open_files() > 0 || journal_files(&volume) > 0 {
+            looks.tick().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), closed).await.expect("parking has the journal settled");
+}

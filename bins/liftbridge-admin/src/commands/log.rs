@@ -4,6 +4,7 @@
 mod directory;
 mod dump;
 mod export;
+mod journal;
 mod keys;
 mod moment;
 mod repair;

@@ -10,6 +10,7 @@ use liftbridge_commitlog::{
     CommitLog, DirectoryLock, DiskVolume, Rehearsal, Storage, Volume, has_go_metadata, is_foreign_log, paths_to,
 };
 
+use crate::commands::log::journal;
 use crate::failure::Failure;
 use crate::values;
 
@@ -192,6 +193,8 @@ pub(super) fn rehearse(path: &Path) -> Result<Rehearsal, Failure> {
     if !CommitLog::is_in(&*storage)? {
         return Err(Failure::NoLogFiles { path: path.to_owned() });
     }
+    // While a server runs, the files show everything, and its journal may be older than they are.
+    let storage = if is_in_use(path) { storage } else { journal::with_entries(path, storage)? };
     let rehearsal = Rehearsal::of(&storage)?;
     let Some(file) = rehearsal.foreign_file() else { return Ok(rehearsal) };
     let reason = "this is no log file of a Liftbridge server, or all of it is damaged: nothing in it can be read, and nothing was \

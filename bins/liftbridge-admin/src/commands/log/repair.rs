@@ -17,6 +17,7 @@ use serde::Serialize;
 use crate::commands::log::directory::{
     DirectoryArgument, FoundLog, PartitionArgument, is_in_use, lock, rehearse, storage,
 };
+use crate::commands::log::journal;
 use crate::commands::log::keys::KeyArguments;
 use crate::commands::log::undisturbed::undisturbed;
 use crate::commands::log::unread::Unread;
@@ -134,6 +135,7 @@ impl RepairArguments {
         let directory: &Path = &found.directory;
         // Refuses logs in which opening would destroy data.
         rehearse(directory)?;
+        journal::settle(directory)?;
         let options = LogOptions::default();
         let (mut log, report) = CommitLog::open_with_keys(storage(directory)?, options, self.keys.keys(directory)?)?;
         let mut set_aside = Vec::new();

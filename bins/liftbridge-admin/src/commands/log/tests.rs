@@ -6,12 +6,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
-use liftbridge_commitlog::{BatchBuilder, CommitLog, LogOptions};
+use liftbridge_commitlog::{BatchBuilder, CommitLog, DiskVolume, Journal, JournalOptions, LogOptions};
 use liftbridge_types::{LeaderEpoch, Timestamp};
 use tempfile::TempDir;
 
 use super::*;
-use crate::commands::log::directory::storage;
+use crate::commands::log::directory::{rehearse, storage};
 use crate::output::Format;
 
 const FILE: &str = "00000000000000000000.log";
@@ -119,4 +119,34 @@ async fn a_partition_that_cannot_be_read_keeps_no_other_from_being_looked_at() {
     }
     assert_eq!(fs::read(partition("3-c").join(FILE)).unwrap(), b"", "what a crash left of an append is cut");
     assert_eq!(fs::read(partition("2-b").join(FILE)).unwrap(), b"notes");
+}
+
+#[tokio::test]
+async fn messages_that_only_the_journal_has_are_found_and_only_a_repair_writes_them_back() {
+    const PARTITION: &str = "streams/7-orders/0";
+    let data = tempfile::tempdir().unwrap();
+    let journal = Journal::open(std::sync::Arc::new(DiskVolume::new(data.path())), JournalOptions::default()).unwrap();
+    let (mut log, _) = CommitLog::open(journal.directory(PARTITION), LogOptions::default()).unwrap();
+    let mut batch = BatchBuilder::new();
+    batch.push(None, b"acknowledged", &[]).unwrap();
+    log.append(&mut batch, LeaderEpoch::new(1), Timestamp::EPOCH).unwrap();
+    let sync = log.prepare_sync().unwrap().unwrap();
+    log.finish_sync(&sync, journal.add(PARTITION, &sync).unwrap().run()).unwrap();
+    log.checkpoint(log.log_end()).unwrap();
+    drop((log, journal));
+    // What a power cut may leave of a file that was never synced.
+    let file = data.path().join(PARTITION).join(FILE);
+    let whole = fs::read(&file).unwrap();
+    fs::write(&file, b"").unwrap();
+    let before = files_below(data.path());
+
+    let (write, looks) = COMMANDS.split_last().unwrap();
+    for command in looks {
+        run_in(data.path(), command).await.unwrap();
+    }
+    assert_eq!(rehearse(&data.path().join(PARTITION)).unwrap().files()[0].bytes, whole.len() as u64);
+    assert_eq!(files_below(data.path()), before);
+    run_in(data.path(), write).await.unwrap();
+    assert_eq!(fs::read(&file).unwrap(), whole);
+    assert!(files_below(&data.path().join("journal")).is_empty());
 }

@@ -3,6 +3,7 @@ module conformance
 go 1.25.3
 
 require (
+	github.com/google/flatbuffers v25.12.19+incompatible
 	github.com/liftbridge-io/go-liftbridge/v2 v2.4.0
 	github.com/liftbridge-io/liftbridge-api/v2 v2.0.0
 	google.golang.org/grpc v1.69.2

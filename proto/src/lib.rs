@@ -4,14 +4,17 @@
 //! `cargo test -p liftbridge-proto` generates `src/generated` from the `.proto` files. The result is in the
 //! repository, so that a build of the server needs no protobuf compiler.
 //!
-//! The crate contains only message layouts, constants and no logic. `server-api` and `client` convert these types to
-//! and from those of the other crates. For the metadata log, the codec of `metadata-raft` does so. Never change a
-//! field number: existing clients and data directories depend on them.
+//! The crate contains only message layouts, their encodings and constants. `server-api` and `client` convert these
+//! types to and from those of the other crates. For the metadata log, the codec of `metadata-raft` does so. Never
+//! change a field number: existing clients and data directories depend on them.
+
+pub mod flatbuffers;
 
 /// A trailer of a `PublishAsync` call that the server ended. It is the number of messages that the server accepted
 /// from the call, as a decimal number. These messages are answered; the server has not processed the others. The
 /// status `UNAVAILABLE` means that the server is stopping, and the client can send the other messages to another
-/// server. `INVALID_ARGUMENT` means that the first of them exceeds the maximum size of a request.
+/// server. `INVALID_ARGUMENT` means that the first of them exceeds the maximum size of a request, or is a malformed
+/// FlatBuffers message.
 pub const MESSAGES_TAKEN: &str = "liftbridge-messages-taken";
 
 /// The end of the error text of a refused publish whose message may have been stored nevertheless. The API has no

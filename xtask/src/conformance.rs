@@ -1,7 +1,7 @@
 //! Runs the Go programs in `conformance/go`, which do the actual checks. They run the unchanged Go client against a
 //! new server, its consumer groups against a cluster of three, and the Go client of NATS against two servers: one
-//! with the embedded endpoint, and one that is connected to a NATS server. This module builds and starts these
-//! servers.
+//! with the embedded endpoint, and one that is connected to a NATS server. One more program uses the calls that
+//! take FlatBuffers. This module builds and starts the servers.
 
 mod founding;
 
@@ -30,6 +30,8 @@ pub(crate) fn run() -> Result<(), Failure> {
     let data = DataDirectory::create()?;
     let server = Server::start(&program, &data.path.join("alone"), &[])?;
     run_command(go_program(".").env("LIFTBRIDGE_ADDRESS", &server.address))?;
+    let server = Server::start(&program, &data.path.join("flatbuffers"), &[])?;
+    run_command(go_program("./flatbuffers").env("LIFTBRIDGE_ADDRESS", &server.address))?;
     founding::run_from_the_first_moment(&program, &data.path)?;
     let cluster = start_cluster(&program, &data.path)?;
     let servers = cluster.iter().map(|(id, server)| format!("{id}={}={}", server.address, server.process.id()));

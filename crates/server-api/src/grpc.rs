@@ -11,6 +11,7 @@ mod client_metadata;
 pub(crate) mod convert;
 mod cursors;
 mod deadline;
+mod flatbuffers;
 mod groups;
 mod metadata;
 mod publish;

@@ -253,11 +253,11 @@ async fn hand_over(
     Ok((under_way.boxed(), bytes))
 }
 
-/// The end of a call whose next request could not be received. A request above the transport's limit is the client's
-/// mistake. Otherwise the server is stopping, or the client has broken off.
+/// The end of a call whose next request could not be received. A request that is too large or malformed is the
+/// client's mistake. Otherwise the server is stopping, or the client has broken off.
 fn not_received(error: &Status) -> Status {
     match error.code() {
-        Code::OutOfRange => status::refused_for_good(Status::invalid_argument(error.message())),
+        Code::OutOfRange | Code::InvalidArgument => status::refused_for_good(Status::invalid_argument(error.message())),
         code => status::not_stored_yet(Status::new(code, error.message())),
     }
 }

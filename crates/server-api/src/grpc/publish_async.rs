@@ -29,9 +29,11 @@ use tonic::{Request, Status, Streaming};
 use super::{ApiService, convert, status};
 use crate::gate::identity_of;
 use crate::metrics::{Counted, PUBLISH_ASYNC, StoredLatency, request_finished};
-use answer::Answer;
+pub(super) use answer::Answer;
 use intake::{Intake, IntakeEnd, PendingReply};
-use message::PublishMessage;
+#[cfg(test)]
+pub(super) use message::PublishReader;
+pub(super) use message::{CorrelationId, PublishMessage, by_name};
 pub(crate) use route::PublishAsyncRoute;
 
 /// How many messages of one call may be accepted without their answers having left. At this limit the server reads no
@@ -204,7 +206,7 @@ impl Answers {
                 let (time, end) = match end {
                     IntakeEnd::HalfClosed => (DRAIN_TIME_MAX, Ok(())),
                     IntakeEnd::Stopping { taken } => (DRAIN_TIME_MAX, Err(stopping(taken))),
-                    IntakeEnd::TooLarge(status) => (DRAIN_TIME_MAX, Err(status)),
+                    IntakeEnd::Invalid(status) => (DRAIN_TIME_MAX, Err(status)),
                     IntakeEnd::Failed(status) => (Duration::ZERO, Err(status)),
                 };
                 self.phase = Phase::Draining { until: Box::pin(tokio::time::sleep(time)), end };

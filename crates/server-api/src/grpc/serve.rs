@@ -23,13 +23,13 @@ use tonic_health::server::HealthReporter;
 use tower::ServiceExt;
 use tracing::debug;
 
-use super::ApiService;
 use super::arriving_body::ArrivingBody;
 use super::publish_async::PublishAsyncRoute;
 use super::refuse::refuse;
 use super::request_body::CountedBody;
 use super::request_budget::RequestBudget;
 use super::subscribe::SubscribeRoute;
+use super::{ApiService, flatbuffers};
 use crate::connection::Connection;
 use crate::http2::Http2Bounds;
 use crate::lifetime::Lifetime;
@@ -56,6 +56,8 @@ const MESSAGE_SLACK_BYTES: usize = 4 * 1024 * 1024;
 #[derive(Clone)]
 pub(crate) struct GrpcServer {
     routes: Routes,
+    /// The routes of calls whose messages are FlatBuffers.
+    flatbuffers: Routes,
     health: Health,
     budget: Arc<RequestBudget>,
     /// The path of `PublishAsync`. The messages of this call arrive for as long as its client wants.
@@ -71,6 +73,7 @@ impl GrpcServer {
         let request_bytes_max = message_bytes_max.saturating_add(MESSAGE_SLACK_BYTES);
         let publish_async = PublishAsyncRoute::new(service.clone(), request_bytes_max);
         let subscribe = SubscribeRoute::new(service.clone());
+        let flatbuffers = flatbuffers::routes(service.clone(), request_bytes_max);
         let admin = AdminServer::new(service.clone());
         let batches = BatchesServer::new(service.clone()).max_decoding_message_size(request_bytes_max);
         let api = ApiServer::new(service).max_decoding_message_size(request_bytes_max);
@@ -83,7 +86,7 @@ impl GrpcServer {
         let router = router.route_service(&path, publish_async).route_service(&SubscribeRoute::path(), subscribe);
         let routes = Routes::from(router).prepare();
         let budget = RequestBudget::new(request_bytes_max);
-        Self { routes, health, budget, publish_async: path.into(), connections: Arc::default() }
+        Self { routes, flatbuffers, health, budget, publish_async: path.into(), connections: Arc::default() }
     }
 
     /// Sets whether the health service reports the server as ready.
@@ -123,7 +126,8 @@ impl Serve for GrpcServer {
                 true => Body::new(CountedBody::counted(budget.share(), ArrivingBody::until(stopping.clone(), body))),
                 false => Body::new(CountedBody::counted(budget.share(), body)),
             });
-            let answered = self.routes.clone().oneshot(request);
+            let routes = if flatbuffers::is_asked_for(request.headers()) { &self.flatbuffers } else { &self.routes };
+            let answered = routes.clone().oneshot(request);
             async move { answered.await.map(blame_the_client_for_oversize) }
         });
         let calls = TaskTracker::new();

@@ -20,13 +20,16 @@ use tonic::{Code, Request, Response, Status};
 use super::service::unary;
 use super::{ApiService, convert, status};
 use crate::gate::identity_of;
-use message::{Delivered, Envelope};
+pub(super) use message::{Delivered, Envelope, REPLY_HEADER, SUBJECT_HEADER};
 pub(super) use route::SubscribeRoute;
 
 impl ApiService {
     /// Begins a subscription. The caller's deadline applies only to that. After it the client decides when the
     /// subscription ends.
-    async fn begin_subscription(&self, request: Request<api::SubscribeRequest>) -> Result<Response<Messages>, Status> {
+    pub(super) async fn begin_subscription(
+        &self,
+        request: Request<api::SubscribeRequest>,
+    ) -> Result<Response<Messages>, Status> {
         let mut subscribed = unary!(self.on_subscribe(request) as "Subscribe")?;
         if let Some(offset) = subscribed.get_ref().moved_to {
             subscribed.metadata_mut().insert(STARTS_AT, offset.get().into());

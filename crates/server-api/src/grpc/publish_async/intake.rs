@@ -35,8 +35,8 @@ pub(super) enum IntakeEnd {
     HalfClosed,
     /// The server is stopping. It has accepted this many messages of the call.
     Stopping { taken: u64 },
-    /// The client has sent a message that is too large, and waits for an answer.
-    TooLarge(Status),
+    /// The client has sent a message that is too large or malformed, and waits for an answer.
+    Invalid(Status),
     /// The messages could not be received.
     Failed(Status),
 }
@@ -176,14 +176,14 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
     }
 }
 
-/// The end of an intake that could not receive a message. A message above the transport's size limit is the client's
+/// The end of an intake that could not receive a message. A message that is too large or malformed is the client's
 /// mistake, and the status says so. `taken` is the number of messages before it.
 fn not_received(status: Status, taken: u64) -> IntakeEnd {
     match status.code() {
-        Code::OutOfRange => {
+        Code::OutOfRange | Code::InvalidArgument => {
             let mut told = Status::invalid_argument(status.message());
             told.metadata_mut().insert(MESSAGES_TAKEN, taken.into());
-            IntakeEnd::TooLarge(told)
+            IntakeEnd::Invalid(told)
         }
         _ => IntakeEnd::Failed(status),
     }

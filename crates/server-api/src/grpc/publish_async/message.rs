@@ -154,7 +154,7 @@ fn read_header(bytes: &Bytes, entry: Range<usize>) -> Result<Header, Malformed> 
 
 /// Sorts headers by name, so that equal messages are stored as equal bytes. If several headers have the same name,
 /// the last one counts, because the format treats them as entries of a map.
-fn by_name(mut headers: Vec<Header>) -> Vec<Header> {
+pub(crate) fn by_name(mut headers: Vec<Header>) -> Vec<Header> {
     headers.reverse();
     headers.sort_by(|a, b| a.name.cmp(&b.name));
     headers.dedup_by(|later, kept| later.name == kept.name);

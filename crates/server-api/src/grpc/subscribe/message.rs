@@ -14,9 +14,9 @@ use crate::grpc::convert;
 use crate::grpc::wire_fields::{DELIMITED, Field, put_varint};
 
 /// The header with the subject on which a message was published.
-const SUBJECT_HEADER: &[u8] = b"subject";
+pub(crate) const SUBJECT_HEADER: &[u8] = b"subject";
 /// The header with the subject on which the publisher wants replies.
-const REPLY_HEADER: &[u8] = b"reply";
+pub(crate) const REPLY_HEADER: &[u8] = b"reply";
 
 const OFFSET: u8 = 1 << 3;
 const KEY: u8 = 2 << 3 | DELIMITED;
@@ -42,7 +42,7 @@ pub(crate) enum Delivered {
 
 impl Delivered {
     /// Writes the message.
-    pub(super) fn encode(&self, into: &mut impl BufMut) {
+    pub(crate) fn encode(&self, into: &mut impl BufMut) {
         if let Self::Record(record, envelope) = self {
             envelope.encode(record, into);
         }
@@ -59,10 +59,15 @@ pub(crate) struct Envelope {
 
 impl Envelope {
     /// The shared parts of messages from this partition.
-    pub(super) fn new(route: &Arc<PartitionRoute>) -> Self {
+    pub(crate) fn new(route: &Arc<PartitionRoute>) -> Self {
         let mut rest = Vec::new();
         put_rest(route, &[], &mut rest);
         Self { route: Arc::clone(route), rest: rest.into() }
+    }
+
+    /// The partition that the messages come from.
+    pub(crate) fn route(&self) -> &PartitionRoute {
+        &self.route
     }
 
     fn encode(&self, record: &Record, into: &mut impl BufMut) {

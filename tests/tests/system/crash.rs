@@ -2,6 +2,7 @@
 
 mod bit_rot;
 mod full_disk;
+mod journal;
 mod killed;
 mod lost_files;
 mod read_only_disk;

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_metadata_raft::SESSION_TIMEOUT_MAX;
+use liftbridge_metadata_raft::{CLUSTER_LEVEL, FEATURE_LEVEL, SESSION_TIMEOUT_MAX};
 use liftbridge_types::BrokerId;
 
 use crate::peers::{NoPeers, Peers};
@@ -61,12 +61,20 @@ pub struct ClusterConfig {
     pub replica_lag_max: Duration,
     /// Whether a partition that lost all in-sync replicas gets a leader that may lack committed records.
     pub unclean_elections: bool,
+    /// Whether this server keeps the cluster's feature level from rising, so that the release before can run again.
+    pub holds_feature_level: bool,
 }
 
 impl ClusterConfig {
     /// How long this broker relies on an answered heartbeat: never longer than the controller waits for a new one.
     pub(crate) fn session_timeout(&self) -> Duration {
         self.session_timeout.min(SESSION_TIMEOUT_MAX)
+    }
+
+    /// The feature level that this server offers to a cluster that has `reached` this one. The cluster rises to the
+    /// lowest offer. So one server can hold the level, whichever server is the controller.
+    pub(crate) fn feature_level_offered(&self, reached: u32) -> u32 {
+        if self.holds_feature_level { reached.max(CLUSTER_LEVEL) } else { FEATURE_LEVEL }
     }
 }
 
@@ -85,6 +93,7 @@ impl Default for ClusterConfig {
             voters_max: None,
             replica_lag_max: Duration::from_secs(15),
             unclean_elections: false,
+            holds_feature_level: false,
         }
     }
 }

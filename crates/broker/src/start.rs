@@ -3,6 +3,7 @@
 mod begin;
 pub(crate) mod directories;
 mod directory_id;
+mod feature_level;
 mod foreign_directory;
 mod founding;
 mod identity;

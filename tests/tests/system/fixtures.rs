@@ -1,15 +1,21 @@
 //! A data directory as an earlier version left it: everything in it is still there.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
+use liftbridge_proto::v1;
 use liftbridge_tests::admin::{admin, admin_offline};
 use liftbridge_tests::damage;
-use liftbridge_tests::server::{Options, Server};
+use liftbridge_tests::server::{Options, Server, next_check, within};
 use liftbridge_tests::weather::Weather;
+use prost::Message as _;
+use rustix::process::Signal;
 use tempfile::TempDir;
 
 /// How many readings each stream got.
 const READINGS: usize = 40;
+/// The bytes of a snapshot file before its protobuf message.
+const SNAPSHOT_HEADER_BYTES: usize = 20;
 
 #[tokio::test]
 async fn every_format_of_version_1_can_be_read() {
@@ -39,4 +45,60 @@ async fn every_format_of_version_1_can_be_read() {
     assert!(compacted.len() < READINGS && compacted.last() == readings.last(), "{compacted:?}");
     let cursor = admin(&server, &["cursors", "get", "reader", "compacted"]).await.succeeded();
     assert!(cursor.contains("17"), "{cursor}");
+}
+
+/// The feature level of each snapshot of the metadata. Commit `bde62f2` starts from a snapshot of level 2 or less.
+fn snapshot_levels(data: &Path) -> BTreeSet<u32> {
+    let level = |file: PathBuf| {
+        // A running server may remove a snapshot at any time.
+        let bytes = std::fs::read(file).ok()?;
+        let snapshot = v1::MetadataSnapshot::decode(&bytes[SNAPSHOT_HEADER_BYTES..]).unwrap();
+        Some(snapshot.state.unwrap().feature_level)
+    };
+    damage::files(&data.join("raft/snapshots"), "snapshot").into_iter().filter_map(level).collect()
+}
+
+#[tokio::test]
+async fn an_upgrade_stays_open_with_manual_and_becomes_final_with_auto() {
+    let directory = TempDir::new().unwrap();
+    let data = directory.path().join("data");
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures");
+    damage::copy_tree(&fixtures.join("data-v1"), &data);
+    let keys = fixtures.join("data-v1.keys");
+    let auto = Options::default().with_config(format!("encryption.key.file: {}", keys.display()));
+    let manual = auto.clone().with_config("clustering.upgrade.finalize: manual");
+    let status = async |server: &Server| admin(server, &["cluster", "status"]).await.succeeded();
+
+    let server = Server::start_with(&data, &manual).await;
+    admin(&server, &["publish", "none", "held"]).await.succeeded();
+    server.kill().await;
+    let server = Server::start_with(&data, &manual).await;
+    assert!(status(&server).await.contains("feature level 2"));
+    server.signal(Signal::TERM);
+    let (_, log) = server.ended().await;
+    assert_eq!(log.matches("feature level is held").count(), 1, "{log}");
+    assert_eq!(snapshot_levels(&data), [2].into());
+
+    let server = Server::start_with(&data, &auto).await;
+    within("only snapshots of level 4", async {
+        while snapshot_levels(&data) != [4].into() {
+            next_check().await;
+        }
+    })
+    .await;
+    server.kill().await;
+    let server = Server::start_with(&data, &manual).await;
+    assert!(status(&server).await.contains("feature level 4"), "the level never falls");
+    assert!(admin(&server, &["subscribe", "none", "--values"]).await.succeeded().ends_with("held\n"));
+}
+
+#[tokio::test]
+async fn a_new_cluster_is_founded_at_the_level_that_its_founder_offers() {
+    for (finalize, level) in [("manual", 2), ("auto", 4)] {
+        let directory = TempDir::new().unwrap();
+        let data = directory.path().join("data");
+        let options = Options::default().with_config(format!("clustering.upgrade.finalize: {finalize}"));
+        Server::start_with(&data, &options).await.stop().await;
+        assert_eq!(snapshot_levels(&data), [level].into(), "{finalize}");
+    }
 }

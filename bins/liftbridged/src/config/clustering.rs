@@ -38,6 +38,8 @@ pub(crate) struct Clustering {
     pub(crate) voters_max: Option<usize>,
     pub(crate) replica_lag_max: Duration,
     pub(crate) unclean_election: bool,
+    /// Whether the cluster's feature level must stay as it is.
+    pub(crate) holds_feature_level: bool,
 }
 
 /// The address for other servers, and how servers authenticate each other.
@@ -160,6 +162,7 @@ impl Clustering {
             voters_max: Some(voters_max).filter(|count| *count > 0),
             replica_lag_max: settings.duration("clustering.replica.max.lag.time"),
             unclean_election: settings.flag("unclean.leader.election"),
+            holds_feature_level: settings.text("clustering.upgrade.finalize").is_some_and(|when| when == "manual"),
         })
     }
 }
@@ -264,6 +267,13 @@ mod tests {
         assert_eq!(alone.session_timeout, Duration::from_secs(2));
         assert_eq!((alone.voters_max, alone.replica_lag_max), (None, Duration::from_secs(15)));
         assert!(!alone.unclean_election);
+    }
+
+    #[test]
+    fn only_manual_holds_the_feature_level() {
+        assert!(!clustering("").unwrap().holds_feature_level);
+        assert!(!clustering("clustering.upgrade.finalize: auto").unwrap().holds_feature_level);
+        assert!(clustering("clustering.upgrade.finalize: manual").unwrap().holds_feature_level);
     }
 
     #[test]

@@ -89,6 +89,7 @@ pub(super) fn cluster(config: &Config, listener: Option<&PeerListener>) -> Clust
         voters_max: clustering.voters_max,
         replica_lag_max: clustering.replica_lag_max,
         unclean_elections: clustering.unclean_election,
+        holds_feature_level: clustering.holds_feature_level,
     }
 }
 

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::num::NonZero;
 
 use liftbridge_metadata_raft::{
-    Command, DirectoryId, FEATURE_LEVEL, LOST_PARTITIONS_MAX, LogIndex, Member, ProposalOutcome, ProposeError, RaftId,
-    RegisterBroker, Unavailable,
+    Command, DirectoryId, LOST_PARTITIONS_MAX, LogIndex, Member, ProposalOutcome, ProposeError, RaftId, RegisterBroker,
+    Unavailable,
 };
 use liftbridge_partition::{LogKey, Missing};
 use liftbridge_types::{BrokerId, BrokerIncarnation};
@@ -41,20 +41,22 @@ pub enum RegistrationStep {
 }
 
 impl Registration {
-    /// `missing` says which records the last stop may have cost.
+    /// `missing` says which records the last stop may have cost. `feature_level` is the cluster's, as far as this
+    /// server knows.
     pub(crate) fn new(
         config: &BrokerConfig,
         id: BrokerId,
         raft_id: RaftId,
         directory: DirectoryId,
         missing: Missing,
+        feature_level: u32,
     ) -> Self {
         let member = Member {
             raft_id,
             directory,
             peer_address: config.cluster.peer_address.clone(),
             rack: config.cluster.rack.clone(),
-            feature_level: FEATURE_LEVEL,
+            feature_level: config.cluster.feature_level_offered(feature_level),
             kept_log: missing != Missing::OfAnyStream,
             in_sync_min: config.stream_defaults.min_isr.and_then(NonZero::new),
             session_timeout: Some(config.cluster.session_timeout()),
@@ -114,7 +116,7 @@ mod tests {
         let id = BrokerId::new("a").unwrap();
         let config = BrokerConfig::new(Arc::new(MemoryVolume::new()), id.clone());
         let directory = DirectoryId::new(&"a".repeat(22)).unwrap();
-        let mut registration = Registration::new(&config, id, RaftId::FOUNDER, directory, Missing::Nothing);
+        let mut registration = Registration::new(&config, id, RaftId::FOUNDER, directory, Missing::Nothing, 2);
         assert_eq!(registration.on_looked(&BTreeSet::new()), RegistrationStep::Propose);
         registration
     }

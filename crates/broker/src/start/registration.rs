@@ -28,7 +28,8 @@ pub(crate) async fn register(
     raft_id: RaftId,
 ) -> Result<BrokerIncarnation, StartError> {
     let member = &node.member;
-    let mut registration = Registration::new(config, member.id.clone(), raft_id, identity.directory.clone(), missing);
+    let (directory, level) = (identity.directory.clone(), member.metadata.state().feature_level());
+    let mut registration = Registration::new(config, member.id.clone(), raft_id, directory, missing, level);
     let mut lost = look_for_lost(LostLogs::default(), &node.replicas, identity, missing).await?;
     let mut step = registration.on_looked(lost.logs());
     loop {

@@ -81,6 +81,13 @@ pub(super) const KEYS: &[Key] = &[
         "Let a replica lead that may lack committed messages when no other is left. They are lost then.",
     ),
     works(
+        "clustering.upgrade.finalize",
+        Kind::OneOf(&["auto", "manual"]),
+        "auto",
+        "With `auto`, the cluster uses the formats of a new release as soon as every server runs it. While one server \
+         has `manual`, it does not, and the release before can be installed again.",
+    ),
+    works(
         "clustering.replica.max.lag.time",
         Kind::Duration,
         "15s",

@@ -1,0 +1,43 @@
+//! What the cluster's feature level means for a starting server.
+
+use std::sync::Arc;
+
+use liftbridge_metadata_raft::{FEATURE_LEVEL, JOURNAL_LEVEL};
+use tokio::sync::oneshot;
+
+use crate::cluster::ClusterMember;
+use crate::cluster_config::ClusterConfig;
+use crate::streams::LocalReplicas;
+
+/// Lets the partitions use the journal as soon as older releases refuse this data directory. They cannot read the
+/// journal, and would start without the messages in it.
+pub(super) fn allow_journal_when_safe(replicas: &Arc<LocalReplicas>) {
+    let (tell, mut stored) = oneshot::channel();
+    replicas.member.metadata.once_level_is_stored(JOURNAL_LEVEL, move || tell.send(()).unwrap_or_default());
+    if stored.try_recv().is_ok() {
+        return replicas.host.allow_journal();
+    }
+    let replicas = Arc::downgrade(replicas);
+    tokio::spawn(async move {
+        if stored.await.is_ok()
+            && let Some(replicas) = replicas.upgrade()
+        {
+            replicas.host.allow_journal();
+            tracing::info!(level = JOURNAL_LEVEL, "upgrade is final: older releases refuse this data directory");
+        }
+    });
+}
+
+/// Logs that this server holds the feature level, if it does.
+pub(super) fn tell_of_held_level(member: &ClusterMember, config: &ClusterConfig) {
+    let level = member.metadata.state().feature_level();
+    if config.holds_feature_level && level < FEATURE_LEVEL {
+        tracing::warn!(
+            level,
+            supported = FEATURE_LEVEL,
+            "feature level is held, because `clustering.upgrade.finalize` is `manual`: the release before can be \
+             installed again, but no server uses the journal, so synced writes to many partitions are slower. To \
+             finalize the upgrade, set it to `auto` and restart"
+        );
+    }
+}

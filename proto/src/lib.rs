@@ -35,6 +35,10 @@ pub const COMPRESSION: &str = "liftbridge-compression";
 /// number. The consumer must then discard what it remembers about the partition.
 pub const STARTS_AT: &str = "liftbridge-starts-at";
 
+/// A header of the answer to a `Read` call. It is the partition's subject, as UTF-8. A message without the header
+/// `subject` was published on this subject.
+pub const PARTITION_SUBJECT: &str = "liftbridge-subject-bin";
+
 /// A header of a `FetchMetadata` or `FetchPartitionMetadata` call. With the value [`METADATA_COMPLETE`], the answer
 /// is complete. Without it, the answer names only brokers that it also lists, and an answer about all streams leaves
 /// out whatever exceeds 4 MiB.

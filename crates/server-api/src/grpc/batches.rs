@@ -4,7 +4,6 @@ use liftbridge_proto::v1::batches_server::Batches;
 use liftbridge_proto::{api, v1};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::service::unary;
 use super::{ApiService, append, read};
 
 #[tonic::async_trait]
@@ -20,7 +19,6 @@ impl Batches for ApiService {
     }
 
     async fn read(&self, request: Request<api::SubscribeRequest>) -> Result<Response<read::Batches>, Status> {
-        // The caller's deadline applies only to the start. After that the client decides when it ends.
-        unary!(self.on_read(request) as "Read")
+        self.begin_read(request).await
     }
 }

@@ -1,18 +1,36 @@
 //! The call `Read`: a partition in whole batches, as they are stored.
 
+mod body;
+mod route;
+
 use std::pin::Pin;
+use std::task::{Context, Poll};
 
-use futures_util::Stream;
-use futures_util::stream::unfold;
+use futures_util::stream::{BoxStream, unfold};
+use futures_util::{Stream, StreamExt};
 use liftbridge_broker::{BatchDelivery, Subscription};
-use liftbridge_proto::{api, v1};
-use tonic::{Code, Request, Status};
+use liftbridge_proto::{PARTITION_SUBJECT, api, v1};
+use tonic::metadata::{BinaryMetadataValue, MetadataValue};
+use tonic::{Code, Request, Response, Status};
 
+use super::service::unary;
 use super::{ApiService, convert, status};
 use crate::gate::identity_of;
+pub(super) use route::{READ_PATH, serve_read};
 
 /// The answers of one call.
-pub(super) type Batches = Pin<Box<dyn Stream<Item = Result<v1::ReadResponse, Status>> + Send>>;
+pub(crate) struct Batches {
+    partition_subject: BinaryMetadataValue,
+    answers: BoxStream<'static, Result<v1::ReadResponse, Status>>,
+}
+
+impl Stream for Batches {
+    type Item = Result<v1::ReadResponse, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.answers.poll_next_unpin(context)
+    }
+}
 
 /// What comes next on a call.
 enum Next {
@@ -23,7 +41,18 @@ enum Next {
 }
 
 impl ApiService {
-    pub(super) async fn on_read(&self, request: Request<api::SubscribeRequest>) -> Result<Batches, Status> {
+    /// Begins a call. The caller's deadline applies only to that. After it the client decides when the call ends.
+    pub(super) async fn begin_read(
+        &self,
+        request: Request<api::SubscribeRequest>,
+    ) -> Result<Response<Batches>, Status> {
+        let mut response = unary!(self.on_read(request) as "Read")?;
+        let subject = response.get_ref().partition_subject.clone();
+        response.metadata_mut().insert_bin(PARTITION_SUBJECT, subject);
+        Ok(response)
+    }
+
+    async fn on_read(&self, request: Request<api::SubscribeRequest>) -> Result<Batches, Status> {
         let identity = identity_of(&request);
         let subscribe = convert::subscribe(request.into_inner()).map_err(|error| status::invalid(&error))?;
         if subscribe.reverse || subscribe.group.is_some() {
@@ -32,7 +61,8 @@ impl ApiService {
         }
         let subscribe = self.gate.admit(&identity, subscribe).map_err(|denied| status::denied(&denied))?;
         let subscription = self.broker.subscribe(subscribe).await.map_err(|error| status::subscribe(&error))?;
-        Ok(Box::pin(unfold(Next::Greeting(subscription), answer)))
+        let partition_subject = MetadataValue::from_bytes(subscription.route().partition_subject.as_str().as_bytes());
+        Ok(Batches { partition_subject, answers: unfold(Next::Greeting(subscription), answer).boxed() })
     }
 }
 

@@ -25,6 +25,7 @@ use tracing::debug;
 
 use super::arriving_body::ArrivingBody;
 use super::publish_async::PublishAsyncRoute;
+use super::read::{READ_PATH, serve_read};
 use super::refuse::refuse;
 use super::request_body::CountedBody;
 use super::request_budget::RequestBudget;
@@ -73,6 +74,8 @@ impl GrpcServer {
         let request_bytes_max = message_bytes_max.saturating_add(MESSAGE_SLACK_BYTES);
         let publish_async = PublishAsyncRoute::new(service.clone(), request_bytes_max);
         let subscribe = SubscribeRoute::new(service.clone());
+        let reading = service.clone();
+        let read = tower::service_fn(move |request: Request<_>| serve_read(reading.clone(), request.map(Body::new)));
         let flatbuffers = flatbuffers::routes(service.clone(), request_bytes_max);
         let admin = AdminServer::new(service.clone());
         let batches = BatchesServer::new(service.clone()).max_decoding_message_size(request_bytes_max);
@@ -84,7 +87,7 @@ impl GrpcServer {
             Routes::new(api).add_service(admin).add_service(batches).add_service(health_service).into_axum_router();
         let path = PublishAsyncRoute::path();
         let router = router.route_service(&path, publish_async).route_service(&SubscribeRoute::path(), subscribe);
-        let routes = Routes::from(router).prepare();
+        let routes = Routes::from(router.route_service(READ_PATH, read)).prepare();
         let budget = RequestBudget::new(request_bytes_max);
         Self { routes, flatbuffers, health, budget, publish_async: path.into(), connections: Arc::default() }
     }

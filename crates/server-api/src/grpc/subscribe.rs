@@ -20,6 +20,7 @@ use tonic::{Code, Request, Response, Status};
 use super::service::unary;
 use super::{ApiService, convert, status};
 use crate::gate::identity_of;
+pub(super) use codec::RequestDecoder;
 pub(super) use message::{Delivered, Envelope, REPLY_HEADER, SUBJECT_HEADER};
 pub(super) use route::SubscribeRoute;
 

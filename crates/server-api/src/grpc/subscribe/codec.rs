@@ -49,7 +49,7 @@ impl Encoder for MessageEncoder {
 }
 
 #[derive(Debug)]
-pub(super) struct RequestDecoder;
+pub(crate) struct RequestDecoder;
 
 impl Decoder for RequestDecoder {
     type Item = SubscribeRequest;

@@ -4,6 +4,7 @@
 //! for each call.
 
 mod address;
+mod batch_support;
 mod connections;
 mod connector;
 mod metadata_cache;
@@ -13,6 +14,7 @@ mod tls_options;
 use liftbridge_types::{Offset, PartitionId, Timestamp};
 
 pub(crate) use address::Address;
+pub(crate) use batch_support::BatchSupport;
 pub(crate) use connections::{AdminClient, ApiClient, BatchesClient, Connections, Service};
 pub(crate) use metadata_cache::MetadataCache;
 pub(crate) use routing::{Read, Router};

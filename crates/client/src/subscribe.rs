@@ -2,12 +2,15 @@
 //! ([`Subscription`]). A subscription keeps its position and continues at another server when it loses its own.
 
 mod all_partitions;
+mod batch_call;
 mod batch_reader;
 mod handshake;
+mod message_call;
 mod reading;
 mod received_message;
 mod request;
 mod subscription;
+mod unpacking;
 
 pub use all_partitions::StreamSubscription;
 pub use batch_reader::BatchReader;
@@ -29,8 +32,8 @@ impl Client {
         Subscription::begin(self.router().clone(), subscribe, Patience::Full).await
     }
 
-    /// Reads a partition in whole batches. This takes several times as many messages a second as [`Client::subscribe`].
-    /// There is no reverse order.
+    /// Reads a partition in whole batches. This is faster than [`Client::subscribe`], because no message gets memory
+    /// of its own. There is no reverse order.
     ///
     /// # Errors
     /// As [`Client::subscribe`].

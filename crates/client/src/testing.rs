@@ -3,6 +3,7 @@
 
 mod admin;
 mod batches;
+mod read;
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
@@ -77,6 +78,7 @@ pub(crate) struct Script {
     pub(crate) skips_handshake: bool,
     pub(crate) admin: AdminScript,
     pub(crate) batches: BatchesScript,
+    pub(crate) batch_reads: read::ReadScript,
 }
 
 /// The metadata that all brokers of a cluster report.

@@ -15,6 +15,7 @@ mod nats;
 mod nats_endpoint;
 mod one_program;
 mod process;
+mod reading_batches;
 mod rust_client;
 mod times;
 mod weather;

@@ -49,11 +49,15 @@ impl Service for BatchesClient {
 /// How many connections are kept, also to brokers that are not in use any more. At this number the client drops all
 /// of them.
 const CONNECTIONS_MAX: usize = 1024;
-/// How many bytes of one subscription may be on their way to a slow reader.
-const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
+/// How many bytes of one subscription may be on their way to a slow reader. An answer to `Read` has about 1 MiB,
+/// so the server can send the next one while the client works on this one.
+const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 /// The same for a whole connection. It is much more than the share of one stream, so that a slow reader does not
 /// delay acks.
-const CONNECTION_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
+const CONNECTION_WINDOW_BYTES: u32 = 64 * STREAM_WINDOW_BYTES;
+/// The largest frame that a server may send: a full batch. With the protocol's default of 16 KiB, a server makes a
+/// system call for each 16 KiB.
+const FRAME_BYTES_MAX: u32 = 256 * 1024;
 /// How often an idle connection is probed. TCP does this, because Go servers close connections that send HTTP/2 pings
 /// more often than every five minutes.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
@@ -106,6 +110,7 @@ impl Connections {
         let uri = |scheme: &str| format!("{scheme}://{address}").parse::<Uri>().map_err(|_| invalid());
         let endpoint = Endpoint::from(uri("http")?)
             .connect_timeout(self.connect_timeout)
+            .max_frame_size(FRAME_BYTES_MAX)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         // `https` as the connection's own scheme would make tonic add its own TLS. So only the requests name it.

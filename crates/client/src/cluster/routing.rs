@@ -11,7 +11,9 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status};
 use tracing::debug;
 
-use crate::cluster::{Address, ApiClient, ClusterMetadata, Connections, MetadataCache, Service, StreamInfo};
+use crate::cluster::{
+    Address, ApiClient, BatchSupport, ClusterMetadata, Connections, MetadataCache, Service, StreamInfo,
+};
 use crate::convert;
 use crate::error::{CallError, ConnectError, RouteError};
 use crate::limits::Limits;
@@ -39,6 +41,7 @@ pub(crate) enum Read {
 pub(crate) struct Router {
     connections: Connections,
     cache: MetadataCache,
+    batch_support: BatchSupport,
     limits: Limits,
     /// The position in the list of addresses of the broker that answered last.
     preferred: AtomicUsize,
@@ -46,7 +49,8 @@ pub(crate) struct Router {
 
 impl Router {
     pub(crate) fn new(seeds: Vec<Address>, connections: Connections, limits: Limits) -> Self {
-        Self { connections, cache: MetadataCache::new(seeds), limits, preferred: AtomicUsize::new(0) }
+        let (cache, batch_support) = (MetadataCache::new(seeds), BatchSupport::default());
+        Self { connections, cache, batch_support, limits, preferred: AtomicUsize::new(0) }
     }
 
     pub(crate) fn limits(&self) -> &Limits {
@@ -55,6 +59,10 @@ impl Router {
 
     pub(crate) fn cache(&self) -> &MetadataCache {
         &self.cache
+    }
+
+    pub(crate) fn batch_support(&self) -> &BatchSupport {
+        &self.batch_support
     }
 
     /// The API client for the broker at `address`.

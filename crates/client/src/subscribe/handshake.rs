@@ -3,28 +3,23 @@
 
 use std::time::Duration;
 
-use liftbridge_proto::{GO_ON_AT, NOTHING_TO_READ, PAUSED, REASON, STARTS_AT};
+use liftbridge_proto::{GO_ON_AT, NOTHING_TO_READ, PAUSED, REASON};
 use liftbridge_types::Offset;
 use tonic::metadata::MetadataMap;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Code, Status, Streaming};
 use tracing::debug;
 
 use crate::cluster::{Address, Read, Router};
-use crate::convert;
 use crate::error::{CallError, PartitionName, RouteError, SubscribeError};
 use crate::retry::Patience;
 use crate::subscribe::Subscribe;
-use crate::subscribe::reading::ReadCall;
+use crate::subscribe::reading::{Interruption, ReadCall};
 
 /// A subscription that its server has confirmed.
 pub(crate) struct Begun<C: ReadCall> {
     /// The server.
     pub(crate) address: Address,
-    /// The messages after the first, empty one.
-    pub(crate) messages: Streaming<C::Answer>,
-    /// The actual start, if it differs from the requested one: the consumer group's position was beyond the end of
-    /// the partition.
-    pub(crate) moved_to: Option<Offset>,
+    pub(crate) call: C,
 }
 
 /// Starts a subscription. Tries again while the leadership moves or servers are unavailable.
@@ -70,26 +65,26 @@ async fn begin_once<C: ReadCall>(
 ) -> Result<Begun<C>, SubscribeError> {
     let read = if subscribe.read_isr_replica { Read::InSyncReplica } else { Read::Leader };
     let address = router.read_address(&subscribe.stream, subscribe.partition, read).await?;
-    let service = router.service(&address).map_err(SubscribeError::Call)?;
-    let handshake = async {
-        let answer = C::call(service, Request::new(convert::subscribe_request(subscribe))).await?;
-        let moved_to = offset_in(answer.metadata(), STARTS_AT);
-        let mut messages = answer.into_inner();
-        let first = messages.message().await?;
-        Ok::<_, Status>((Begun { address: address.clone(), messages, moved_to }, first))
-    };
+    let handshake = C::begin(router, &address, subscribe);
     let answered = async {
         let timed_out = |_| CallError::timed_out(&address.to_string(), "no answer in time");
         tokio::time::timeout(time, handshake).await.map_err(timed_out)
     };
     match router.unless_frozen(&address, answered).await.map_err(SubscribeError::Call)? {
-        Ok((begun, first)) => match first {
-            Some(first) if first == C::Answer::default() => Ok(begun),
-            Some(_) => Err(SubscribeError::Malformed { what: "the first message is not empty" }),
-            None => Err(SubscribeError::Malformed { what: "the stream ended before its first message" }),
-        },
-        Err(status) => Err(refused(subscribe, &address, &status)),
+        Ok(call) => Ok(Begun { address, call }),
+        Err(Interruption::Status(status)) => Err(refused(subscribe, &address, &status)),
+        Err(Interruption::Error(error)) => Err(error),
     }
+}
+
+/// Waits for the first answer of a call. It is empty, and confirms the subscription.
+pub(crate) async fn confirmed<A: Default + PartialEq>(answers: &mut Streaming<A>) -> Result<(), Interruption> {
+    let what = match answers.message().await? {
+        Some(first) if first == A::default() => return Ok(()),
+        Some(_) => "the first message is not empty",
+        None => "the stream ended before its first message",
+    };
+    Err(SubscribeError::Malformed { what }.into())
 }
 
 fn refused(subscribe: &Subscribe, address: &Address, status: &Status) -> SubscribeError {
@@ -112,6 +107,7 @@ pub(crate) fn data_loss(status: &Status) -> SubscribeError {
     SubscribeError::DataLoss { message: status.message().to_owned(), go_on: offset_in(status.metadata(), GO_ON_AT) }
 }
 
-fn offset_in(metadata: &MetadataMap, name: &'static str) -> Option<Offset> {
+/// The offset in the header or trailer of this name.
+pub(crate) fn offset_in(metadata: &MetadataMap, name: &'static str) -> Option<Offset> {
     metadata.get(name)?.to_str().ok()?.parse().ok().map(Offset::new)
 }

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
-use liftbridge_proto::api as wire;
 use liftbridge_types::Offset;
 use parking_lot::Mutex;
+use thiserror::Error;
 use tokio::time::Instant;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Status};
 use tracing::info;
 
-use crate::cluster::{Address, Router, Service};
+use crate::cluster::{Address, Router};
 use crate::error::{CallError, PartitionName, RouteError, SubscribeError};
 use crate::retry::Patience;
 use crate::subscribe::handshake::{self, Begun};
@@ -26,23 +26,37 @@ const PAUSE_FIRST: Duration = Duration::from_millis(100);
 /// The longest pause between attempts.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A call that reads a partition.
-pub(crate) trait ReadCall: Send + 'static {
-    /// The generated client of its service.
-    type Service: Service + Send;
-    /// Its answers. The first one is empty.
-    type Answer: Default + PartialEq + Send + 'static;
-    /// What an answer holds.
+/// A call that reads a partition at one server.
+pub(crate) trait ReadCall: Sized + Send + 'static {
+    /// What it delivers.
     type Item;
 
-    /// Makes the call.
-    fn call(
-        service: Self::Service,
-        request: Request<wire::SubscribeRequest>,
-    ) -> impl Future<Output = Result<Response<Streaming<Self::Answer>>, Status>> + Send;
+    /// Makes the call, and waits until the server has confirmed it.
+    fn begin(
+        router: &Router,
+        address: &Address,
+        subscribe: &Subscribe,
+    ) -> impl Future<Output = Result<Self, Interruption>> + Send;
 
-    /// What an answer holds, and the offset of its last message, if it has any.
-    fn read(answer: Self::Answer) -> Result<(Self::Item, Option<Offset>), SubscribeError>;
+    /// The actual start, if it differs from the requested one: the consumer group's position was beyond the end of
+    /// the partition.
+    fn moved_to(&self) -> Option<Offset> {
+        None
+    }
+
+    /// The next item, with the last offset that it covers. `None` when the server has ended the call without an error.
+    fn poll_item(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<(Self::Item, Offset)>, Interruption>>;
+}
+
+/// Why a call did not begin, or does not go on.
+#[derive(Debug, Error)]
+pub(crate) enum Interruption {
+    /// The server or the transport has ended it.
+    #[error(transparent)]
+    Status(#[from] Status),
+    /// The client cannot make the call, or cannot use an answer.
+    #[error(transparent)]
+    Error(#[from] SubscribeError),
 }
 
 /// The answers of a call that reads one partition, in order. When it loses its server, it continues behind the last
@@ -90,7 +104,7 @@ impl<C: ReadCall> Reading<C> {
     }
 
     fn receive(&mut self, begun: Begun<C>) {
-        if let Some(offset) = begun.moved_to {
+        if let Some(offset) = begun.call.moved_to() {
             // The partition does not have the messages any more that were read before.
             (self.last, self.moved_to) = (None, Some(offset));
             self.rest.start = Start::Offset(offset);
@@ -153,21 +167,19 @@ impl<C: ReadCall> Stream for Reading<C> {
         loop {
             let this = &mut *self;
             match &mut this.phase {
-                Phase::Receiving(begun) => match ready!(Pin::new(&mut begun.messages).poll_next(context)) {
-                    Some(Ok(answer)) => match C::read(answer) {
-                        Ok((item, last)) => {
-                            this.last = last.or(this.last);
-                            return Poll::Ready(Some(Ok(item)));
-                        }
-                        Err(error) => return Poll::Ready(this.end(Some(error))),
-                    },
-                    Some(Err(status)) => {
+                Phase::Receiving(begun) => match ready!(begun.call.poll_item(context)) {
+                    Ok(Some((item, last))) => {
+                        this.last = Some(last);
+                        return Poll::Ready(Some(Ok(item)));
+                    }
+                    Ok(None) => return Poll::Ready(this.end(None)),
+                    Err(Interruption::Error(error)) => return Poll::Ready(this.end(Some(error))),
+                    Err(Interruption::Status(status)) => {
                         let address = begun.address.clone();
                         if let Some(item) = this.on_error(&status, &address) {
                             return Poll::Ready(item);
                         }
                     }
-                    None => return Poll::Ready(this.end(None)),
                 },
                 Phase::GoingOn(attempt) => match ready!(attempt.get_mut().as_mut().poll(context)) {
                     Ok(Some(begun)) => this.receive(begun),

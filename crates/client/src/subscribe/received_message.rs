@@ -6,6 +6,9 @@ use bytes::Bytes;
 use liftbridge_types::{Offset, PartitionId, Timestamp};
 
 /// A stored message.
+///
+/// Its key, value and header values share their memory with the messages that arrived with it, about 1 MiB. To keep a
+/// few of many messages for long, copy these bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceivedMessage {
     /// The stream it is stored in.

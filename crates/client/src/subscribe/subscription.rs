@@ -5,15 +5,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::Stream;
-use liftbridge_proto::api as wire;
 use liftbridge_types::Offset;
-use tonic::{Request, Response, Status, Streaming};
 
-use crate::cluster::{ApiClient, Router};
-use crate::convert;
+use crate::cluster::Router;
 use crate::error::SubscribeError;
 use crate::retry::Patience;
-use crate::subscribe::reading::{ReadCall, Reading};
+use crate::subscribe::message_call::MessageCall;
+use crate::subscribe::reading::Reading;
 use crate::subscribe::{ReceivedMessage, Subscribe};
 
 /// The messages of one partition, in order. The subscription ends after the stop position, at the end of a read-only
@@ -25,31 +23,7 @@ use crate::subscribe::{ReceivedMessage, Subscribe};
 /// Dropping the subscription ends it.
 #[derive(Debug)]
 #[must_use = "messages arrive only while the stream is polled"]
-pub struct Subscription(Reading<SubscribeCall>);
-
-/// The call `Subscribe`.
-#[derive(Debug)]
-struct SubscribeCall;
-
-impl ReadCall for SubscribeCall {
-    type Service = ApiClient;
-    type Answer = wire::Message;
-    type Item = ReceivedMessage;
-
-    async fn call(
-        mut service: ApiClient,
-        request: Request<wire::SubscribeRequest>,
-    ) -> Result<Response<Streaming<wire::Message>>, Status> {
-        service.subscribe(request).await
-    }
-
-    fn read(answer: wire::Message) -> Result<(ReceivedMessage, Option<Offset>), SubscribeError> {
-        let message = convert::received_message(answer);
-        let message = message.ok_or(SubscribeError::Malformed { what: "a negative number" })?;
-        let offset = message.offset;
-        Ok((message, Some(offset)))
-    }
-}
+pub struct Subscription(Reading<MessageCall>);
 
 impl Subscription {
     pub(crate) async fn begin(

@@ -1,5 +1,7 @@
 //! Tests what subscriptions send, how they end, and how they continue at another server.
 
+mod batches;
+
 use std::collections::HashMap;
 use std::time::Duration;
 

@@ -62,7 +62,7 @@ impl Batches for MockBroker {
         Ok(Response::new(Box::pin(answers)))
     }
 
-    async fn read(&self, _: Request<api::SubscribeRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        Err(Status::unimplemented("no test reads batches here"))
+    async fn read(&self, request: Request<api::SubscribeRequest>) -> Result<Response<Self::ReadStream>, Status> {
+        self.read_batches(request.into_inner())
     }
 }

@@ -1,0 +1,86 @@
+//! Makes messages from batches, with the fields that a server gives them in a `Subscribe` call.
+
+use std::collections::HashMap;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use liftbridge_commitlog::{Record, Records};
+use liftbridge_types::{Header, PartitionId};
+
+use crate::error::SubscribeError;
+use crate::subscribe::batch_call::{BatchCall, malformed};
+use crate::subscribe::reading::Interruption;
+use crate::subscribe::{ReceivedMessage, Subscribe};
+
+/// The header with the subject on which a message was published. It is stored only if it is not the partition's.
+const SUBJECT_HEADER: &str = "subject";
+/// The header with the subject on which the publisher wants replies. It is stored only if there is one.
+const REPLY_HEADER: &str = "reply";
+
+/// The messages of a `Read` call.
+#[derive(Debug)]
+pub(crate) struct Unpacking {
+    call: BatchCall,
+    /// The rest of the present batch.
+    records: Option<Records>,
+    stream: String,
+    partition: PartitionId,
+    partition_subject: Bytes,
+}
+
+impl Unpacking {
+    /// The messages of a call that was made for `subscribe`.
+    pub(crate) fn new(call: BatchCall, subscribe: &Subscribe) -> Result<Self, SubscribeError> {
+        let subject = call.subject().cloned();
+        let partition_subject = subject.ok_or(SubscribeError::Malformed { what: "batches without a subject" })?;
+        let (stream, partition) = (subscribe.stream.clone(), subscribe.partition);
+        Ok(Self { call, records: None, stream, partition, partition_subject })
+    }
+
+    /// The next message. `None` at the end.
+    pub(crate) fn poll_message(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<Option<ReceivedMessage>, Interruption>> {
+        loop {
+            if let Some(record) = self.records.as_mut().and_then(Iterator::next) {
+                return Poll::Ready(Ok(Some(self.message(record.map_err(malformed)?))));
+            }
+            let Some(batch) = ready!(self.call.poll_batch(context))? else { return Poll::Ready(Ok(None)) };
+            self.records = Some(batch.records());
+        }
+    }
+
+    fn message(&self, record: Record) -> ReceivedMessage {
+        let Record { offset, time, key, value, headers: stored } = record;
+        let mut headers = HashMap::with_capacity(stored.len() + 2);
+        let (mut subject, mut reply) = (self.partition_subject.clone(), Bytes::new());
+        // Of several headers with one name, the last one counts.
+        for Header { name, value } in stored {
+            match str::from_utf8(&name) {
+                Ok(SUBJECT_HEADER) => subject = value,
+                Ok(REPLY_HEADER) => reply = value,
+                Ok(_) | Err(_) => drop(headers.insert(text(&name), value)),
+            }
+        }
+        let (subject_text, reply_subject) = (text(&subject), text(&reply));
+        headers.insert(SUBJECT_HEADER.to_owned(), subject);
+        headers.insert(REPLY_HEADER.to_owned(), reply);
+        ReceivedMessage {
+            stream: self.stream.clone(),
+            partition: self.partition,
+            offset,
+            time,
+            // `Subscribe` cannot tell an empty key from none.
+            key: key.filter(|key| !key.is_empty()),
+            value,
+            headers,
+            subject: subject_text,
+            reply_subject,
+        }
+    }
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}

@@ -15,7 +15,7 @@ use liftbridge_broker::{
 };
 use liftbridge_proto::v1::{AppendRequest, AppendResponse};
 use liftbridge_types::{AckPolicy, Offset};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Status, Streaming};
@@ -38,7 +38,7 @@ impl ApiService {
     pub(super) fn on_append(&self, request: Request<Streaming<AppendRequest>>) -> Appended {
         let (answers, receiver) = mpsc::channel(UNDER_WAY_MAX);
         let appending = Appending {
-            answers: answers.clone(),
+            answers,
             identity: identity_of(&request),
             requests: request.into_inner(),
             publisher: None,
@@ -52,18 +52,33 @@ impl ApiService {
         };
         // A task, because other streams on the subject must get each stored batch, even if the client is gone.
         let cut = self.lifetime.cut.clone();
+        let (report_end, end) = oneshot::channel();
         self.lifetime.tasks.spawn(self.lifetime.publishes.track_future(async move {
-            if cut.run_until_cancelled(appending.run()).await.is_none() {
-                // The status `OK` would say that all batches are stored.
-                let _ = answers.try_send(Err(status::append(&PublishError::Stopped)));
+            if let Some(end) = cut.run_until_cancelled(appending.run()).await {
+                // The client may be gone.
+                let _ = report_end.send(end);
             }
         }));
         // The server's stop waits for the answers.
-        let waits = self.lifetime.publishes.token();
-        Box::pin(unfold((receiver, waits), |(mut receiver, waits)| async move {
-            Some((receiver.recv().await?, (receiver, waits)))
-        }))
+        Box::pin(answers_and_end(receiver, end, self.lifetime.publishes.token()))
     }
+}
+
+/// The answers of a call, and then the end that its task reports. The status `OK` says that all batches are stored, so
+/// a task that has panicked or was cut off ends the call with an error. `held` is dropped with the stream.
+fn answers_and_end(
+    answers: mpsc::Receiver<AppendResponse>,
+    end: oneshot::Receiver<Result<(), Status>>,
+    held: impl Send,
+) -> impl Stream<Item = Result<AppendResponse, Status>> + Send {
+    unfold(Some((answers, end, held)), |call| async move {
+        let (mut answers, end, held) = call?;
+        if let Some(answer) = answers.recv().await {
+            return Some((Ok(answer), Some((answers, end, held))));
+        }
+        let end = end.await.unwrap_or_else(|_| Err(status::append(&PublishError::Stopped)));
+        Some((Err(end.err()?), None))
+    })
 }
 
 /// A batch whose outcome is known.
@@ -84,7 +99,7 @@ struct Appending {
     identity: Identity,
     requests: Streaming<AppendRequest>,
     /// Closed when the client is gone.
-    answers: mpsc::Sender<Result<AppendResponse, Status>>,
+    answers: mpsc::Sender<AppendResponse>,
     /// Set once the first request has named the partition.
     publisher: Option<Arc<BatchPublisher>>,
     /// The batch that is being handed over. This can take a while, and earlier batches are answered meanwhile.
@@ -99,15 +114,13 @@ struct Appending {
 }
 
 impl Appending {
-    async fn run(mut self) {
+    /// Answers the batches. Returns how the call ends.
+    async fn run(mut self) -> Result<(), Status> {
         while let Some(answer) = self.next().await {
-            let is_last = answer.is_err();
             // If the client is gone, the batches that the partition has are still followed to their end.
-            let _ = self.answers.send(answer).await;
-            if is_last {
-                return;
-            }
+            let _ = self.answers.send(answer?).await;
         }
+        Ok(())
     }
 
     /// The next answer, or the error that ends the call. `None` at the end of a call whose batches are all stored.
@@ -259,5 +272,38 @@ fn not_received(error: &Status) -> Status {
     match error.code() {
         Code::OutOfRange | Code::InvalidArgument => status::refused_for_good(Status::invalid_argument(error.message())),
         code => status::not_stored_yet(Status::new(code, error.message())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_proto::NOT_STORED;
+
+    use super::*;
+
+    /// The end of a call whose queue of answers is full when its task ends. `None` = the task reports nothing.
+    async fn end_after_a_full_queue(reported: Option<Result<(), Status>>) -> Option<Status> {
+        let (answers, receiver) = mpsc::channel(UNDER_WAY_MAX);
+        while answers.try_send(AppendResponse::default()).is_ok() {}
+        let (report_end, end) = oneshot::channel();
+        match reported {
+            Some(reported) => report_end.send(reported).unwrap(),
+            None => drop(report_end),
+        }
+        drop(answers);
+        let mut items: Vec<_> = answers_and_end(receiver, end, ()).collect().await;
+        let end = items.split_off(UNDER_WAY_MAX).pop();
+        assert!(items.iter().all(Result::is_ok));
+        end.map(Result::unwrap_err)
+    }
+
+    #[tokio::test]
+    async fn a_call_ends_with_ok_only_if_its_task_says_so() {
+        assert!(end_after_a_full_queue(Some(Ok(()))).await.is_none());
+        let refused = end_after_a_full_queue(Some(Err(Status::not_found("no such stream")))).await;
+        assert_eq!(refused.unwrap().code(), Code::NotFound);
+        let cut_off = end_after_a_full_queue(None).await.unwrap();
+        assert_eq!(cut_off.code(), Code::DeadlineExceeded);
+        assert!(cut_off.metadata().get(NOT_STORED).is_none(), "the batches may be stored");
     }
 }

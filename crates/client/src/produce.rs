@@ -5,6 +5,7 @@
 
 mod ack;
 mod append_call;
+mod carrier;
 mod line;
 mod memory;
 mod options;
@@ -17,18 +18,19 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use liftbridge_types::PartitionId;
 
 pub use ack::{PendingAck, Stored};
+pub(crate) use append_call::{AppendCall, BEGIN_TIME_MAX, IDLE_TIME_MAX, Unanswered};
 pub use options::StreamProducerBuilder;
+pub(crate) use record::HEADERS_MAX;
 pub use record::Record;
 
 use crate::client::Client;
 use crate::error::PublishError;
-use crate::produce::line::Line;
-use crate::produce::memory::Memory;
+use crate::produce::line::{Line, Shared};
 use crate::publish::partition_of_key;
 
 impl Client {
-    /// Starts to set up a producer for one stream, which publishes in batches. It takes several times as many messages
-    /// a second as a [`Producer`](crate::Producer).
+    /// Starts to set up a producer for one stream, which publishes in batches. It takes more messages a second
+    /// than a [`Producer`](crate::Producer), because it keeps nothing for each message.
     pub fn producer_for(&self, stream: impl Into<String>) -> StreamProducerBuilder {
         StreamProducerBuilder::new(self.clone(), stream.into())
     }
@@ -48,16 +50,16 @@ pub struct StreamProducer(Arc<Lines>);
 /// The lines to the partitions of the stream. Dropping this ends them after their last batch.
 struct Lines {
     lines: Vec<Arc<Line>>,
-    memory: Arc<Memory>,
+    shared: Arc<Shared>,
     /// The partition of messages without a key. It changes with each batch.
     turn: AtomicU32,
 }
 
 impl StreamProducer {
-    fn new(lines: Vec<Arc<Line>>, memory: Arc<Memory>) -> Self {
+    fn new(lines: Vec<Arc<Line>>, shared: Arc<Shared>) -> Self {
         // Several producers must not all begin with the same partition.
         let turn = AtomicU32::new(rand::random());
-        Self(Arc::new(Lines { lines, memory, turn }))
+        Self(Arc::new(Lines { lines, shared, turn }))
     }
 
     /// Takes a message, and waits while the producer's memory is used up. The returned future resolves to the outcome.
@@ -66,7 +68,7 @@ impl StreamProducer {
     /// # Errors
     /// When the message can never be stored, or there is no such partition.
     pub async fn send(&self, record: Record<'_>) -> Result<PendingAck, PublishError> {
-        self.0.memory.has_room().await;
+        self.0.shared.memory.has_room().await;
         self.push(record)
     }
 
@@ -75,7 +77,7 @@ impl StreamProducer {
     /// # Errors
     /// As [`StreamProducer::send`].
     pub fn try_send(&self, record: Record<'_>) -> Result<Option<PendingAck>, PublishError> {
-        if self.0.memory.is_full() { Ok(None) } else { self.push(record).map(Some) }
+        if self.0.shared.memory.is_full() { Ok(None) } else { self.push(record).map(Some) }
     }
 
     /// Waits until every message that was taken so far is stored or given up.
@@ -104,11 +106,12 @@ impl Lines {
     /// The partition of the next message without a key. Such messages go to one partition for as long as it has an open
     /// batch with room, because large batches cost less, and then to the next partition.
     fn partition_in_turn(&self, record: &Record<'_>, count: u32) -> PartitionId {
-        let now = self.turn.load(Ordering::Relaxed).checked_rem(count).unwrap_or_default();
-        let has_open_batch = self.lines.get(now as usize).is_some_and(|line| line.has_open_batch_for(record));
-        let next = if has_open_batch { now } else { (now + 1) % count.max(1) };
-        self.turn.store(next, Ordering::Relaxed);
-        PartitionId::new(next).unwrap_or_default()
+        let mut turn = self.turn.load(Ordering::Relaxed);
+        if !self.lines.get(turn as usize).is_some_and(|line| line.has_open_batch_for(record)) {
+            turn = turn.wrapping_add(1).checked_rem(count).unwrap_or_default();
+            self.turn.store(turn, Ordering::Relaxed);
+        }
+        PartitionId::new(turn).unwrap_or_default()
     }
 }
 

@@ -2,10 +2,11 @@
 //!
 //! Messages for a partition go to one broker over one publish stream, in the order of the calls. Another broker takes
 //! over only when no message is outstanding, or together with all messages that the first broker certainly did not
-//! get.
+//! get. A [`Producer`] sends the messages of a partition in batches for as long as that works, see [`batch_lane`].
 
 mod ack;
 mod ack_future;
+mod batch_lane;
 mod doubt;
 mod outbox;
 mod outgoing;
@@ -37,6 +38,7 @@ use crate::cluster::ApiClient;
 use crate::convert;
 use crate::error::{CallError, PublishError};
 use crate::publish::doubt::Doubt;
+use crate::publish::publisher::Company;
 use crate::retry::Patience;
 
 impl Client {
@@ -94,7 +96,7 @@ impl Client {
     }
 
     async fn publish_once(&self, stream: &str, message: Outgoing) -> Result<Option<Ack>, PublishError> {
-        self.publisher().send(stream, message, self.publisher().window()).await?.await
+        self.publisher().send(stream, message, self.publisher().window(), Company::Alone).await?.await
     }
 
     /// A handle to publish many messages without waiting for each ack. It has a window of the client's default size.

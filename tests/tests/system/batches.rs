@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::StreamExt;
 use liftbridge_client::{
-    Client, Header, NewStream, Outgoing, PartitionId, Partitions, PublishError, Record, ReplicationFactor,
+    AckPolicy, Client, Header, NewStream, Outgoing, PartitionId, Partitions, PublishError, Record, ReplicationFactor,
     SettingOverrides, Start, Stop, StreamCompression, Subscribe,
 };
 use liftbridge_proto::v1::batches_client::BatchesClient;
@@ -230,4 +230,74 @@ async fn another_stream_on_the_subject_gets_a_stored_batch_although_its_client_i
         count += within("more copies", copies.next()).await.unwrap().unwrap().records().count();
     }
     assert_eq!(count, COUNT);
+}
+
+/// The outcomes of good and bad messages of a `Producer`, without their times, and the messages that a subscriber gets.
+async fn outcomes_and_messages(client: &Client, stream: &str) -> (Vec<String>, Vec<String>) {
+    client.create_stream(NewStream::new(stream).subject(format!("of.{stream}")).partitions(5)).await.unwrap();
+    let bad = [
+        Outgoing::new(vec![0; 200_000]),
+        Outgoing::new(vec![0; 2_000_000]),
+        Outgoing::new("bad").header("Liftbridge-TTL", "soon"),
+        Outgoing::new("received").header("subject", "other"),
+        Outgoing::new("all").ack(AckPolicy::All),
+    ];
+    let (producer, mut outcomes, mut messages) = (client.producer(), Vec::new(), Vec::new());
+    for (partition, odd) in (0..).filter_map(PartitionId::new).zip(bad) {
+        let mut acks = Vec::new();
+        let before = Outgoing::new("before").key("").header("b", "2").header("a", "1");
+        for message in [before, odd, Outgoing::new("after").key("k")] {
+            acks.push(producer.publish(stream, message.partition(partition)).await.unwrap());
+        }
+        for ack in acks {
+            let outcome = within("an ack", ack).await.map(|ack| {
+                let ack = ack.unwrap();
+                assert!(ack.received_at.is_some() && ack.received_at <= ack.committed_at, "{ack:?}");
+                assert_eq!((ack.stream.as_str(), ack.partition_subject), (stream, format!("of.{stream}")));
+                (ack.partition, ack.offset)
+            });
+            outcomes.push(format!("{outcome:?}"));
+        }
+        let all = Subscribe::new(stream).partition(partition).start(Start::Earliest).stop(Stop::Latest);
+        let mut reader = client.read(all).await.unwrap();
+        while let Some(batch) = within("a batch or the end", reader.next()).await {
+            for record in &batch.unwrap() {
+                let headers: Vec<_> = record.headers().collect();
+                messages.push(format!("{:?} {} {headers:?}", record.key(), text(record.value())));
+            }
+        }
+    }
+    (outcomes, messages)
+}
+
+#[tokio::test]
+async fn a_producer_has_the_same_results_with_and_without_batches() {
+    let data = TempDir::new().unwrap();
+    let small_messages = Options::default().with_config("clustering: {replication.max.bytes: 100000}");
+    let server = Server::start_with(&data.path().join("data"), &small_messages).await;
+    let single = Client::builder([server.grpc.to_string()]).without_batches().connect().await.unwrap();
+    let expected = outcomes_and_messages(&single, "single").await;
+    assert_eq!(expected.0.iter().filter(|outcome| outcome.contains("BadRequest")).count(), 3, "{expected:?}");
+    assert_eq!(outcomes_and_messages(&connected(&server).await, "batched").await, expected);
+}
+
+#[tokio::test]
+async fn a_producer_keeps_the_order_of_its_calls_across_batches_and_single_messages() {
+    const COUNT: u64 = 3000;
+    let data = TempDir::new().unwrap();
+    let server = Server::start(&data.path().join("data")).await;
+    let client = connected(&server).await;
+    client.create_stream(NewStream::new("orders")).await.unwrap();
+    let producer = client.producer();
+    for number in 0..COUNT {
+        let policy = match number {
+            1000 => AckPolicy::None,
+            2000..2100 => AckPolicy::All,
+            _ => AckPolicy::Leader,
+        };
+        drop(producer.publish("orders", Outgoing::new(number.to_string()).ack(policy)).await.unwrap());
+    }
+    client.publish_acked("orders", Outgoing::new(COUNT.to_string()).ack(AckPolicy::All)).await.unwrap();
+    let expected: Vec<_> = (0..=COUNT).map(|number| (number, number.to_string())).collect();
+    assert_eq!(read(&client, "orders", 0).await, expected);
 }

@@ -1,7 +1,7 @@
 //! The outcome of a batch, shared by the acks of its messages.
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 
 use liftbridge_types::{Offset, PartitionId, Timestamp};
@@ -29,27 +29,39 @@ pub(super) type Outcome = Result<Stored, PublishError>;
 
 /// The outcome of a batch, once it is known.
 #[derive(Debug, Default)]
-pub(super) struct Fate(Mutex<State>);
-
-#[derive(Debug)]
-enum State {
-    /// The tasks that wait for it.
-    Waiting(Vec<Waker>),
-    Known(Outcome),
-}
-
-impl Default for State {
-    fn default() -> Self {
-        Self::Waiting(Vec::new())
-    }
+pub(super) struct Fate {
+    /// The acks of a batch read this without a lock.
+    outcome: OnceLock<Outcome>,
+    /// The tasks that wait for the outcome.
+    wakers: Mutex<Vec<Waker>>,
 }
 
 impl Fate {
     pub(super) fn resolve(&self, outcome: Outcome) {
-        let before = std::mem::replace(&mut *self.0.lock(), State::Known(outcome));
-        if let State::Waiting(wakers) = before {
-            wakers.into_iter().for_each(Waker::wake);
-        }
+        self.outcome.get_or_init(|| outcome);
+        let wakers = std::mem::take(&mut *self.wakers.lock());
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// The outcome. While there is none, `waker` is woken when it comes.
+    fn outcome_or_wake(&self, waker: &Waker) -> Option<&Outcome> {
+        self.outcome.get().or_else(|| {
+            let mut wakers = self.wakers.lock();
+            // One task often awaits the acks of a batch one after the other.
+            if !wakers.iter().any(|known| known.will_wake(waker)) {
+                wakers.push(waker.clone());
+            }
+            // The outcome may have come before the lock was taken.
+            self.outcome.get()
+        })
+    }
+}
+
+impl Stored {
+    /// The place of the message at this position in a batch whose first message is stored here.
+    pub(crate) fn of_message(self, index: u32) -> Self {
+        let time = Timestamp::from_nanos(self.time.as_nanos().saturating_add(index.into()));
+        Self { offset: self.offset.plus(index.into()), time, ..self }
     }
 }
 
@@ -66,19 +78,10 @@ impl Future for PendingAck {
     type Output = Result<Stored, PublishError>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        match &mut *self.fate.0.lock() {
-            State::Known(outcome) => Poll::Ready(outcome.clone().map(|first| Stored {
-                offset: first.offset.plus(self.index.into()),
-                time: Timestamp::from_nanos(first.time.as_nanos().saturating_add(self.index.into())),
-                ..first
-            })),
-            State::Waiting(wakers) => {
-                // One task often awaits the acks of a batch one after the other.
-                if !wakers.iter().any(|waker| waker.will_wake(context.waker())) {
-                    wakers.push(context.waker().clone());
-                }
-                Poll::Pending
-            }
+        match self.fate.outcome_or_wake(context.waker()) {
+            Some(Ok(first)) => Poll::Ready(Ok(first.of_message(self.index))),
+            Some(Err(error)) => Poll::Ready(Err(error.clone())),
+            None => Poll::Pending,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The way of messages into one partition: they are gathered in an open batch until the task of `append_call` takes it.
+//! The way of messages into one partition: they are gathered in an open batch until the task of `carrier` takes it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::cluster::Router;
 use crate::error::PublishError;
 use crate::produce::ack::{Fate, Outcome, PendingAck};
-use crate::produce::append_call;
+use crate::produce::carrier;
 use crate::produce::memory::Memory;
 use crate::produce::options::Options;
 use crate::produce::record::Record;
@@ -23,87 +23,72 @@ const MESSAGES_MAX: u32 = 60_000;
 /// What a message takes in memory besides its bytes. Without this, empty messages would cost nothing.
 const OVERHEAD_BYTES: usize = 16;
 /// The memory that a batch begins with if the one before was small.
-const ROOM_BYTES_MIN: usize = 1024;
+const ROOM_BYTES_MIN: usize = 512;
+/// A batch takes the producer's memory in steps of its size divided by this, because all partitions share that counter.
+const MEMORY_STEP_DIVISOR: usize = 8;
+
+/// What the lines of one producer share.
+pub(super) struct Shared {
+    pub(super) router: Arc<Router>,
+    pub(super) stream: String,
+    pub(super) options: Options,
+    pub(super) memory: Memory,
+    /// Held by the line that asks for the leaders.
+    pub(super) lookup: tokio::sync::Mutex<()>,
+}
 
 /// The line to one partition.
 pub(super) struct Line {
-    pub(super) router: Arc<Router>,
-    pub(super) stream: Arc<str>,
+    pub(super) shared: Arc<Shared>,
     pub(super) partition: PartitionId,
-    pub(super) options: Options,
-    memory: Arc<Memory>,
     gathered: Mutex<Gathered>,
     /// Notified when there may be a batch to take.
     ready: Notify,
-    /// The bytes that the open batch still takes; 0 if it has no message yet.
+    /// The bytes that the open batch still takes; 0 if there is none.
     room_bytes: AtomicUsize,
     /// Notified when batches get their outcomes and the producer is being flushed.
     settled: Notify,
 }
 
 /// The messages that the task has not taken yet.
+#[derive(Default)]
 struct Gathered {
-    builder: BatchBuilder,
-    /// The outcome of the open batch.
-    fate: Arc<Fate>,
-    /// What the open batch takes of the producer's memory.
-    held_bytes: usize,
-    /// When the open batch got its first message.
-    began_at: Instant,
+    /// The batch that takes messages. It begins with its first one, so an idle partition holds no buffer.
+    open: Option<Batch>,
+    /// What the messages of the open batch need of the producer's memory.
+    needed_bytes: usize,
+    /// The size of the last batch. The next one probably gets as large.
+    last_bytes: usize,
     full: VecDeque<Batch>,
     /// How many batches have begun, and how many of them have their outcome.
     begun: u64,
     settled: u64,
-    /// Whether there is a task for this line. It begins with the first message.
-    has_task: bool,
     /// Whether no more messages come.
     has_ended: bool,
 }
 
-/// A batch that takes no more messages.
+/// Messages that are stored together.
 pub(super) struct Batch {
     pub(super) records: BatchBuilder,
     pub(super) fate: Arc<Fate>,
+    /// What it has taken of the producer's memory.
     pub(super) held_bytes: usize,
     /// When it got its first message.
     pub(super) began_at: Instant,
 }
 
-impl Gathered {
-    fn new() -> Self {
-        Self {
-            builder: BatchBuilder::new(),
-            fate: Arc::default(),
-            held_bytes: 0,
-            began_at: Instant::now(),
-            full: VecDeque::new(),
-            begun: 0,
-            settled: 0,
-            has_task: false,
-            has_ended: false,
-        }
-    }
-
-    /// Closes the open batch. The next one probably gets as large.
-    fn close_batch(&mut self, line: &Line) {
-        let room = self.builder.bytes().clamp(ROOM_BYTES_MIN, line.options.batch_bytes.max(ROOM_BYTES_MIN));
-        let records = std::mem::replace(&mut self.builder, BatchBuilder::with_room_for(room));
-        line.room_bytes.store(0, Ordering::Relaxed);
-        let (fate, held_bytes) = (std::mem::take(&mut self.fate), std::mem::take(&mut self.held_bytes));
-        self.full.push_back(Batch { records, fate, held_bytes, began_at: self.began_at });
-    }
+/// When the open batch is sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Due {
+    AtOnce,
+    AfterLinger,
+    WhenFull,
 }
 
 impl Line {
-    pub(super) fn new(
-        router: Arc<Router>,
-        (stream, partition): (Arc<str>, PartitionId),
-        options: Options,
-        memory: Arc<Memory>,
-    ) -> Arc<Self> {
-        let (ready, settled, gathered) = (Notify::new(), Notify::new(), Mutex::new(Gathered::new()));
-        let room_bytes = AtomicUsize::new(0);
-        Arc::new(Self { router, stream, partition, options, memory, gathered, ready, room_bytes, settled })
+    pub(super) fn new(shared: Arc<Shared>, partition: PartitionId) -> Arc<Self> {
+        let (ready, settled, room_bytes) = (Notify::new(), Notify::new(), AtomicUsize::new(0));
+        Arc::new(Self { shared, partition, gathered: Mutex::default(), ready, room_bytes, settled })
     }
 
     /// Whether this message would go into a batch that has messages already.
@@ -115,56 +100,93 @@ impl Line {
     pub(super) fn push(self: &Arc<Self>, record: Record<'_>) -> Result<PendingAck, PublishError> {
         let headers = record.stored_headers()?;
         let bytes = record.payload_bytes() + OVERHEAD_BYTES;
-        let mut gathered = self.gathered.lock();
-        if !gathered.builder.is_empty() && !self.has_open_batch_for(&record) {
-            gathered.close_batch(self);
-        }
-        let index = gathered.builder.record_count();
-        let pushed = gathered.builder.push(record.key, record.value, &headers);
-        pushed.map_err(|error| PublishError::BadRequest { message: error.to_string() })?;
-        gathered.held_bytes += bytes;
-        self.memory.take(bytes);
-        let room_bytes = self.options.batch_bytes.saturating_sub(gathered.builder.bytes());
-        self.room_bytes.store(if index + 1 < MESSAGES_MAX { room_bytes } else { 0 }, Ordering::Relaxed);
-        let ack = PendingAck { fate: Arc::clone(&gathered.fate), index };
-        if index == 0 {
-            gathered.began_at = Instant::now();
-            gathered.begun += 1;
-            if !std::mem::replace(&mut gathered.has_task, true) {
-                tokio::spawn(append_call::run(Arc::clone(self)));
+        let add_to = |records: &mut BatchBuilder| {
+            let pushed = records.push(record.key, record.value, &headers);
+            pushed.map_err(|error| PublishError::BadRequest { message: error.to_string() })
+        };
+        let mut guard = self.gathered.lock();
+        let gathered = &mut *guard;
+        let batch = match &mut gathered.open {
+            Some(batch) if bytes <= self.room_bytes.load(Ordering::Relaxed) => {
+                add_to(&mut batch.records)?;
+                batch
             }
-            drop(gathered);
+            _ => {
+                let mut records = BatchBuilder::with_room_for(self.room_of_next_batch(gathered).max(bytes));
+                add_to(&mut records)?;
+                self.begin_batch(gathered, records)
+            }
+        };
+        let count = batch.records.record_count();
+        let room_bytes = self.shared.options.batch_bytes.saturating_sub(batch.records.bytes());
+        self.room_bytes.store(if count < MESSAGES_MAX { room_bytes } else { 0 }, Ordering::Relaxed);
+        let ack = PendingAck { fate: Arc::clone(&batch.fate), index: count - 1 };
+        self.hold(gathered, bytes);
+        drop(guard);
+        if count == 1 {
             self.ready.notify_one();
         }
         Ok(ack)
     }
 
-    /// The next batch that is due. A batch is due when it is full, when it has waited for the linger time, or when it
-    /// `is_alone`: no earlier batch waits for its answer. `None` when no more messages come. Cancel safe.
-    pub(super) async fn next_batch(&self, is_alone: bool) -> Option<Batch> {
+    /// The memory that the next batch begins with. A batch that outgrows its memory is copied.
+    fn room_of_next_batch(&self, gathered: &Gathered) -> usize {
+        let last_bytes = match &gathered.open {
+            Some(full) => full.records.bytes(),
+            None => gathered.last_bytes,
+        };
+        (last_bytes + last_bytes / 2).max(ROOM_BYTES_MIN).min(self.shared.options.batch_bytes)
+    }
+
+    /// Makes these records the open batch. The task of the line begins with its first batch.
+    fn begin_batch<'a>(self: &Arc<Self>, gathered: &'a mut Gathered, records: BatchBuilder) -> &'a mut Batch {
+        let full = self.close_batch(gathered);
+        gathered.full.extend(full);
+        if gathered.begun == 0 {
+            tokio::spawn(carrier::run(Arc::clone(self)));
+        }
+        gathered.begun += 1;
+        gathered.open.insert(Batch { records, fate: Arc::default(), held_bytes: 0, began_at: Instant::now() })
+    }
+
+    /// Takes memory for a further message of the open batch.
+    fn hold(&self, gathered: &mut Gathered, bytes: usize) {
+        gathered.needed_bytes += bytes;
+        if let Some(batch) = gathered.open.as_mut().filter(|batch| batch.held_bytes < gathered.needed_bytes) {
+            let step = bytes.max(batch.held_bytes / MEMORY_STEP_DIVISOR);
+            self.shared.memory.take(step);
+            batch.held_bytes += step;
+        }
+    }
+
+    fn close_batch(&self, gathered: &mut Gathered) -> Option<Batch> {
+        let batch = gathered.open.take()?;
+        (gathered.last_bytes, gathered.needed_bytes) = (batch.records.bytes(), 0);
+        self.room_bytes.store(0, Ordering::Relaxed);
+        Some(batch)
+    }
+
+    /// The next full batch, or else the open one when it is `due`. `None` when no more messages come. Cancel safe.
+    pub(super) async fn next_batch(&self, due: Due) -> Option<Batch> {
         loop {
             let ready = self.ready.notified();
-            let due = {
+            let due_at = {
                 let mut gathered = self.gathered.lock();
                 if let Some(batch) = gathered.full.pop_front() {
                     return Some(batch);
                 }
-                let due = gathered.began_at + self.options.linger;
-                match (gathered.builder.is_empty(), gathered.has_ended) {
-                    (true, true) => return None,
-                    (true, false) => None,
-                    (false, has_ended) if is_alone || has_ended || due <= Instant::now() => {
-                        gathered.close_batch(self);
-                        return gathered.full.pop_front();
-                    }
-                    (false, _) => Some(due),
+                let lingered_at = gathered.open.as_ref().map(|batch| batch.began_at + self.shared.options.linger);
+                let due_at = lingered_at.filter(|_| due != Due::WhenFull);
+                if gathered.has_ended || due_at.is_some_and(|at| due == Due::AtOnce || at <= Instant::now()) {
+                    return self.close_batch(&mut gathered);
                 }
+                due_at
             };
-            match due {
+            match due_at {
                 None => ready.await,
-                Some(due) => tokio::select! {
+                Some(due_at) => tokio::select! {
                     () = ready => {}
-                    () = sleep_until(due) => {}
+                    () = sleep_until(due_at) => {}
                 },
             }
         }
@@ -172,8 +194,8 @@ impl Line {
 
     /// Tells the publishers of a batch its outcome.
     pub(super) fn settle(&self, fate: &Fate, held_bytes: usize, outcome: Outcome) {
+        self.shared.memory.give_back(held_bytes);
         fate.resolve(outcome);
-        self.memory.give_back(held_bytes);
         self.gathered.lock().settled += 1;
         self.settled.notify_waiters();
     }

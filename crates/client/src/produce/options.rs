@@ -8,16 +8,19 @@ use liftbridge_types::{AckPolicy, Compression};
 use crate::client::Client;
 use crate::error::PublishError;
 use crate::produce::StreamProducer;
-use crate::produce::line::Line;
+use crate::produce::line::{Line, Shared};
 use crate::produce::memory::Memory;
 
 /// Longer times count as this one.
 const TIME_MAX: Duration = Duration::from_hours(24);
+/// How many bytes of one call a server reads before it has answered the first batch.
+const IN_FLIGHT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The settings of a producer's lines.
 #[derive(Clone, Debug)]
 pub(super) struct Options {
     pub(super) batch_bytes: usize,
+    pub(super) in_flight_bytes: usize,
     pub(super) linger: Duration,
     pub(super) ack_policy: AckPolicy,
     pub(super) compression: Compression,
@@ -39,6 +42,7 @@ impl StreamProducerBuilder {
     pub(super) fn new(client: Client, stream: String) -> Self {
         let options = Options {
             batch_bytes: 256 * 1024,
+            in_flight_bytes: 8 * 1024 * 1024,
             linger: Duration::from_millis(5),
             ack_policy: AckPolicy::All,
             compression: client.router().limits().compression,
@@ -54,8 +58,16 @@ impl StreamProducerBuilder {
         self
     }
 
+    /// How many bytes of one partition's batches may wait for their answers. At this size, or at 64 batches, the next
+    /// batch waits. Default: 8 MiB, at most 16 MiB.
+    pub fn in_flight_bytes(mut self, bytes: usize) -> Self {
+        self.options.in_flight_bytes = bytes.clamp(1, IN_FLIGHT_BYTES_MAX);
+        self
+    }
+
     /// How long a batch waits for more messages while an earlier one of its partition has no answer yet. A message
-    /// never waits if there is none. Default: 5 ms.
+    /// never waits if there is none. Behind five batches without an answer, a batch waits until it is full or one of
+    /// them is answered. Default: 5 ms.
     pub fn linger(mut self, time: Duration) -> Self {
         self.options.linger = time.min(TIME_MAX);
         self
@@ -104,11 +116,9 @@ impl StreamProducerBuilder {
         let router = client.router();
         let found = router.stream_of_any_broker(&stream).await.map_err(|cause| PublishError::NotSent { cause })?;
         let found = found.ok_or_else(|| PublishError::no_stream(&stream))?;
-        let (memory, stream) = (Arc::new(Memory::new(memory_bytes)), Arc::<str>::from(stream));
-        let line = |partition| {
-            Line::new(Arc::clone(router), (Arc::clone(&stream), partition), options.clone(), Arc::clone(&memory))
-        };
-        let lines = found.partitions.iter().map(|partition| line(partition.id)).collect();
-        Ok(StreamProducer::new(lines, memory))
+        let (router, memory) = (Arc::clone(router), Memory::new(memory_bytes));
+        let shared = Arc::new(Shared { router, stream, options, memory, lookup: tokio::sync::Mutex::new(()) });
+        let lines = found.partitions.iter().map(|partition| Line::new(Arc::clone(&shared), partition.id)).collect();
+        Ok(StreamProducer::new(lines, shared))
     }
 }

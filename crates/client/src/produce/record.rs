@@ -7,7 +7,7 @@ use liftbridge_types::{Header, PartitionId, time_to_live};
 use crate::error::PublishError;
 
 /// The most headers of a message that servers accept in a batch.
-const HEADERS_MAX: usize = 4094;
+pub(crate) const HEADERS_MAX: usize = 4094;
 /// The headers that servers add when they deliver a message.
 const SERVERS_HEADERS: &[&[u8]] = &[b"subject", b"reply"];
 

@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use liftbridge_proto::{NOT_STORED, NOT_STORED_REFUSED, NOT_STORED_YET};
 use liftbridge_types::{Header, PartitionId};
 use tonic::{Code, Status};
@@ -161,4 +162,47 @@ async fn a_call_that_never_begins_is_made_again() {
     broker.script().batches.ignores_next_call = true;
     let outcomes = tokio::time::timeout(Duration::from_mins(1), send(&producer, &["a"])).await;
     assert_eq!(outcomes.unwrap(), [Ok(0)]);
+}
+
+#[tokio::test]
+async fn the_bytes_in_flight_limit_the_batches_without_an_answer() {
+    // A batch has a little more than 1,000 bytes. Servers read 64 batches ahead.
+    for (in_flight_bytes, expected) in [(1, 1), (8_000, 8), (usize::MAX, 64)] {
+        let (broker, _) = broker_and_producer().await;
+        broker.script().batches.is_silent = true;
+        let client = broker.builder().ack_timeout(Duration::from_mins(1)).connect().await.unwrap();
+        let builder = client.producer_for("foo").batch_bytes(1).in_flight_bytes(in_flight_bytes);
+        let producer = builder.build().await.unwrap();
+        let value = [0; 1000];
+        let mut acks: Vec<_> = (0..100).map(|_| producer.try_send(Record::new(&value)).unwrap().unwrap()).collect();
+        while stored(&broker).len() < expected {
+            tokio::task::yield_now().await;
+        }
+        // The batches under way are given up together.
+        tokio::time::pause();
+        assert!(matches!(acks.remove(0).await, Err(PublishError::AckTimeout { .. })));
+        tokio::time::resume();
+        assert_eq!(1 + acks.into_iter().filter_map(FutureExt::now_or_never).count(), expected);
+    }
+}
+
+#[tokio::test]
+async fn many_partitions_need_no_further_calls_and_idle_calls_end() {
+    const PARTITIONS: u32 = 50;
+    let broker = MockBroker::start().await;
+    broker.has_stream("foo", PARTITIONS.cast_signed());
+    let producer = broker.client().await.producer_for("foo").build().await.unwrap();
+    let asked = broker.script().metadata_asked.len();
+    for number in 0..PARTITIONS {
+        let record = Record::new("a").partition(PartitionId::new(number).unwrap());
+        producer.send(record).await.unwrap().await.unwrap();
+    }
+    assert_eq!(broker.script().metadata_asked.len(), asked);
+    tokio::time::pause();
+    tokio::time::advance(super::IDLE_TIME_MAX).await;
+    tokio::time::resume();
+    while broker.script().batches.calls_ended < PARTITIONS as usize {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(send(&producer, &["b"]).await, [Ok(PARTITIONS.into())]);
 }

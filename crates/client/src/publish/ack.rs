@@ -15,6 +15,7 @@ pub struct Ack {
     pub offset: Offset,
     /// When the partition's leader received it.
     pub received_at: Option<Timestamp>,
-    /// When the ack policy was met.
+    /// When the ack policy was met. For a message that travelled in a batch, it is the client's time when the answer
+    /// came, and not before `received_at`.
     pub committed_at: Option<Timestamp>,
 }

@@ -14,7 +14,9 @@ use crate::cluster::Address;
 use crate::convert;
 use crate::error::{CallError, PublishError};
 use crate::publish::Ack;
+use crate::publish::batch_lane::Taken;
 use crate::publish::outbox::{Numbered, Outbox};
+use crate::publish::publish_stream::Unsent;
 use crate::publish::route::Route;
 use crate::publish::window::WindowSlot;
 use crate::retry::shortest_try;
@@ -61,6 +63,8 @@ struct State {
     entries: BTreeMap<u64, Entry>,
     /// Whether some of the entries may be refused. Otherwise there is no need to look for them.
     has_refused: bool,
+    /// Whether the broker may have messages whose answers no publisher waits for.
+    has_unwatched: bool,
     closed: bool,
 }
 
@@ -95,23 +99,24 @@ impl Pending {
         if state.closed {
             return false;
         }
-        state.last_id += 1;
-        let id = state.last_id;
-        let mut request = std::mem::take(request);
-        request.correlation_id = id.to_string();
         let deadline = Instant::now() + self.ack_timeout;
-        state.last_deadline = Some(deadline);
-        if let Some(waiting) = waiting.take() {
-            let request = request.clone();
-            let entry = Entry { waiting, deadline, request, doubt: None, is_refused: false, refusal: None };
-            state.entries.insert(id, entry);
-        } else {
-            // No answer will say whether this message was stored, so assume that it was.
-            route.note_stored(id);
-        }
         // Send under the lock, so that the queue has the order of the ids.
-        slot.send(Numbered { id, request, deadline });
+        slot.send(state.insert(std::mem::take(request), route, waiting.take(), deadline, None));
         true
+    }
+
+    /// Gives a message of a lane its id, and waits for its answer until the deadline that it has. Call this in the
+    /// order of the messages, and before [`Pending::enqueue`].
+    pub(crate) fn take_over(&self, message: Taken, route: &Route) -> Numbered {
+        let Taken { unsent: Unsent { request, place, repeats }, reply, deadline, doubt } = message;
+        let waiting = reply.map(|reply| UnackedMessage { reply, place, route: route.clone(), repeats });
+        self.state.lock().insert(request, route, waiting, deadline, doubt)
+    }
+
+    /// Whether the broker may still store messages that want no ack, or that were given up. Only later messages of the
+    /// same stream are certainly stored behind them.
+    pub(crate) fn has_unwatched(&self) -> bool {
+        self.state.lock().has_unwatched
     }
 
     /// Passes an answer to the publisher that waits for it. If the broker refused the message because another broker
@@ -268,6 +273,30 @@ impl Pending {
 }
 
 impl State {
+    /// Gives a message the next id.
+    fn insert(
+        &mut self,
+        mut request: wire::PublishRequest,
+        route: &Route,
+        waiting: Option<UnackedMessage>,
+        deadline: Instant,
+        doubt: Option<Box<PublishError>>,
+    ) -> Numbered {
+        self.last_id += 1;
+        let id = self.last_id;
+        request.correlation_id = id.to_string();
+        self.last_deadline = Some(deadline);
+        if let Some(waiting) = waiting {
+            let request = request.clone();
+            self.entries.insert(id, Entry { waiting, deadline, request, doubt, is_refused: false, refusal: None });
+        } else {
+            // No answer will say whether this message was stored, so assume that it was.
+            route.note_stored(id);
+            self.has_unwatched = true;
+        }
+        Numbered { id, request, deadline }
+    }
+
     /// Called when a broker has refused a message because another one leads. Keeps the message to send it again. Takes
     /// it out if a later message of its partition may be stored, or if its deadline is before `next_try_ends`.
     fn take_refused(&mut self, id: u64, refusal: &PublishError, next_try_ends: Instant) -> Option<Entry> {
@@ -332,6 +361,7 @@ impl State {
             // If this message was not sent again yet, the messages behind it were not sent either.
             if was_given {
                 stuck.insert(entry.waiting.route.identity());
+                self.has_unwatched = true;
             }
             overdue.unanswered.push(entry);
         }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::error::PublishError;
+use crate::publish::publisher::Company;
 use crate::publish::window::Window;
 use crate::publish::{AckFuture, Outgoing, ProducerWindow, Publisher};
 
@@ -22,6 +23,9 @@ use crate::publish::{AckFuture, Outgoing, ProducerWindow, Publisher};
 ///
 /// Messages that the broker may have stored get [`PublishError::OutcomeUnknown`]. With [`Outgoing::at_least_once`]
 /// the client sends them again instead, before the messages behind them.
+///
+/// Messages travel in batches where that gives the same results, unless the client was set up
+/// [`without_batches`](crate::ClientBuilder::without_batches). No message waits for a batch to fill.
 #[derive(Clone, Debug)]
 pub struct Producer {
     publisher: Arc<Publisher>,
@@ -38,7 +42,7 @@ impl Producer {
     /// # Errors
     /// When no broker can be found for the message, or the client is closed.
     pub async fn publish(&self, stream: &str, message: Outgoing) -> Result<AckFuture, PublishError> {
-        self.publisher.send(stream, message, &self.window).await
+        self.publisher.send(stream, message, &self.window, Company::OneOfMany).await
     }
 
     /// Waits until no message is outstanding. The futures that [`Producer::publish`] returned have the acks.

@@ -21,6 +21,7 @@ use tracing::debug;
 use crate::cluster::{Address, ApiClient, Router};
 use crate::error::{CallError, PublishError};
 use crate::publish::AckFuture;
+use crate::publish::batch_lane::Taken;
 use crate::publish::outbox::{Numbered, Outbox, Requests};
 use crate::publish::pending::{Pending, UnackedMessage};
 use crate::publish::route::Route;
@@ -57,21 +58,46 @@ impl PublishStream {
     /// publishers get errors.
     pub(crate) fn open(address: Address, router: Arc<Router>) -> Self {
         let (requests, queue) = mpsc::channel(QUEUE_MESSAGES);
-        let pending = Pending::new(router.limits().ack_timeout);
-        let trouble = Mutex::new(CallError::timed_out(&address.to_string(), "it took no messages in time"));
-        let way = Arc::new(Way {
-            address: Mutex::new(address),
-            pending,
-            trouble,
-            router,
-            leader_unknown: Notify::new(),
-            refused: Notify::new(),
-            left: Notify::new(),
-            is_retired: AtomicBool::new(false),
-        });
+        Self::start(Way::new(address, router, false), requests, queue, None)
+    }
+
+    /// Opens a stream that stands in for a lane to the broker at `address`, and begins with the lane's `messages`.
+    /// After `trouble` with that broker, it begins at another one. It ends after a while, so that batches get another
+    /// try.
+    pub(crate) fn stand_in(
+        address: Address,
+        router: Arc<Router>,
+        (messages, route): (Vec<Taken>, &Route),
+        trouble: Option<CallError>,
+    ) -> Self {
+        let (requests, queue) = mpsc::channel(QUEUE_MESSAGES.max(messages.len()));
+        let way = Way::new(address, router, true);
+        for message in messages {
+            requests.try_send(way.pending.take_over(message, route)).expect("the queue has room for all of them");
+        }
+        Self::start(way, requests, queue, trouble)
+    }
+
+    fn start(
+        way: Way,
+        requests: mpsc::Sender<Numbered>,
+        queue: mpsc::Receiver<Numbered>,
+        trouble: Option<CallError>,
+    ) -> Self {
+        let way = Arc::new(way);
         let (serving, alive) = watch::channel(());
-        let task = tokio::spawn(serve(Arc::clone(&way), Outbox::new(queue), serving));
+        let task = tokio::spawn(serve(Arc::clone(&way), Outbox::new(queue), trouble, serving));
         Self { requests, way, task: Mutex::new(Some(task)), alive }
+    }
+
+    /// Whether it stands in for a lane. It only has messages of that lane's partition then.
+    pub(crate) fn is_stand_in(&self) -> bool {
+        self.way.is_stand_in
+    }
+
+    /// See [`Pending::has_unwatched`].
+    pub(crate) fn has_unwatched(&self) -> bool {
+        self.way.pending.has_unwatched()
     }
 
     /// Whether the stream takes no more messages.
@@ -148,12 +174,14 @@ struct Way {
     /// Whether the stream takes no more messages because other brokers lead. Publishers then wait for the end of the
     /// stream.
     is_retired: AtomicBool,
+    is_stand_in: bool,
 }
 
 /// Runs until the stream ends. It ends when no message is left after a call, when the cluster refuses such calls, or
 /// when other brokers lead. In the last case the publishers open new streams to the leaders.
-async fn serve(way: Arc<Way>, outbox: Arc<Outbox>, _serving: watch::Sender<()>) {
-    let (calls, led_elsewhere, repeats) = (way.carry(&outbox), way.until_led_elsewhere(), way.repeat_refused(&outbox));
+async fn serve(way: Arc<Way>, outbox: Arc<Outbox>, trouble: Option<CallError>, _serving: watch::Sender<()>) {
+    let (calls, led_elsewhere, repeats) =
+        (way.carry(&outbox, trouble), way.until_led_elsewhere(), way.repeat_refused(&outbox));
     tokio::pin!(calls, led_elsewhere, repeats);
     let error = loop {
         tokio::select! {
@@ -179,12 +207,31 @@ async fn serve(way: Arc<Way>, outbox: Arc<Outbox>, _serving: watch::Sender<()>) 
 }
 
 impl Way {
+    fn new(address: Address, router: Arc<Router>, is_stand_in: bool) -> Self {
+        Self {
+            pending: Pending::new(router.limits().ack_timeout),
+            trouble: Mutex::new(CallError::timed_out(&address.to_string(), "it took no messages in time")),
+            address: Mutex::new(address),
+            router,
+            leader_unknown: Notify::new(),
+            refused: Notify::new(),
+            left: Notify::new(),
+            is_retired: AtomicBool::new(false),
+            is_stand_in,
+        }
+    }
+
     fn address(&self) -> Address {
         self.address.lock().clone()
     }
 
     /// Makes one call after the other as long as there are messages. Returns the error that ended the last call.
-    async fn carry(&self, outbox: &Arc<Outbox>) -> CallError {
+    /// After `trouble` with its broker, the stream turns to another one first.
+    async fn carry(&self, outbox: &Arc<Outbox>, trouble: Option<CallError>) -> CallError {
+        if let Some(trouble) = trouble {
+            *self.trouble.lock() = trouble;
+            self.turn_to_next_broker(&self.address()).await;
+        }
         let mut pauses = self.router.limits().retries.pauses();
         let mut fruitless_calls = 0;
         loop {

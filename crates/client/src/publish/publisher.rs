@@ -1,15 +1,20 @@
-//! Chooses the publish stream for each partition. There is one stream per broker, and the messages of a partition
-//! stay in order.
+//! Chooses the way for each partition: the publish stream to a broker, or a lane that sends batches. The messages of a
+//! partition stay in order.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use liftbridge_types::PartitionId;
+use liftbridge_proto::api as wire;
+use liftbridge_types::{Compression, PartitionId};
 use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+use tonic::Code;
+use tracing::debug;
 
-use crate::cluster::Router;
+use crate::cluster::{Address, Router};
 use crate::convert;
 use crate::error::{CallError, PublishError};
+use crate::publish::batch_lane::{BatchLane, Destination, LaneEnd, suits_batches};
 use crate::publish::publish_stream::{PublishStream, Unsent};
 use crate::publish::route::Route;
 use crate::publish::window::Window;
@@ -17,6 +22,36 @@ use crate::publish::{AckFuture, Outgoing, Partitioner};
 
 /// How many partitions are remembered. At this number the client forgets those without an outstanding message.
 const ROUTES_MAX: usize = 10_000;
+/// How many partitions may have a lane, or a stream that stands in for one. A window that is spread over more
+/// partitions leaves few messages for each batch, so further partitions share the stream to their leader.
+const LANES_MAX: usize = 64;
+
+/// Whether the caller publishes further messages before it waits for the ack. Only then a message may open a lane. For
+/// a message that is alone, the begin of the lane's call would add a round trip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Company {
+    Alone,
+    OneOfMany,
+}
+
+/// The way of a partition's next message.
+enum Line {
+    Stream(Arc<PublishStream>, Route),
+    Lane(Arc<BatchLane>),
+}
+
+/// A lane that takes messages. When this is dropped, the lane ends after its messages.
+#[derive(Debug)]
+struct OpenLane {
+    lane: Arc<BatchLane>,
+    task: Option<JoinHandle<()>>,
+}
+
+impl Drop for OpenLane {
+    fn drop(&mut self) {
+        self.lane.end_soon();
+    }
+}
 
 #[derive(Debug)]
 struct Assigned {
@@ -28,6 +63,10 @@ impl Assigned {
     fn is_binding(&self) -> bool {
         self.route.is_shared() && !self.stream.is_over()
     }
+
+    fn is_standing_in(&self) -> bool {
+        self.stream.is_stand_in() && !self.stream.is_over()
+    }
 }
 
 /// The part of a client that publishes.
@@ -36,11 +75,14 @@ impl Assigned {
 /// the same stream. This is true even if the leader has moved: the broker then forwards the message. So messages are
 /// stored in the order of the calls, if each call is awaited before the next. When a stream finds that other brokers
 /// lead, it ends after its messages, and the next messages wait for that.
+///
+/// A partition gets a lane only while it has no message on a stream. Then all its messages take the lane. When the lane
+/// ends, its messages and the partition move to a stream in one step, under the lock of `lines`.
 #[derive(Debug)]
 pub(crate) struct Publisher {
     router: Arc<Router>,
     window: Window,
-    lines: Mutex<Lines>,
+    lines: Arc<Mutex<Lines>>,
 }
 
 #[derive(Debug, Default)]
@@ -48,13 +90,14 @@ struct Lines {
     streams: Vec<Arc<PublishStream>>,
     assigned: HashMap<String, BTreeMap<PartitionId, Assigned>>,
     assigned_count: usize,
+    lanes: Vec<OpenLane>,
     closed: bool,
 }
 
 impl Publisher {
     pub(crate) fn new(router: Arc<Router>) -> Self {
         let window = Window::new(router.limits().window);
-        Self { router, window, lines: Mutex::default() }
+        Self { router, window, lines: Arc::default() }
     }
 
     /// The window of publishes that do not use a producer.
@@ -62,12 +105,13 @@ impl Publisher {
         &self.window
     }
 
-    /// Hands a message to the stream of its partition. Opens a stream if there is none or if it has ended.
+    /// Hands a message to the stream or lane of its partition. Opens one if there is none or if it has ended.
     pub(crate) async fn send(
         &self,
         stream: &str,
         message: Outgoing,
         window: &Window,
+        company: Company,
     ) -> Result<AckFuture, PublishError> {
         let place = window.enter(message.payload_bytes()).await?;
         let Some(partition) = self.partition(stream, &message).await.map_err(PublishError::unsent)? else {
@@ -76,11 +120,13 @@ impl Publisher {
         let repeats = message.repeats;
         let mut unsent = Unsent { request: convert::publish_request(stream, partition, message), place, repeats };
         loop {
-            let (line, route) = self.line(stream, partition).await?;
-            match line.send(unsent, route).await {
+            let sent = match self.line(partition, &unsent.request, company).await? {
+                Line::Stream(stream, route) => stream.send(unsent, route).await,
+                Line::Lane(lane) => lane.send(unsent).map_err(|given_back| *given_back),
+            };
+            match sent {
                 Ok(ack) => return Ok(ack),
-                // The stream has ended: it had nothing to do, or the broker refused it. The next round opens another
-                // one.
+                // The line has ended: it had nothing to do, or the broker refused it. The next round finds another one.
                 Err(given_back) => unsent = given_back,
             }
         }
@@ -97,8 +143,14 @@ impl Publisher {
         Ok(Some(message.partitioner.choose(key, u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX))))
     }
 
-    /// The stream that the partition is bound to, or else one to its leader.
-    async fn line(&self, stream: &str, partition: PartitionId) -> Result<(Arc<PublishStream>, Route), PublishError> {
+    /// The line that the partition is bound to, or else one to its leader.
+    async fn line(
+        &self,
+        partition: PartitionId,
+        request: &wire::PublishRequest,
+        company: Company,
+    ) -> Result<Line, PublishError> {
+        let stream = &request.stream;
         if let Some(found) = self.lines.lock().binding(stream, partition)? {
             return Ok(found);
         }
@@ -107,28 +159,70 @@ impl Publisher {
         if let Some(found) = lines.binding(stream, partition)? {
             return Ok(found);
         }
-        let line = match lines.streams.iter().find(|line| line.leads_to(&address) && !line.is_over()) {
+        let standing_in = lines.assigned(stream, partition).filter(|assigned| assigned.is_standing_in());
+        if let Some(Assigned { stream, route }) = standing_in.filter(|assigned| assigned.stream.leads_to(&address)) {
+            return Ok(Line::Stream(Arc::clone(stream), route.clone()));
+        }
+        if company == Company::OneOfMany
+            && let Some(to) = self.lane_destination(partition, request, &address)
+            && lines.may_open_lane_to(&address)
+        {
+            let lane = Arc::new(BatchLane::new(Arc::clone(&self.router), to));
+            let task = tokio::spawn(run_lane(Arc::clone(&lane), Arc::clone(&self.router), Arc::downgrade(&self.lines)));
+            lines.lanes.push(OpenLane { lane: Arc::clone(&lane), task: Some(task) });
+            return Ok(Line::Lane(lane));
+        }
+        let is_shared_way =
+            |line: &&Arc<PublishStream>| !line.is_stand_in() && line.leads_to(&address) && !line.is_over();
+        let line = match lines.streams.iter().find(is_shared_way) {
             Some(line) => Arc::clone(line),
-            None => {
-                let line = Arc::new(PublishStream::open(address, Arc::clone(&self.router)));
-                lines.streams.retain(|line| !line.is_over());
-                lines.streams.push(Arc::clone(&line));
-                line
-            }
+            None => lines.add(PublishStream::open(address, Arc::clone(&self.router))),
         };
         if !self.router.cache().is_led_from(stream, partition, &line.address()) {
             line.look_for_leader();
         }
-        let route = lines.assign(stream, partition, &line);
-        Ok((line, route))
+        let route = Route::default();
+        lines.assign(stream, partition, Assigned { stream: Arc::clone(&line), route: route.clone() });
+        Ok(Line::Stream(line, route))
+    }
+
+    /// Where a lane would go that begins with this message. `None` if it cannot go to `address` in a batch.
+    fn lane_destination(
+        &self,
+        partition: PartitionId,
+        request: &wire::PublishRequest,
+        address: &Address,
+    ) -> Option<Destination> {
+        let limits = self.router.limits();
+        // The client's compression is only for streams that leave the choice to it. The server knows which these are.
+        if !limits.uses_batches || limits.compression != Compression::NONE || !suits_batches(request) {
+            return None;
+        }
+        if !self.router.batch_support().is_expected_at(address) {
+            return None;
+        }
+        let known = self.router.cache().stream(&request.stream)?;
+        let leader = self.router.cache().leader_in(&known, partition).ok().filter(|leader| leader == address)?;
+        let (stream, subject) = (known.name.clone(), known.subject.clone());
+        Some(Destination { stream, subject, partition, leader, ack_policy: request.ack_policy() })
     }
 
     /// Takes no more messages and waits until the streams have ended. Brokers end them when all messages are
     /// answered. The wait is limited by the ack timeout of the last message.
     pub(crate) async fn close(&self) {
-        let streams = {
+        let lanes = {
             let mut lines = self.lines.lock();
             lines.closed = true;
+            std::mem::take(&mut lines.lanes)
+        };
+        // Lanes first, because they may leave their messages to streams.
+        let tasks: Vec<_> = lanes.into_iter().filter_map(|mut open| open.task.take()).collect();
+        for task in tasks {
+            // A lane ends by the deadline of its last message. If it has panicked, its publishers hear of it.
+            let _ = task.await;
+        }
+        let streams = {
+            let mut lines = self.lines.lock();
             lines.assigned.clear();
             std::mem::take(&mut lines.streams)
         };
@@ -142,30 +236,70 @@ impl Publisher {
     }
 }
 
+/// Runs a lane, and then leaves its messages to a stream. They are still sent if the client is dropped.
+async fn run_lane(lane: Arc<BatchLane>, router: Arc<Router>, lines: Weak<Mutex<Lines>>) {
+    let LaneEnd { again: mut messages, trouble } = lane.carry().await;
+    let Destination { stream, partition, leader, .. } = &lane.to;
+    let lines = lines.upgrade().unwrap_or_default();
+    let mut lines = lines.lock();
+    lines.lanes.retain(|open| !Arc::ptr_eq(&open.lane, &lane));
+    messages.extend(lane.close());
+    debug!(stream, %partition, ?trouble, left_count = messages.len(), "a lane is over");
+    if trouble.as_ref().is_some_and(|trouble| trouble.code == Code::Unimplemented) {
+        router.batch_support().note_missing_at(leader);
+    }
+    let trouble = trouble.filter(|trouble| trouble.retryable() || trouble.is_elsewhere());
+    if trouble.is_some() {
+        router.turn_away_from(leader);
+    }
+    if !messages.is_empty() {
+        let route = Route::default();
+        let stand_in = lines.add(PublishStream::stand_in(leader.clone(), router, (messages, &route), trouble));
+        lines.assign(stream, *partition, Assigned { stream: stand_in, route });
+    }
+}
+
 impl Lines {
-    fn binding(
-        &self,
-        stream: &str,
-        partition: PartitionId,
-    ) -> Result<Option<(Arc<PublishStream>, Route)>, PublishError> {
+    fn binding(&self, stream: &str, partition: PartitionId) -> Result<Option<Line>, PublishError> {
         if self.closed {
             return Err(PublishError::Closed);
         }
-        let assigned = self.assigned.get(stream).and_then(|partitions| partitions.get(&partition));
-        let binding = assigned.filter(|assigned| assigned.is_binding());
-        Ok(binding.map(|assigned| (Arc::clone(&assigned.stream), assigned.route.clone())))
+        let is_its_lane = |open: &&OpenLane| open.lane.to.partition == partition && open.lane.to.stream == stream;
+        if let Some(open) = self.lanes.iter().find(is_its_lane) {
+            return Ok(Some(Line::Lane(Arc::clone(&open.lane))));
+        }
+        let binding = self.assigned(stream, partition).filter(|assigned| assigned.is_binding());
+        Ok(binding.map(|assigned| Line::Stream(Arc::clone(&assigned.stream), assigned.route.clone())))
     }
 
-    fn assign(&mut self, stream: &str, partition: PartitionId, line: &Arc<PublishStream>) -> Route {
+    fn assigned(&self, stream: &str, partition: PartitionId) -> Option<&Assigned> {
+        self.assigned.get(stream)?.get(&partition)
+    }
+
+    fn may_open_lane_to(&self, address: &Address) -> bool {
+        let live = || self.streams.iter().filter(|stream| !stream.is_over());
+        // A batch could overtake messages that are not awaited.
+        let must_follow =
+            |stream: &Arc<PublishStream>| !stream.is_stand_in() && stream.leads_to(address) && stream.has_unwatched();
+        self.lanes.len() + live().filter(|stream| stream.is_stand_in()).count() < LANES_MAX && !live().any(must_follow)
+    }
+
+    fn add(&mut self, stream: PublishStream) -> Arc<PublishStream> {
+        let stream = Arc::new(stream);
+        self.streams.retain(|stream| !stream.is_over());
+        self.streams.push(Arc::clone(&stream));
+        stream
+    }
+
+    fn assign(&mut self, stream: &str, partition: PartitionId, assigned: Assigned) {
         if self.assigned_count >= ROUTES_MAX {
-            self.assigned.values_mut().for_each(|partitions| partitions.retain(|_, assigned| assigned.is_binding()));
+            let is_needed =
+                |_: &PartitionId, assigned: &mut Assigned| assigned.is_binding() || assigned.is_standing_in();
+            self.assigned.values_mut().for_each(|partitions| partitions.retain(is_needed));
             self.assigned.retain(|_, partitions| !partitions.is_empty());
             self.assigned_count = self.assigned.values().map(BTreeMap::len).sum();
         }
-        let route = Route::default();
-        let assigned = Assigned { stream: Arc::clone(line), route: route.clone() };
         let before = self.assigned.entry(stream.to_owned()).or_default().insert(partition, assigned);
         self.assigned_count += usize::from(before.is_none());
-        route
     }
 }

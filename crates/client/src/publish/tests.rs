@@ -1,5 +1,6 @@
 //! Tests publishing with scripted brokers. The tests of each topic share the brokers and scripts here.
 
+mod batches;
 mod destination;
 mod failover;
 mod not_taken;

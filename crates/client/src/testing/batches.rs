@@ -10,6 +10,7 @@ use liftbridge_proto::{api, v1};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Answers, MockBroker};
+use crate::Client;
 
 /// The batches that it received, and its answers.
 #[derive(Default)]
@@ -20,10 +21,22 @@ pub(crate) struct BatchesScript {
     pub(crate) ends: VecDeque<Option<Status>>,
     /// Whether the next call never begins.
     pub(crate) ignores_next_call: bool,
+    /// Whether it is a server without the service.
+    pub(crate) is_unknown: bool,
+    /// Whether it stores batches and never answers them.
+    pub(crate) is_silent: bool,
+    /// How many calls have begun, and how many of them the client has ended.
+    pub(crate) calls_begun: usize,
+    pub(crate) calls_ended: usize,
     next_offset: u64,
 }
 
 impl MockBroker {
+    /// A client whose producers send single messages.
+    pub(crate) async fn client_without_batches(&self) -> Client {
+        self.builder().without_batches().connect().await.unwrap()
+    }
+
     fn append_one(&self, partition: i32, request: &v1::AppendRequest) -> Result<v1::AppendResponse, Status> {
         let batch = OpenBatch::parse(&request.batch).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let script = &mut self.script().batches;
@@ -50,14 +63,22 @@ impl Batches for MockBroker {
         if std::mem::take(&mut self.script().batches.ignores_next_call) {
             std::future::pending::<()>().await;
         }
+        self.script().batches.calls_begun += 1;
+        if self.script().batches.is_unknown {
+            return Err(Status::unimplemented("unknown service"));
+        }
         let call = (self.clone(), request.into_inner(), None);
         let answers = unfold(Some(call), |call| async {
-            let (broker, mut requests, partition) = call?;
-            let request = requests.next().await?.ok()?;
-            let partition = partition.unwrap_or(request.partition);
-            let answer = broker.append_one(partition, &request);
-            let goes_on = answer.is_ok().then_some((broker, requests, Some(partition)));
-            Some((answer, goes_on))
+            let (broker, mut requests, mut partition) = call?;
+            while let Some(Ok(request)) = requests.next().await {
+                let answer = broker.append_one(*partition.get_or_insert(request.partition), &request);
+                if !broker.script().batches.is_silent {
+                    let goes_on = answer.is_ok().then_some((broker, requests, partition));
+                    return Some((answer, goes_on));
+                }
+            }
+            broker.script().batches.calls_ended += 1;
+            None
         });
         Ok(Response::new(Box::pin(answers)))
     }

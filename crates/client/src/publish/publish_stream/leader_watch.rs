@@ -18,8 +18,10 @@ const PARTITIONS_MAX: usize = 100;
 
 #[derive(Debug, PartialEq, Eq)]
 enum Leaders {
-    /// The stream goes to the leaders, or they cannot be reached.
+    /// The stream goes to the leaders.
     Here,
+    /// Other brokers lead, and cannot be reached.
+    OutOfReach,
     /// Some of the partitions have no known leader. The stream goes on even if another broker leads the others: if it
     /// ended, they would have to wait until the messages without a leader are answered.
     Unknown,
@@ -28,10 +30,12 @@ enum Leaders {
 }
 
 impl Way {
-    /// Waits until another broker leads some of the partitions whose messages are outstanding on this stream.
+    /// Waits until another broker leads some of the partitions whose messages are outstanding on this stream. A
+    /// stream that stands in for a lane only waits until the leader can be reached, after at least one interval.
     pub(super) async fn until_led_elsewhere(&self) {
         let interval_without_leader = self.router.limits().retries.pause_max;
-        let mut next = Instant::now() + INTERVAL;
+        let first_interval_ends = Instant::now() + INTERVAL;
+        let mut next = first_interval_ends;
         loop {
             tokio::select! {
                 () = tokio::time::sleep_until(next) => {}
@@ -41,7 +45,8 @@ impl Way {
                 }
             }
             let interval = match self.find_leaders().await {
-                Leaders::Here => INTERVAL,
+                Leaders::Here if self.is_stand_in && first_interval_ends <= Instant::now() => return,
+                Leaders::Here | Leaders::OutOfReach => INTERVAL,
                 Leaders::Unknown => interval_without_leader,
                 Leaders::Elsewhere => return,
             };
@@ -66,12 +71,12 @@ impl Way {
                 Some(_) => {}
             }
         }
-        for leader in others {
-            if self.router.sign_of_life(&leader, 0).await.is_ok() {
+        for leader in &others {
+            if self.router.sign_of_life(leader, 0).await.is_ok() {
                 return Leaders::Elsewhere;
             }
         }
-        Leaders::Here
+        if others.is_empty() { Leaders::Here } else { Leaders::OutOfReach }
     }
 
     /// The address of a partition's leader. A broker that is not listed is down, and its partitions wait for a new

@@ -56,7 +56,7 @@ async fn a_message_refused_because_another_broker_leads_is_sent_there() {
 async fn a_partition_changes_its_stream_only_when_nothing_is_outstanding() {
     let old = broker_with_foo(1).await;
     let new = old.start_another().await;
-    let client = old.client().await;
+    let client = old.client_without_batches().await;
     let producer = client.producer();
     old.script().acks.push_back(ScriptedAck::Ignore);
     let unanswered = producer.publish("foo", Outgoing::new("1")).await.unwrap();

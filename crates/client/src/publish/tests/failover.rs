@@ -17,7 +17,7 @@ const NOT_LEADER: ScriptedAck = ScriptedAck::Refuse(AsyncCode::Internal, NOT_LEA
 async fn messages_that_were_refused_because_another_broker_leads_are_sent_again_in_their_order() {
     let former = broker_with_foo(1).await;
     let next = former.start_another().await;
-    let producer = former.client().await.producer();
+    let producer = former.client_without_batches().await.producer();
     former.script().acks.extend([NOT_LEADER, NOT_LEADER]);
     let first = producer.publish("foo", Outgoing::new("first")).await.unwrap();
     let second = producer.publish("foo", Outgoing::new("second")).await.unwrap();
@@ -31,7 +31,7 @@ async fn messages_that_were_refused_because_another_broker_leads_are_sent_again_
 #[tokio::test]
 async fn a_refused_message_is_not_sent_again_after_a_later_one_of_its_partition_was_stored() {
     let broker = broker_with_foo(2).await;
-    let producer = broker.client().await.producer();
+    let producer = broker.client_without_batches().await.producer();
     broker.script().acks.extend([NOT_LEADER, NOT_LEADER, ScriptedAck::Ack]);
     let first = producer.publish("foo", Outgoing::new("first")).await.unwrap();
     let elsewhere = producer.publish("foo", Outgoing::new("elsewhere").partition(partition(1))).await.unwrap();
@@ -47,7 +47,7 @@ async fn a_refused_message_is_not_sent_again_after_a_later_one_of_its_partition_
 #[tokio::test]
 async fn a_refused_message_is_not_sent_again_after_one_that_asks_for_no_ack() {
     let broker = broker_with_foo(1).await;
-    let producer = broker.client().await.producer();
+    let producer = broker.client_without_batches().await.producer();
     broker.script().acks.push_back(NOT_LEADER);
     let first = producer.publish("foo", Outgoing::new("first")).await.unwrap();
     let _no_ack = producer.publish("foo", Outgoing::new("second").ack(AckPolicy::None)).await.unwrap();
@@ -82,7 +82,7 @@ async fn a_refusal_that_comes_after_the_ack_of_a_later_message_is_final() {
 #[tokio::test]
 async fn a_message_that_was_refused_and_could_not_be_sent_again_in_time_is_certainly_not_stored() {
     let broker = broker_with_foo(1).await;
-    let client = broker.builder().ack_timeout(Duration::from_millis(300)).connect().await.unwrap();
+    let client = broker.builder().without_batches().ack_timeout(Duration::from_millis(300)).connect().await.unwrap();
     client.publish("foo", Outgoing::new("first")).await.unwrap();
     {
         let mut script = broker.script();
@@ -99,7 +99,7 @@ async fn a_message_that_was_refused_and_could_not_be_sent_again_in_time_is_certa
 async fn messages_that_never_pause_go_to_the_next_leader_once_there_is_one_and_keep_their_order() {
     let former = broker_with_foo(1).await;
     let others = [former.start_another().await, former.start_another().await];
-    let producer = former.client().await.producer();
+    let producer = former.client_without_batches().await.producer();
     producer.publish("foo", Outgoing::new("0")).await.unwrap().await.unwrap();
     former.edit_partition("foo", 0, |partition| partition.leader.clear());
     former.script().acks.push_back(stopping_after(1));

@@ -8,7 +8,7 @@ use crate::testing::Wire;
 async fn messages_wait_in_order_while_no_broker_can_be_reached() {
     let mut broker = broker_with_foo(1).await;
     let wire = Wire::to(&mut broker).await;
-    let client = broker.client().await;
+    let client = broker.client_without_batches().await;
     client.fetch_metadata(&["foo"]).await.unwrap();
     wire.take_down();
     let producer = client.producer_with(ProducerWindow { messages: 3, bytes: 1 << 20 });
@@ -32,7 +32,7 @@ async fn messages_wait_in_order_while_no_broker_can_be_reached() {
 async fn a_message_that_could_not_be_sent_in_time_is_certainly_not_stored() {
     let mut broker = broker_with_foo(1).await;
     let wire = Wire::to(&mut broker).await;
-    let client = broker.builder().ack_timeout(Duration::from_millis(200)).connect().await.unwrap();
+    let client = broker.builder().without_batches().ack_timeout(Duration::from_millis(200)).connect().await.unwrap();
     client.fetch_metadata(&["foo"]).await.unwrap();
     wire.take_down();
     let late = client.producer().publish("foo", Outgoing::new("late")).await.unwrap().await;
@@ -46,7 +46,7 @@ async fn a_message_that_could_not_be_sent_in_time_is_certainly_not_stored() {
 async fn messages_that_a_broker_did_not_take_in_before_it_stopped_go_to_the_next_in_order() {
     let first = broker_with_foo(1).await;
     let (second, third) = (first.start_another().await, first.start_another().await);
-    let client = first.client().await;
+    let client = first.client_without_batches().await;
     let producer = client.producer();
     first.script().acks.extend([ScriptedAck::Ack, ScriptedAck::Ignore, stopping_after(2)]);
     second.script().acks.extend([ScriptedAck::Ack, stopping_after(1)]);
@@ -74,7 +74,7 @@ async fn messages_that_a_broker_did_not_take_in_before_it_stopped_go_to_the_next
 #[tokio::test]
 async fn a_message_that_a_stopping_broker_did_not_take_is_not_sent_if_no_other_is_found_in_time() {
     let broker = broker_with_foo(1).await;
-    let client = broker.builder().ack_timeout(Duration::from_millis(300)).connect().await.unwrap();
+    let client = broker.builder().without_batches().ack_timeout(Duration::from_millis(300)).connect().await.unwrap();
     client.publish("foo", Outgoing::new("first")).await.unwrap();
     {
         let mut script = broker.script();
@@ -88,7 +88,7 @@ async fn a_message_that_a_stopping_broker_did_not_take_is_not_sent_if_no_other_i
 #[tokio::test]
 async fn a_message_too_large_to_be_received_is_refused_and_no_other_one() {
     let broker = broker_with_foo(1).await;
-    let producer = broker.client().await.producer();
+    let producer = broker.client_without_batches().await.producer();
     let too_large = || Status::invalid_argument("too large");
     broker.script().acks.extend([ScriptedAck::Ignore, ending_after(1, too_large())]);
     let mut outcomes = Vec::new();

@@ -7,7 +7,7 @@ use super::*;
 #[tokio::test]
 async fn pipelined_messages_share_one_stream_and_keep_their_order() {
     let broker = broker_with_foo(1).await;
-    let producer = broker.client().await.producer();
+    let producer = broker.client_without_batches().await.producer();
     let mut acks = Vec::new();
     for number in 0..100u32 {
         acks.push(producer.publish("foo", Outgoing::new(number.to_string())).await.unwrap());
@@ -26,7 +26,7 @@ async fn pipelined_messages_share_one_stream_and_keep_their_order() {
 async fn a_full_window_makes_publishing_wait() {
     let broker = broker_with_foo(1).await;
     broker.script().acks.extend([ScriptedAck::Ignore, ScriptedAck::Ignore]);
-    let client = broker.builder().ack_timeout(Duration::from_millis(300)).connect().await.unwrap();
+    let client = broker.builder().without_batches().ack_timeout(Duration::from_millis(300)).connect().await.unwrap();
     let producer = client.producer_with(ProducerWindow { messages: 2, bytes: 1 << 20 });
     let first = producer.publish("foo", Outgoing::new("1")).await.unwrap();
     let second = producer.publish("foo", Outgoing::new("2")).await.unwrap();
@@ -46,7 +46,7 @@ async fn a_full_window_makes_publishing_wait() {
 #[tokio::test]
 async fn a_message_larger_than_the_window_goes_alone() {
     let broker = broker_with_foo(1).await;
-    let producer = broker.client().await.producer_with(ProducerWindow { messages: 10, bytes: 10 });
+    let producer = broker.client_without_batches().await.producer_with(ProducerWindow { messages: 10, bytes: 10 });
     let ack = producer.publish("foo", Outgoing::new(vec![0; 1000])).await.unwrap();
     assert!(ack.await.unwrap().is_some());
     producer.flush().await;

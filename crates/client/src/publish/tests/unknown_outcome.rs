@@ -22,7 +22,7 @@ async fn messages_behind_one_without_an_ack_are_given_up_and_the_next_goes_to_th
     let silent = broker_with_foo(1).await;
     let next = silent.start_another().await;
     let after = Duration::from_millis(400);
-    let client = silent.builder().ack_timeout(after).connect().await.unwrap();
+    let client = silent.builder().without_batches().ack_timeout(after).connect().await.unwrap();
     silent.script().acks.extend([ScriptedAck::Ignore, ScriptedAck::Ignore]);
     let producer = client.producer();
     let first = producer.publish("foo", Outgoing::new("first")).await.unwrap();
@@ -52,7 +52,7 @@ async fn a_broken_stream_leaves_the_outcome_unknown_and_the_next_message_opens_a
 async fn a_cut_connection_leaves_the_outcome_unknown() {
     let mut broker = broker_with_foo(1).await;
     let wire = Wire::to(&mut broker).await;
-    let client = broker.client().await;
+    let client = broker.client_without_batches().await;
     client.publish("foo", Outgoing::new("first")).await.unwrap();
     broker.script().acks.push_back(ScriptedAck::Ignore);
     let unanswered = client.producer().publish("foo", Outgoing::new("second")).await.unwrap();
@@ -95,7 +95,7 @@ async fn a_message_that_was_pending_when_the_leadership_moved_may_be_stored_and_
 #[tokio::test]
 async fn pipelined_messages_on_a_broken_stream_are_repeated_only_on_request_and_in_order() {
     let broker = broker_with_foo(1).await;
-    let producer = broker.client().await.producer();
+    let producer = broker.client_without_batches().await.producer();
     let ignored = || [ScriptedAck::Ignore, ScriptedAck::Ignore, ScriptedAck::Ignore];
     broker.script().acks.extend(ignored().into_iter().chain([ScriptedAck::Break(Status::unavailable("going away"))]));
     let first = producer.publish("foo", Outgoing::new("1")).await.unwrap();
@@ -114,7 +114,7 @@ async fn pipelined_messages_on_a_broken_stream_are_repeated_only_on_request_and_
 #[tokio::test]
 async fn a_repeated_message_may_be_stored_though_its_last_copy_is_refused() {
     let broker = broker_with_foo(1).await;
-    let client = broker.client().await;
+    let client = broker.client_without_batches().await;
     let message = || Outgoing::new("x").expected_offset(Offset::ZERO).at_least_once();
     let refused = || ScriptedAck::Refuse(AsyncCode::IncorrectOffset, "incorrect expected offset");
     broker.script().acks.extend([ScriptedAck::Break(Status::unavailable("going away")), refused()]);

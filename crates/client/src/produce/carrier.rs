@@ -1,0 +1,291 @@
+//! The task that carries the batches of one partition to its leader, over one call after the other. It decides which
+//! batches are sent again.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use liftbridge_commitlog::BatchBuilder;
+use liftbridge_proto::api as wire;
+use liftbridge_types::{AckPolicy, Compression};
+use tokio::time::{Instant, sleep_until, timeout};
+use tonic::Code;
+use tracing::debug;
+
+use crate::cluster::{Address, Read};
+use crate::error::{CallError, PublishError, RouteError};
+use crate::produce::ack::Fate;
+use crate::produce::append_call::{AppendCall, BEGIN_TIME_MAX, IDLE_TIME_MAX, Unanswered};
+use crate::produce::line::{Batch, Due, Line};
+use crate::retry::Pauses;
+
+/// How many batches of one call a server reads before it has answered the first.
+const UNDER_WAY_MAX: usize = 64;
+/// With so many batches under way, only full ones follow. Many small batches would slow a busy server down further.
+const UNDER_WAY_SMALL_MAX: usize = 5;
+/// Longer timeouts count as this one.
+const ACK_TIMEOUT_MAX: Duration = Duration::from_hours(24);
+/// How long a line waits for another one that asks for the leaders, before it asks itself.
+const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(1);
+
+thread_local! {
+    /// Compresses the batches of all partitions. A compressor is expensive to make, and may take megabytes.
+    static COMPRESSOR: RefCell<BatchBuilder> = RefCell::default();
+}
+
+/// An encoded batch, kept until its outcome is known.
+struct Encoded {
+    bytes: Bytes,
+    fate: Arc<Fate>,
+    held_bytes: usize,
+    /// When it got its first message.
+    began_at: Instant,
+    /// Why it may be stored already, if it was sent again after that.
+    doubt: Option<PublishError>,
+}
+
+/// How a call ended.
+enum CallEnd {
+    /// Every batch is stored, and the line is idle or has ended.
+    Finished,
+    /// The batches without an answer were certainly not stored. They can be sent again.
+    NotStored(CallError),
+    /// The first batch without an answer was refused for good. The others were not stored.
+    Refused(PublishError),
+    /// It is unknown whether the batches without an answer were stored.
+    Unknown(PublishError),
+}
+
+/// The batches that have no answer yet, in their order, and what a line remembers between its calls.
+#[derive(Default)]
+struct Batches {
+    /// Sent on the present call.
+    under_way: VecDeque<Encoded>,
+    /// To be sent again, before any later one.
+    again: VecDeque<Encoded>,
+    /// Whether a leader has stored a batch of this line. Then the cluster has the stream, and knows batches.
+    has_stored: bool,
+    /// How many calls in a row brought nothing.
+    failures: u32,
+}
+
+/// Runs until the line has ended and its last batch has an outcome.
+pub(super) async fn run(line: Arc<Line>) {
+    let router = &line.shared.router;
+    let mut batches = Batches::default();
+    let mut pauses = router.limits().retries.pauses();
+    loop {
+        if batches.again.is_empty() {
+            // Without a batch there is no need for a call.
+            let Some(batch) = line.next_batch(Due::AtOnce).await else { return };
+            batches.again.push_back(line.encoded(batch));
+        }
+        let address = line.leader().await;
+        let end = match &address {
+            Ok(address) => line.call(address, &mut batches, &mut pauses).await,
+            Err(error) => end_without_leader(error, batches.failures),
+        };
+        if line.after(end, &mut batches) {
+            // The leader may have changed, or the stream may be a new one of the same name.
+            router.cache().forget_stream(&line.shared.stream);
+            if let Ok(address) = &address {
+                router.turn_away_from(address);
+            }
+            batches.failures += 1;
+            pauses.pause().await;
+        }
+    }
+}
+
+impl Line {
+    /// The address of the leader. Lines ask one after the other, because one answer has the leaders of all of them.
+    async fn leader(&self) -> Result<Address, RouteError> {
+        let _turn = timeout(LOOKUP_WAIT_MAX, self.shared.lookup.lock()).await;
+        self.shared.router.read_address(&self.shared.stream, self.partition, Read::Leader).await
+    }
+
+    fn encoded(&self, batch: Batch) -> Encoded {
+        let Batch { mut records, fate, held_bytes, began_at } = batch;
+        let bytes = match self.shared.options.compression {
+            Compression::NONE => records.encode(),
+            compression => COMPRESSOR.with_borrow_mut(|compressor| {
+                compressor.append(&mut records).expect("the compressor is empty");
+                compressor.compress_with(compression);
+                compressor.encode()
+            }),
+        };
+        Encoded { bytes: bytes.expect("a batch has at least one message"), fate, held_bytes, began_at, doubt: None }
+    }
+
+    /// Makes one call. It lasts until no batch has come for a while, or until one of them is not stored.
+    async fn call(&self, address: &Address, batches: &mut Batches, pauses: &mut Pauses) -> CallEnd {
+        let router = &self.shared.router;
+        let ack_policy = match self.shared.options.ack_policy {
+            AckPolicy::All => wire::AckPolicy::All,
+            AckPolicy::Leader | AckPolicy::None => wire::AckPolicy::Leader,
+        };
+        // The first time may not be enough for the first connection to a broker that is far away.
+        let time = BEGIN_TIME_MAX.saturating_mul(batches.failures.saturating_add(1));
+        let time = time.min(router.limits().connect_timeout);
+        let mut call =
+            match AppendCall::begin(router, address, (&self.shared.stream, self.partition), ack_policy, time).await {
+                Ok(call) => call,
+                Err(cause) => return end_before_begin(cause, batches.has_stored),
+            };
+        let end = self.converse(&mut call, batches, pauses).await;
+        if matches!(end, CallEnd::Finished) {
+            call.finish();
+        }
+        end
+    }
+
+    async fn converse(&self, call: &mut AppendCall, batches: &mut Batches, pauses: &mut Pauses) -> CallEnd {
+        let ack_timeout = self.shared.router.limits().ack_timeout.min(ACK_TIMEOUT_MAX);
+        let Batches { under_way, again, has_stored, failures } = batches;
+        // When the leader last answered, or got a batch while it owed no answer.
+        let mut heard_at = Instant::now();
+        let (mut under_way_bytes, mut has_ended) = (0, false);
+        while !(has_ended && under_way.is_empty()) {
+            let has_room = under_way.len() < UNDER_WAY_MAX && under_way_bytes < self.shared.options.in_flight_bytes;
+            let (due, patience) = match under_way.len() {
+                0 => (Due::AtOnce, IDLE_TIME_MAX),
+                1..UNDER_WAY_SMALL_MAX => (Due::AfterLinger, ack_timeout),
+                _ => (Due::WhenFull, ack_timeout),
+            };
+            tokio::select! {
+                biased;
+                answer = call.answer() => match answer {
+                    Ok(stored) => {
+                        heard_at = Instant::now();
+                        if let Some(batch) = under_way.pop_front() {
+                            under_way_bytes -= batch.bytes.len();
+                            self.settle(&batch.fate, batch.held_bytes, Ok(stored));
+                        }
+                        pauses.reset();
+                        (*has_stored, *failures) = (true, 0);
+                    }
+                    Err(unanswered) => return unanswered.into(),
+                },
+                next = self.next(again, due), if has_room && !has_ended => match next {
+                    Some(batch) => {
+                        if under_way.is_empty() {
+                            heard_at = Instant::now();
+                        }
+                        call.send(batch.bytes.clone());
+                        under_way_bytes += batch.bytes.len();
+                        under_way.push_back(batch);
+                    }
+                    None => has_ended = true,
+                },
+                () = sleep_until(heard_at + patience) => match under_way.is_empty() {
+                    true => break,
+                    false => return CallEnd::Unknown(PublishError::AckTimeout { after: ack_timeout }),
+                },
+            }
+        }
+        CallEnd::Finished
+    }
+
+    /// The next batch to send. Cancel safe.
+    async fn next(&self, again: &mut VecDeque<Encoded>, due: Due) -> Option<Encoded> {
+        match again.pop_front() {
+            Some(batch) => Some(batch),
+            None => self.next_batch(due).await.map(|batch| self.encoded(batch)),
+        }
+    }
+
+    /// Decides about the batches without an answer. Returns whether to pause before the next call.
+    fn after(&self, end: CallEnd, batches: &mut Batches) -> bool {
+        let Batches { under_way, again, .. } = batches;
+        let (error, repeats) = match end {
+            CallEnd::Finished => return false,
+            CallEnd::Refused(error) => {
+                let refused = under_way.pop_front().or_else(|| again.pop_front());
+                refused.into_iter().for_each(|batch| self.fail(batch, &error));
+                put_back(under_way, again);
+                return false;
+            }
+            CallEnd::NotStored(cause) => (PublishError::NotSent { cause }, true),
+            CallEnd::Unknown(error) => {
+                for batch in under_way.iter_mut().filter(|batch| batch.doubt.is_none()) {
+                    batch.doubt = Some(error.clone());
+                }
+                (error, self.shared.options.repeats)
+            }
+        };
+        debug!(stream = %self.shared.stream, partition = %self.partition, %error, count = under_way.len(), "an append call is over");
+        if repeats {
+            put_back(under_way, again);
+        } else {
+            under_way.drain(..).for_each(|batch| self.fail(batch, &error));
+        }
+        let is_given_up = |batch: &mut Encoded| batch.began_at.elapsed() >= self.shared.options.give_up_after;
+        while let Some(batch) = again.pop_front_if(is_given_up) {
+            self.fail(batch, &error);
+        }
+        true
+    }
+
+    /// Gives a batch up. If it may be stored since an earlier try, its publishers hear that.
+    fn fail(&self, batch: Encoded, error: &PublishError) {
+        self.settle(&batch.fate, batch.held_bytes, Err(error.clone().or_doubt(batch.doubt)));
+    }
+}
+
+/// Puts the batches of the last call in front of those that wait to be sent again.
+fn put_back(under_way: &mut VecDeque<Encoded>, again: &mut VecDeque<Encoded>) {
+    under_way.append(again);
+    std::mem::swap(under_way, again);
+}
+
+/// What it means that a server has not begun a call. It has got no batch.
+fn end_before_begin(cause: CallError, has_stored: bool) -> CallEnd {
+    // This leader does not know batches yet, but an earlier one did: the cluster is being updated.
+    let is_updated = cause.code == Code::Unimplemented && has_stored;
+    if cause.is_callers_fault() && !cause.never_sent && !is_updated {
+        // The server does not know the call, or has not let it in.
+        return CallEnd::Refused(PublishError::Refused(cause));
+    }
+    CallEnd::NotStored(cause)
+}
+
+impl From<Unanswered> for CallEnd {
+    fn from(unanswered: Unanswered) -> Self {
+        match unanswered {
+            Unanswered::NotStored(cause) => Self::NotStored(cause),
+            Unanswered::Refused(cause) => Self::Refused(refusal(cause)),
+            Unanswered::MayBeStored(cause) => Self::Unknown(PublishError::OutcomeUnknown { cause }),
+        }
+    }
+}
+
+fn refusal(cause: CallError) -> PublishError {
+    let message = cause.message.clone();
+    match cause.code {
+        Code::NotFound => PublishError::NotFound { message },
+        Code::InvalidArgument => PublishError::BadRequest { message },
+        Code::PermissionDenied => PublishError::PermissionDenied { message },
+        Code::FailedPrecondition => PublishError::Readonly { message },
+        _ => PublishError::Refused(cause),
+    }
+}
+
+/// What it means that the client knows no leader. `failures` is how many calls before this one brought nothing.
+fn end_without_leader(error: &RouteError, failures: u32) -> CallEnd {
+    match error {
+        RouteError::Call(cause) => CallEnd::NotStored(cause.clone()),
+        // A server that has just started may not know the stream yet. So ask again once.
+        RouteError::UnknownStream { .. } | RouteError::UnknownPartition(_) if failures > 0 => {
+            CallEnd::Refused(PublishError::NotFound { message: error.to_string() })
+        }
+        error => CallEnd::NotStored(CallError {
+            address: "any".to_owned(),
+            code: Code::Unavailable,
+            message: error.to_string(),
+            never_sent: true,
+            not_in_group: false,
+        }),
+    }
+}

@@ -1,0 +1,278 @@
+//! The messages of one partition on their way to its leader in batches, over one `Append` call.
+//!
+//! A lane only handles the case in which everything works. At the first trouble it ends, and a publish stream takes
+//! over the messages that have no outcome, in their order and with their deadlines. That stream finds other brokers,
+//! and gets the server's answer for each single message. So errors are the same with and without batches.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use liftbridge_commitlog::BatchBuilder;
+use liftbridge_proto::api as wire;
+use liftbridge_types::{Header, PartitionId, Timestamp};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep_until};
+
+use crate::cluster::{Address, Router};
+use crate::error::{CallError, PublishError};
+use crate::produce::{AppendCall, BEGIN_TIME_MAX, HEADERS_MAX, IDLE_TIME_MAX, Stored, Unanswered};
+use crate::publish::publish_stream::Unsent;
+use crate::publish::{Ack, AckFuture, may_be_stored};
+
+/// How many batches may wait for their answers. Meanwhile the next one grows. No message waits for any other reason.
+const UNDER_WAY_MAX: usize = 8;
+/// The size at which a batch is full.
+const BATCH_BYTES: usize = 256 * 1024;
+/// Larger messages gain nothing from a batch.
+const MESSAGE_BYTES_MAX: usize = 512 * 1024;
+/// About what a message takes in a batch besides its bytes. This also limits the messages of a batch.
+const OVERHEAD_BYTES: usize = 16;
+
+/// A message that a lane has taken, and that has no outcome yet.
+#[derive(Debug)]
+pub(crate) struct Taken {
+    pub(crate) unsent: Unsent,
+    /// `None` if the publisher wants no ack.
+    pub(crate) reply: Option<oneshot::Sender<Result<Ack, PublishError>>>,
+    pub(crate) deadline: Instant,
+    /// Why it may be stored already.
+    pub(crate) doubt: Option<Box<PublishError>>,
+}
+
+/// Where the messages of a lane go.
+#[derive(Debug)]
+pub(crate) struct Destination {
+    pub(crate) stream: String,
+    /// The subject of the stream. Acks name it.
+    pub(crate) subject: String,
+    pub(crate) partition: PartitionId,
+    pub(crate) leader: Address,
+    /// A call has one ack policy.
+    pub(crate) ack_policy: wire::AckPolicy,
+}
+
+/// How the call of a lane ended.
+#[derive(Debug, Default)]
+pub(crate) struct LaneEnd {
+    /// The messages of the call that have to be sent again, oldest first.
+    pub(crate) again: Vec<Taken>,
+    /// Why the broker is not worth another try. `None` if the reason for the end is a message, or that none came.
+    pub(crate) trouble: Option<CallError>,
+}
+
+/// The lane to one partition.
+#[derive(Debug)]
+pub(crate) struct BatchLane {
+    pub(crate) to: Destination,
+    router: Arc<Router>,
+    queue: Mutex<Queue>,
+    /// Notified when the queue gets its first message, and when no more come.
+    changed: Notify,
+}
+
+/// The messages that are in no batch yet. The windows of the publishers limit them.
+#[derive(Debug, Default)]
+struct Queue {
+    messages: VecDeque<Taken>,
+    /// Whether the lane ends as soon as it has no messages.
+    is_ending: bool,
+    is_closed: bool,
+}
+
+/// Whether a batch does with this message what `PublishAsync` does. Streams with concurrency control refuse a message
+/// without an ack, which a batch cannot say, and a wrong offset would fail a whole batch.
+pub(crate) fn suits_batches(request: &wire::PublishRequest) -> bool {
+    request.ack_policy() != wire::AckPolicy::None
+        && request.expected_offset < 0
+        && request.headers.len() <= HEADERS_MAX
+        && bytes_in_batch(request) <= MESSAGE_BYTES_MAX
+}
+
+fn bytes_in_batch(request: &wire::PublishRequest) -> usize {
+    let headers: usize = request.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    request.key.len() + request.value.len() + headers + OVERHEAD_BYTES
+}
+
+impl BatchLane {
+    pub(crate) fn new(router: Arc<Router>, to: Destination) -> Self {
+        Self { to, router, queue: Mutex::default(), changed: Notify::new() }
+    }
+
+    /// Takes a message, or gives it back if the lane is closed. A message that does not suit the lane waits for the
+    /// answers to those before it, and then ends the lane.
+    pub(crate) fn send(&self, unsent: Unsent) -> Result<AckFuture, Box<Unsent>> {
+        let (reply, ack) = if unsent.request.ack_policy() == wire::AckPolicy::None {
+            (None, AckFuture::not_asked_for())
+        } else {
+            let (reply, answer) = oneshot::channel();
+            (Some(reply), AckFuture::waiting(answer))
+        };
+        let mut queue = self.queue.lock();
+        if queue.is_closed {
+            return Err(Box::new(unsent));
+        }
+        // Read the clock under the lock, so that deadlines ascend.
+        let deadline = Instant::now() + self.router.limits().ack_timeout;
+        queue.messages.push_back(Taken { unsent, reply, deadline, doubt: None });
+        let is_first = queue.messages.len() == 1;
+        drop(queue);
+        if is_first {
+            self.changed.notify_one();
+        }
+        Ok(ack)
+    }
+
+    /// Makes [`BatchLane::carry`] end as soon as all messages are answered.
+    pub(crate) fn end_soon(&self) {
+        self.queue.lock().is_ending = true;
+        self.changed.notify_one();
+    }
+
+    /// Takes no more messages, and returns those that were never sent.
+    pub(crate) fn close(&self) -> VecDeque<Taken> {
+        let mut queue = self.queue.lock();
+        queue.is_closed = true;
+        std::mem::take(&mut queue.messages)
+    }
+
+    /// Makes the call of the lane.
+    pub(crate) async fn carry(&self) -> LaneEnd {
+        let Destination { stream, partition, leader, ack_policy, .. } = &self.to;
+        // Leave time for the way through another broker.
+        let time = BEGIN_TIME_MAX.min(self.router.limits().ack_timeout / 2);
+        let mut call = match AppendCall::begin(&self.router, leader, (stream, *partition), *ack_policy, time).await {
+            Ok(call) => call,
+            Err(cause) => return LaneEnd { again: Vec::new(), trouble: Some(cause) },
+        };
+        let mut under_way: VecDeque<Vec<Taken>> = VecDeque::new();
+        loop {
+            while under_way.len() < UNDER_WAY_MAX
+                && let Some((batch, messages)) = self.next_batch()
+            {
+                call.send(batch);
+                under_way.push_back(messages);
+            }
+            let deadline = under_way.front().and_then(|messages| messages.first()).map(|oldest| oldest.deadline);
+            if deadline.is_none() && self.is_over() {
+                break;
+            }
+            tokio::select! {
+                biased;
+                answer = call.answer() => match answer {
+                    Ok(first) => self.acknowledge(under_way.pop_front().unwrap_or_default(), first),
+                    Err(unanswered) => return end_with(unanswered, under_way.into_iter().flatten()),
+                },
+                () = sleep_until(deadline.unwrap_or_else(|| Instant::now() + IDLE_TIME_MAX)) => match deadline {
+                    Some(_) => return self.give_up(under_way.into_iter().flatten()),
+                    None => break,
+                },
+                () = self.changed.notified() => {}
+            }
+        }
+        call.finish();
+        LaneEnd::default()
+    }
+
+    fn takes(&self, message: &Taken) -> bool {
+        message.unsent.request.ack_policy() == self.to.ack_policy && suits_batches(&message.unsent.request)
+    }
+
+    /// Whether the call gets no further batch.
+    fn is_over(&self) -> bool {
+        let queue = self.queue.lock();
+        queue.messages.front().map_or(queue.is_ending, |next| !self.takes(next))
+    }
+
+    /// Takes the messages from the front of the queue that can go in one batch, and encodes them.
+    fn next_batch(&self) -> Option<(Bytes, Vec<Taken>)> {
+        let mut bytes = 0;
+        let messages: Vec<Taken> = {
+            let mut queue = self.queue.lock();
+            let fits = |message: &&Taken| {
+                let fits = bytes < BATCH_BYTES && self.takes(message);
+                bytes += if fits { bytes_in_batch(&message.unsent.request) } else { 0 };
+                fits
+            };
+            let count = queue.messages.iter().take_while(fits).count();
+            queue.messages.drain(..count).collect()
+        };
+        if messages.is_empty() {
+            return None;
+        }
+        let mut records = BatchBuilder::with_room_for(bytes);
+        for Taken { unsent: Unsent { request, .. }, .. } in &messages {
+            // As a server does with single messages: an empty key is none, and headers are sorted.
+            let key = Some(&request.key[..]).filter(|key| !key.is_empty());
+            let header = |(name, value): (&String, &Bytes)| Header { name: name.clone().into(), value: value.clone() };
+            let mut headers: Vec<Header> = request.headers.iter().map(header).collect();
+            headers.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+            records.push(key, &request.value, &headers).expect("`suits_batches` limits the size and the headers");
+        }
+        Some((records.encode()?, messages))
+    }
+
+    /// Answers the publishers of a batch whose first message is stored at `first`.
+    fn acknowledge(&self, messages: Vec<Taken>, first: Stored) {
+        // The answer to a batch does not say when it was committed.
+        let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let now = Timestamp::from_nanos(i64::try_from(since_epoch.as_nanos()).unwrap_or(i64::MAX));
+        for (index, mut message) in (0..).zip(messages) {
+            let Stored { partition, offset, time, .. } = first.of_message(index);
+            let (stream, partition_subject) =
+                (std::mem::take(&mut message.unsent.request.stream), self.to.subject.clone());
+            let (received_at, committed_at) = (Some(time), Some(now.max(time)));
+            message.answer(Ok(Ack { stream, partition, partition_subject, offset, received_at, committed_at }));
+        }
+    }
+
+    /// Gives up the messages of a call whose oldest one has reached its deadline.
+    fn give_up(&self, messages: impl Iterator<Item = Taken>) -> LaneEnd {
+        let (now, after) = (Instant::now(), self.router.limits().ack_timeout);
+        let cause = CallError::timed_out(&self.to.leader.to_string(), "a message before it got no ack in time");
+        for message in messages {
+            let error = match message.deadline <= now {
+                true => PublishError::AckTimeout { after },
+                false => PublishError::OutcomeUnknown { cause: cause.clone() },
+            };
+            message.answer(Err(error));
+        }
+        LaneEnd { again: Vec::new(), trouble: Some(cause) }
+    }
+}
+
+/// Decides about the messages that had no answer when the call ended.
+fn end_with(unanswered: Unanswered, messages: impl Iterator<Item = Taken>) -> LaneEnd {
+    let cause = match unanswered {
+        Unanswered::Refused(_) => return LaneEnd { again: messages.collect(), trouble: None },
+        Unanswered::NotStored(cause) => return LaneEnd { again: messages.collect(), trouble: Some(cause) },
+        Unanswered::MayBeStored(cause) => cause,
+    };
+    let error = match may_be_stored(&cause.message) {
+        // The server says so itself. This is its answer to a single message.
+        true => PublishError::Internal { message: cause.message.clone() },
+        false => PublishError::OutcomeUnknown { cause: cause.clone() },
+    };
+    let mut again = Vec::new();
+    for message in messages {
+        if message.unsent.repeats && cause.retryable() {
+            again.push(Taken { doubt: Some(Box::new(error.clone())), ..message });
+        } else {
+            message.answer(Err(error.clone()));
+        }
+    }
+    LaneEnd { again, trouble: Some(cause) }
+}
+
+impl Taken {
+    /// Gives back the place in the window first, so that it is free when the publisher gets the answer.
+    fn answer(self, outcome: Result<Ack, PublishError>) {
+        drop(self.unsent);
+        if let Some(reply) = self.reply {
+            // The publisher may have dropped the future.
+            let _ = reply.send(outcome);
+        }
+    }
+}

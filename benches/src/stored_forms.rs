@@ -111,7 +111,8 @@ async fn store(
         encryption: Some(form.encryption),
         ..SettingOverrides::default()
     };
-    let connecting = (0..PUBLISHERS).map(|_| Client::builder([server.address().to_string()]).connect());
+    let connecting =
+        (0..PUBLISHERS).map(|_| Client::builder([server.address().to_string()]).without_batches().connect());
     let clients = try_join_all(connecting).await?;
     let first = clients.first().ok_or("there are publishers")?;
     first.create_stream(NewStream::new(stream).settings(settings)).await?;

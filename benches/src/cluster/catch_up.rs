@@ -95,7 +95,7 @@ fn catch_up(
     let stream = format!("missed-{round}");
     let connect = |cluster: &[ServerProcess]| {
         let addresses: Vec<String> = cluster.iter().map(|server| server.address().to_string()).collect();
-        runtime.block_on(Client::builder(addresses).connect())
+        runtime.block_on(Client::builder(addresses).without_batches().connect())
     };
     let client = connect(cluster)?;
     runtime.block_on(create(&client, &stream, 1, REPLICAS))?;
@@ -135,7 +135,10 @@ fn catch_up(
 async fn fill(cluster: &[ServerProcess], stream: &str, bytes: u64) -> Result<(), Failure> {
     let count = bytes / VALUE.len() as u64 / PUBLISHERS;
     let publishing = (0..PUBLISHERS).map(|_| async {
-        let client = Client::builder(cluster.iter().map(|server| server.address().to_string())).connect().await?;
+        let client = Client::builder(cluster.iter().map(|server| server.address().to_string()))
+            .without_batches()
+            .connect()
+            .await?;
         let producer = client.producer();
         let mut answers = stream::FuturesUnordered::new();
         for _ in 0..count {
@@ -167,7 +170,7 @@ async fn copy_bare(partition: &Path, target: &Path) -> Result<Duration, Failure>
     let receiver = ServerProcess::file_receiver(target)?;
     let endpoint = Endpoint::new(format!("http://{}", receiver.address()))?.tcp_nodelay(true);
     let endpoint = endpoint.initial_stream_window_size(STREAM_WINDOW_BYTES);
-    let channel = endpoint.initial_connection_window_size(CONNECTION_WINDOW_BYTES).connect().await?;
+    let channel = endpoint.initial_connection_window_size(CONNECTION_WINDOW_BYTES).without_batches().connect().await?;
     let begun = Instant::now();
     let files = log_files(partition).into_iter().map(File::open).collect::<Result<Vec<_>, _>>()?;
     let chunks = files.into_iter().flat_map(|mut file| std::iter::from_fn(move || read_chunk(&mut file)));

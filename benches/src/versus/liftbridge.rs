@@ -48,7 +48,8 @@ impl Liftbridge {
         ack: AckPolicy,
         load: &Load,
     ) -> Result<Self, Failure> {
-        let client = runtime.block_on(Client::builder([address]).connect())?;
+        // The rows of batches use `producer_for` and `read`, which this setting does not concern.
+        let client = runtime.block_on(Client::builder([address]).without_batches().connect())?;
         Ok(Self { runtime: runtime.clone(), client, way, ack, load: load.clone(), stream: String::new() })
     }
 

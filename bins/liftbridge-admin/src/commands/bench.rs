@@ -73,7 +73,8 @@ impl WorkloadArguments {
     async fn connect(&self, connection: &ConnectionArguments) -> Result<Vec<Client>, Failure> {
         let mut clients = Vec::new();
         for _ in 0..self.connections {
-            clients.push(connection.connect().await?);
+            // Without `--batches`, a measurement is about the calls that clients in other languages use.
+            clients.push(connection.builder()?.without_batches().connect().await?);
         }
         Ok(clients)
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use liftbridge_client::{BatchReader, Client, PendingAck, PublishError, Record, StreamProducer};
+use liftbridge_client::{BatchReader, Client, PartitionId, PendingAck, PublishError, Record, StreamProducer};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -15,20 +15,23 @@ use crate::failure::Failure;
 /// How many messages are taken from the budget, and timed, together. Looking at the clock costs as much as publishing a
 /// message.
 const TOGETHER: usize = 64;
+/// How many such groups may wait for their acks.
+const GROUPS_MAX: usize = 2048;
 
 /// Messages that were sent together, at this time.
 type Sent = (Instant, Vec<PendingAck>);
 
-/// Publishes messages as fast as the producers take them. Each publisher has a producer of its own.
-pub(super) async fn publish(load: &Load, clients: &[Client]) -> Result<Outcome, Failure> {
+/// Publishes messages as fast as the producers take them. Each publisher has a producer of its own, and sends each
+/// message to the next one of the `partitions`.
+pub(super) async fn publish(load: &Load, clients: &[Client], partitions: u32) -> Result<Outcome, Failure> {
     let budget = Arc::new(Budget::new(load.extent));
     let mut publishers = JoinSet::new();
     for (_, client) in (0..load.publishers).zip(clients.iter().cycle()) {
         let producer = client.producer_for(&load.stream).ack(load.ack).build().await?;
         let (load, budget) = (load.clone(), Arc::clone(&budget));
         publishers.spawn(async move {
-            let (acks, queue) = mpsc::channel(1024);
-            let (sent, outcome) = tokio::join!(send(&load, &producer, &budget, acks), time_acks(queue));
+            let (acks, queue) = mpsc::channel(GROUPS_MAX);
+            let (sent, outcome) = tokio::join!(send(&load, (&producer, partitions), &budget, acks), time_acks(queue));
             outcome.of_sent(sent)
         });
     }
@@ -39,11 +42,12 @@ pub(super) async fn publish(load: &Load, clients: &[Client]) -> Result<Outcome, 
 
 async fn send(
     load: &Load,
-    producer: &StreamProducer,
+    (producer, partitions): (&StreamProducer, u32),
     budget: &Budget,
     acks: mpsc::Sender<Sent>,
 ) -> Result<u64, (u64, PublishError)> {
     let mut sent = 0;
+    let mut turns = (0..partitions).filter_map(PartitionId::new).cycle();
     loop {
         let count = budget.take_up_to(TOGETHER);
         if count == 0 {
@@ -52,7 +56,8 @@ async fn send(
         let begun = Instant::now();
         let mut pending = Vec::with_capacity(count);
         for _ in 0..count {
-            pending.push(producer.send(Record::new(&load.value)).await.map_err(|error| (sent, error))?);
+            let record = Record::new(&load.value).partition(turns.next().unwrap_or_default());
+            pending.push(producer.send(record).await.map_err(|error| (sent, error))?);
             sent += 1;
         }
         if acks.send((begun, pending)).await.is_err() {

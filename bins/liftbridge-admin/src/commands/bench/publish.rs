@@ -40,8 +40,8 @@ pub(crate) struct PublishBenchArguments {
     /// Messages each publisher may have outstanding; 1 waits for each ack before the next message.
     #[arg(long, visible_alias = "batch", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..), value_name = "MESSAGES")]
     window: u32,
-    /// Publish in batches that this program encodes, and compresses if --compression says so. The fastest way to
-    /// publish.
+    /// Publish in batches that this program encodes. The fastest way to publish. Messages go to the partitions in turn,
+    /// and the latency is that of one message in 64.
     #[arg(long, conflicts_with_all = ["rate", "window"])]
     batches: bool,
 }
@@ -76,7 +76,11 @@ pub(super) async fn run(
     let partitions = workload.create_stream(&clients[0]).await?.partitions;
     let load = arguments.load();
     let started = Instant::now();
-    let outcome = if arguments.batches { batches::publish(&load, &clients).await? } else { load.run(&clients).await? };
+    let outcome = if arguments.batches {
+        batches::publish(&load, &clients, partitions).await?
+    } else {
+        load.run(&clients).await?
+    };
     let mut elapsed = started.elapsed();
     for client in clients {
         client.close().await;

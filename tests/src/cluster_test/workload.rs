@@ -1,6 +1,7 @@
 //! Publishers under `ALL`, one for each way in which clients can publish. They note the answers in the ledger, and
 //! do not look at the servers' state.
 
+mod in_batches;
 mod one_by_one;
 mod pipelined;
 mod through_any;
@@ -9,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_client::{AckPolicy, Client, Outgoing, PublishError};
+use liftbridge_client::{AckPolicy, Client, ClientBuilder, Outgoing, PublishError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior};
@@ -21,13 +22,16 @@ use super::message_id::MessageId;
 pub(super) const ACK_MAX: Duration = Duration::from_secs(1);
 /// How long publishers wait after a failure.
 pub(super) const RETRY_EVERY: Duration = Duration::from_millis(20);
-/// The number of publishers that send messages without waiting for the acks.
+/// The number of publishers that send messages without waiting for the acks. The first one sends no batches.
 const PIPELINED: u16 = 3;
 /// The number of publishers that send to any server instead of the leader.
 const THROUGH_ANY: u16 = 2;
+/// The compression of each publisher that encodes batches.
+const IN_BATCHES: [&str; 2] = ["none", "lz4"];
 /// The first number of each kind of publisher.
 const FIRST_PIPELINED: u16 = 100;
 const FIRST_THROUGH_ANY: u16 = 200;
+const FIRST_IN_BATCHES: u16 = 400;
 /// The number of the Go client's publisher.
 pub(super) const GO_PUBLISHER: u16 = 300;
 
@@ -51,7 +55,11 @@ impl Load {
             publishers.spawn(one_by_one::run(self.clone(), partition));
         }
         for number in 0..PIPELINED {
-            publishers.spawn(pipelined::run(self.clone(), FIRST_PIPELINED + number));
+            let set_up = if number == 0 { ClientBuilder::without_batches } else { std::convert::identity };
+            publishers.spawn(pipelined::run(self.clone(), FIRST_PIPELINED + number, set_up));
+        }
+        for (publisher, compression) in (FIRST_IN_BATCHES..).zip(IN_BATCHES) {
+            publishers.spawn(in_batches::run(self.clone(), publisher, compression.parse().expect("it is a codec")));
         }
         for number in 0..THROUGH_ANY {
             publishers.spawn(through_any::run(self.clone(), FIRST_THROUGH_ANY + number));
@@ -65,13 +73,18 @@ impl Load {
 
     /// A client that tries the server with this number first. `None` if the load is over before any server answers.
     async fn client(&self, first: u16) -> Option<Client> {
+        self.client_with(first, std::convert::identity).await
+    }
+
+    /// The same with further settings.
+    async fn client_with(&self, first: u16, set_up: fn(ClientBuilder) -> ClientBuilder) -> Option<Client> {
         let mut servers: Vec<String> = self.servers.iter().map(ToString::to_string).collect();
         let count = servers.len();
         servers.rotate_left(usize::from(first) % count);
         let builder = Client::builder(servers).ack_timeout(ACK_MAX).connect_timeout(ACK_MAX).request_timeout(ACK_MAX);
         let mut trying = every(RETRY_EVERY);
         while !self.is_over() {
-            match builder.clone().connect().await {
+            match set_up(builder.clone()).connect().await {
                 Ok(client) => return Some(client),
                 Err(_) => self.ledger.failed("client: could not connect"),
             }

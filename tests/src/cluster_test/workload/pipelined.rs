@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use liftbridge_client::{ProducerWindow, partition_of_key};
+use liftbridge_client::{ClientBuilder, ProducerWindow, partition_of_key};
 use tokio::task::JoinSet;
 
 use super::{Load, every, reason};
@@ -17,8 +17,8 @@ const BURST_MAX: u64 = 10;
 const WINDOW: ProducerWindow = ProducerWindow { messages: 256, bytes: 1 << 20 };
 
 /// Publishes bursts until the load is over, and ends when all messages are answered.
-pub(super) async fn run(load: Load, publisher: u16) {
-    let Some(client) = load.client(publisher).await else { return };
+pub(super) async fn run(load: Load, publisher: u16, set_up: fn(ClientBuilder) -> ClientBuilder) {
+    let Some(client) = load.client_with(publisher, set_up).await else { return };
     let producer = client.producer_with(WINDOW);
     let mut dice = Dice::new(load.seed ^ u64::from(publisher));
     let mut pause = every(PAUSE);

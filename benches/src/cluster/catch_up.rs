@@ -170,7 +170,7 @@ async fn copy_bare(partition: &Path, target: &Path) -> Result<Duration, Failure>
     let receiver = ServerProcess::file_receiver(target)?;
     let endpoint = Endpoint::new(format!("http://{}", receiver.address()))?.tcp_nodelay(true);
     let endpoint = endpoint.initial_stream_window_size(STREAM_WINDOW_BYTES);
-    let channel = endpoint.initial_connection_window_size(CONNECTION_WINDOW_BYTES).without_batches().connect().await?;
+    let channel = endpoint.initial_connection_window_size(CONNECTION_WINDOW_BYTES).connect().await?;
     let begun = Instant::now();
     let files = log_files(partition).into_iter().map(File::open).collect::<Result<Vec<_>, _>>()?;
     let chunks = files.into_iter().flat_map(|mut file| std::iter::from_fn(move || read_chunk(&mut file)));

@@ -106,6 +106,8 @@ impl ClientBuilder {
     pub(crate) fn impatient(mut self) -> Self {
         let retries = &mut self.limits.retries;
         (retries.pause_first, retries.pause_max) = (Duration::from_millis(1), Duration::from_millis(1));
+        // Tests count calls, so a busy machine must not cause further ones.
+        self.limits.append_begin_timeout = Duration::from_secs(30);
         self
     }
 }

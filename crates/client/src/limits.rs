@@ -17,6 +17,8 @@ pub(crate) struct Limits {
     pub connect_timeout: Duration,
     pub request_timeout: Duration,
     pub ack_timeout: Duration,
+    /// How long a server may take to begin an `Append` call, at the first try.
+    pub append_begin_timeout: Duration,
     pub resubscribe_window: Duration,
     pub message_bytes_max: usize,
     pub window: ProducerWindow,
@@ -32,6 +34,7 @@ impl Default for Limits {
             connect_timeout: Duration::from_secs(5),
             request_timeout: Duration::from_secs(10),
             ack_timeout: Duration::from_secs(5),
+            append_begin_timeout: Duration::from_secs(1),
             resubscribe_window: Duration::from_secs(30),
             message_bytes_max: MESSAGE_BYTES_LIMIT + MESSAGE_SLACK_BYTES,
             window: ProducerWindow::default(),

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use liftbridge_types::PartitionId;
 
 pub use ack::{PendingAck, Stored};
-pub(crate) use append_call::{AppendCall, BEGIN_TIME_MAX, IDLE_TIME_MAX, Unanswered};
+pub(crate) use append_call::{AppendCall, IDLE_TIME_MAX, Unanswered};
 pub use options::StreamProducerBuilder;
 pub(crate) use record::HEADERS_MAX;
 pub use record::Record;

@@ -18,8 +18,6 @@ use crate::cluster::{Address, BatchesClient, Router};
 use crate::error::CallError;
 use crate::produce::ack::Stored;
 
-/// How long a server may take to begin a call, at the first try.
-pub(crate) const BEGIN_TIME_MAX: Duration = Duration::from_secs(1);
 /// A call without batches ends after this time, because it takes memory in the client and in the server.
 pub(crate) const IDLE_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long a server may take to end a call after it has answered all batches.

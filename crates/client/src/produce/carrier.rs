@@ -17,7 +17,7 @@ use tracing::debug;
 use crate::cluster::{Address, Read};
 use crate::error::{CallError, PublishError, RouteError};
 use crate::produce::ack::Fate;
-use crate::produce::append_call::{AppendCall, BEGIN_TIME_MAX, IDLE_TIME_MAX, Unanswered};
+use crate::produce::append_call::{AppendCall, IDLE_TIME_MAX, Unanswered};
 use crate::produce::line::{Batch, Due, Line};
 use crate::retry::Pauses;
 
@@ -127,7 +127,7 @@ impl Line {
             AckPolicy::Leader | AckPolicy::None => wire::AckPolicy::Leader,
         };
         // The first time may not be enough for the first connection to a broker that is far away.
-        let time = BEGIN_TIME_MAX.saturating_mul(batches.failures.saturating_add(1));
+        let time = router.limits().append_begin_timeout.saturating_mul(batches.failures.saturating_add(1));
         let time = time.min(router.limits().connect_timeout);
         let mut call =
             match AppendCall::begin(router, address, (&self.shared.stream, self.partition), ack_policy, time).await {

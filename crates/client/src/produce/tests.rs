@@ -160,8 +160,14 @@ async fn full_batches_without_keys_go_to_all_partitions_before_any_is_answered()
 async fn a_call_that_never_begins_is_made_again() {
     let (broker, producer) = broker_and_producer().await;
     broker.script().batches.ignores_next_call = true;
-    let outcomes = tokio::time::timeout(Duration::from_mins(1), send(&producer, &["a"])).await;
-    assert_eq!(outcomes.unwrap(), [Ok(0)]);
+    let ack = producer.send(Record::new("a")).await.unwrap();
+    while broker.script().batches.ignores_next_call {
+        tokio::task::yield_now().await;
+    }
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(30)).await;
+    tokio::time::resume();
+    assert_eq!(ack.await.unwrap().offset.get(), 0);
 }
 
 #[tokio::test]

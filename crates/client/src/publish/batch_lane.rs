@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::{Address, Router};
 use crate::error::{CallError, PublishError};
-use crate::produce::{AppendCall, BEGIN_TIME_MAX, HEADERS_MAX, IDLE_TIME_MAX, Stored, Unanswered};
+use crate::produce::{AppendCall, HEADERS_MAX, IDLE_TIME_MAX, Stored, Unanswered};
 use crate::publish::publish_stream::Unsent;
 use crate::publish::{Ack, AckFuture, may_be_stored};
 
@@ -142,7 +142,7 @@ impl BatchLane {
     pub(crate) async fn carry(&self) -> LaneEnd {
         let Destination { stream, partition, leader, ack_policy, .. } = &self.to;
         // Leave time for the way through another broker.
-        let time = BEGIN_TIME_MAX.min(self.router.limits().ack_timeout / 2);
+        let time = self.router.limits().append_begin_timeout.min(self.router.limits().ack_timeout / 2);
         let mut call = match AppendCall::begin(&self.router, leader, (stream, *partition), *ack_policy, time).await {
             Ok(call) => call,
             Err(cause) => return LaneEnd { again: Vec::new(), trouble: Some(cause) },

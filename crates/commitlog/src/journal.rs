@@ -14,6 +14,7 @@ mod covered_files;
 mod entry;
 mod guard;
 mod patched;
+mod paths;
 mod rounds;
 mod stored;
 #[cfg(test)]
@@ -25,6 +26,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+pub use paths::JOURNAL_DIRECTORY;
 pub use stored::JournalContent;
 
 use crate::commit_log::PendingSync;
@@ -32,11 +34,10 @@ use crate::error::LogError;
 use crate::journal::covered_files::{CoveredFiles, Need};
 use crate::journal::entry::Entry;
 use crate::journal::guard::GuardedDirectory;
+use crate::journal::paths::path_of;
 use crate::journal::rounds::{Round, RoundOutcome, RoundWriter};
+use crate::journal::stored::{Kept, SealedFiles};
 use crate::storage::{Storage, Volume};
-
-/// The directory of the journal, below the root of its volume.
-pub const JOURNAL_DIRECTORY: &str = "journal";
 
 /// The most bytes of one round. Beyond them, logs sync their own files.
 const ROUND_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -48,8 +49,8 @@ pub struct JournalOptions {
     /// The most bytes of one entry. For more, a sync of the log's own file is cheaper than writing them twice.
     /// Default: 64 KiB.
     pub entry_bytes_max: u64,
-    /// The size at which the journal is due to be settled. At twice this size it takes no more entries. Default and
-    /// maximum: 64 MiB.
+    /// The size at which the journal is due to be settled. At three times this size it takes no more entries. Default
+    /// and maximum: 64 MiB.
     pub settle_bytes: u64,
 }
 
@@ -97,8 +98,8 @@ impl Default for JournalOptions {
 pub struct Journal {
     volume: Arc<dyn Volume>,
     options: JournalOptions,
-    /// Locked while the journal is being settled. It has the numbers of the files that take no more entries.
-    sealed: Mutex<Vec<u64>>,
+    /// Locked while the journal is being settled.
+    sealed: Mutex<SealedFiles>,
     /// Locked while a round is written. Lock `sealed` before it, and `state` after it.
     writer: Mutex<RoundWriter>,
     /// Never locked during I/O.
@@ -112,8 +113,20 @@ struct State {
     round: Round,
     /// The bytes of entries since the journal was last sealed.
     bytes: u64,
+    /// The bytes of the entries before them that are not settled yet.
+    sealed_bytes: u64,
+    /// Whether a file with entries was removed. Its space is free only when the journal has closed it.
+    holds_removed_file: bool,
     /// Why a round was not written. The journal takes no entries until it has been settled.
     failure: Option<LogError>,
+}
+
+/// What went wrong although the journal was settled.
+struct Settled {
+    /// The files whose entries could not be written back.
+    kept: BTreeMap<String, Kept>,
+    /// Why a round had failed.
+    round_failure: Option<LogError>,
 }
 
 /// A sync whose bytes are in the journal's next round.
@@ -148,7 +161,8 @@ impl Journal {
     /// this before any log of the volume is opened, and open the logs in [`Journal::directory`].
     ///
     /// If the entries of a log cannot be written, they stay in the journal. Opening that log tries again, and fails
-    /// if that does not help.
+    /// if that does not help. Entries also stay if their log is gone, because its disk may only be unmounted. They go
+    /// when the log begins anew, or with [`Journal::give_up_missing`].
     ///
     /// # Errors
     /// When the journal itself cannot be read, or a newer version wrote it.
@@ -167,7 +181,7 @@ impl Journal {
         let journal = Arc::new(Self {
             volume,
             options: JournalOptions { settle_bytes, ..options },
-            sealed: Mutex::new(sealed),
+            sealed: Mutex::new(SealedFiles::new(sealed)),
             writer: Mutex::new(RoundWriter::new(storage, next)),
             state: Mutex::new(state),
         });
@@ -195,7 +209,8 @@ impl Journal {
         let entry = Entry { path: &path, position, bytes: &bytes };
         let header = entry.header()?;
         let mut state = self.state.lock();
-        let is_full = state.bytes >= 2 * self.options.settle_bytes || state.round.bytes() >= ROUND_BYTES_MAX;
+        let is_full =
+            state.bytes + state.sealed_bytes >= 3 * self.options.settle_bytes || state.round.bytes() >= ROUND_BYTES_MAX;
         if is_full || state.failure.is_some() || state.covered.has_failed(&path) {
             return None;
         }
@@ -205,10 +220,11 @@ impl Journal {
         Some(JournaledSync { journal: Arc::clone(self), round, sync: sync.duplicate() })
     }
 
-    /// Whether [`Journal::settle`] is due, because the journal is large or could not be written.
+    /// Whether [`Journal::settle`] is due, because the journal is large, could not be written, or keeps a removed file
+    /// open.
     pub fn is_due(&self) -> bool {
         let state = self.state.lock();
-        state.bytes >= self.options.settle_bytes || state.failure.is_some()
+        state.bytes >= self.options.settle_bytes || state.failure.is_some() || state.holds_removed_file
     }
 
     /// Whether the journal has entries for the log in `directory`. It keeps a file of that log open then.
@@ -216,16 +232,22 @@ impl Journal {
         self.state.lock().covered.in_directory(directory).next().is_some()
     }
 
+    /// Gives up the entries of logs that are gone, unless their directory `is_wanted`. They go when the journal is
+    /// settled next. Returns whether there were any.
+    pub fn give_up_missing(&self, is_wanted: impl Fn(&str) -> bool) -> bool {
+        self.state.lock().covered.give_up_missing(is_wanted)
+    }
+
     /// Syncs the files that have entries so far, and removes these entries. Blocks. Other threads can add entries and
     /// write rounds meanwhile.
     ///
     /// # Errors
-    /// When the storage fails, or failed in a round since the last call. Nothing is lost: an entry stays in the journal
-    /// until its bytes are durable in their own file.
+    /// When the journal's own files cannot be read, written or removed, also in a round since the last call. Nothing is
+    /// lost: an entry stays in the journal until its bytes are durable in their own file. If a log's file fails, that
+    /// log gets the error at its next sync or opening.
     pub fn settle(&self) -> Result<(), LogError> {
         let mut sealed = self.sealed.lock();
-        let (failed_files, round_failure) = self.settle_sealed(&mut sealed)?;
-        failed_files.into_values().next().or(round_failure).map_or(Ok(()), Err)
+        self.settle_sealed(&mut sealed)?.round_failure.map_or(Ok(()), Err)
     }
 
     /// Settles the journal if a file `is_in_the_way`. Fails if one still is.
@@ -241,34 +263,44 @@ impl Journal {
         }
         let settled = self.settle_sealed(&mut sealed);
         let Some(path) = in_the_way() else { return Ok(()) };
-        let cause = settled.map_or_else(Some, |(mut failed_files, _)| failed_files.remove(&*path));
+        let cause = settled.map_or_else(Some, |mut settled| settled.kept.remove(&*path).and_then(Kept::into_error));
         Err(cause.map_or_else(|| io::Error::other("the journal has entries for this file"), |cause| cause.source))
     }
 
-    /// Returns the files whose entries have to stay, and why a round had failed.
-    fn settle_sealed(&self, sealed: &mut Vec<u64>) -> Result<(BTreeMap<String, LogError>, Option<LogError>), LogError> {
+    fn settle_sealed(&self, sealed: &mut SealedFiles) -> Result<Settled, LogError> {
         let (sealed_end, round_failure) = {
             let mut writer = self.writer.lock();
             self.write_round(&mut writer);
-            sealed.extend(writer.seal());
+            sealed.add(writer.seal());
             let mut state = self.state.lock();
-            state.bytes = state.round.bytes() as u64;
+            let unwritten_bytes = state.round.bytes() as u64;
+            state.sealed_bytes += std::mem::replace(&mut state.bytes, unwritten_bytes) - unwritten_bytes;
+            state.holds_removed_file = false;
             (writer.number(), state.failure.take())
         };
         let unsynced = self.state.lock().covered.unsynced();
         for (path, sync) in unsynced {
-            let need = if sync.run().is_ok() { Need::Nothing } else { Need::Rewrite };
-            self.state.lock().covered.note_need(&path, need, sealed_end);
+            match sync.run() {
+                Ok(()) => self.state.lock().covered.note_need(&path, Need::Nothing, sealed_end),
+                Err(_) => self.state.lock().covered.note_failed_sync(&path),
+            }
         }
         let storage = self.volume.directory(JOURNAL_DIRECTORY);
-        let unwritten = self.state.lock().covered.unwritten();
-        let failed_files = stored::write_back(&*self.volume, &*storage, sealed, &unwritten)?;
-        for path in unwritten.iter().filter(|path| !failed_files.contains_key(&***path)) {
-            self.state.lock().covered.note_need(path, Need::Nothing, sealed_end);
+        let unwritten = self.state.lock().covered.needing(|need| matches!(need, Need::Rewrite));
+        let kept = sealed.write_back(&*self.volume, &*storage, &unwritten)?;
+        for path in &unwritten {
+            match kept.get(&**path) {
+                None => self.state.lock().covered.note_need(path, Need::Nothing, sealed_end),
+                Some(Kept::LogIsGone) => self.state.lock().covered.note_need(path, Need::ItsLog, sealed_end),
+                Some(Kept::Failed(_)) => {}
+            }
         }
-        stored::keep_only(&*storage, sealed, &failed_files)?;
-        self.state.lock().covered.forget_settled(sealed_end);
-        Ok((failed_files, round_failure))
+        let staying = self.state.lock().covered.needing(|need| matches!(need, Need::Rewrite | Need::ItsLog));
+        sealed.keep_only(&*storage, staying)?;
+        let mut state = self.state.lock();
+        state.sealed_bytes = 0;
+        state.covered.forget_settled(sealed_end);
+        Ok(Settled { kept, round_failure })
     }
 
     /// Writes and syncs the entries that wait.
@@ -283,14 +315,4 @@ impl Journal {
             self.state.lock().failure.get_or_insert(error);
         }
     }
-}
-
-/// The path of a file, from the root of the volume.
-fn path_of(directory: &str, name: &str) -> String {
-    if directory.is_empty() { name.to_owned() } else { format!("{directory}/{name}") }
-}
-
-/// The directory and the name of the file at `path`.
-fn split_path(path: &str) -> (&str, &str) {
-    path.rsplit_once('/').unwrap_or(("", path))
 }

@@ -115,6 +115,12 @@ impl PartitionHost {
         self.server.syncers.allow_journal();
     }
 
+    /// Names the directories of all partitions that this server keeps. After a crash, the journal may have entries of
+    /// logs that are gone. Those of other directories belong to partitions that were deleted or moved, and are dropped.
+    pub fn keep_journal_entries_of(&self, is_kept_here: impl Fn(&str) -> bool) {
+        self.server.syncers.give_up_missing(is_kept_here);
+    }
+
     /// The limit on the bytes that wait to be stored. Acquire a permit from it before you publish.
     pub fn admission(&self) -> &Admission {
         &self.server.admission

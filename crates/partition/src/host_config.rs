@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_commitlog::{KeyRing, LogOptions, Volume};
+use liftbridge_commitlog::{JournalOptions, KeyRing, LogOptions, Volume};
 
 use crate::links::{NoLinks, PartitionLinks};
 use crate::traffic::StreamMetrics;
-use crate::write::SyncRules;
 
 /// The parameters that all partitions of a server share.
 #[derive(Clone, Debug)]
@@ -80,5 +79,23 @@ impl HostConfig {
             replica_lag_max: Duration::from_secs(15),
             stream_metrics: StreamMetrics::default(),
         }
+    }
+}
+
+/// When a log is not synced in its partition's turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SyncRules {
+    /// From this many bytes on, a sync runs beside the turns.
+    pub beside_bytes_min: u64,
+    /// The journal is used when this many other partitions wait for a sync or for a turn.
+    pub journal_waiting_min: usize,
+    /// The sizes of the journal.
+    pub journal: JournalOptions,
+}
+
+impl Default for SyncRules {
+    fn default() -> Self {
+        let journal = JournalOptions::default();
+        Self { beside_bytes_min: journal.entry_bytes_max, journal_waiting_min: 8, journal }
     }
 }

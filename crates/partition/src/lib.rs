@@ -47,7 +47,7 @@ pub use errors::{AckRefusal, GoOn, MetadataUnavailable, NoMajority, PublishError
 pub use files::{KnownLogs, Line, LogKey, Missing, ServerShortage, clean_stop, one_line_file, place_of};
 pub use handle::{Completion, Handover};
 pub use host::{PartitionHost, SharedFiles};
-pub use host_config::HostConfig;
+pub use host_config::{HostConfig, SyncRules};
 pub use housekeeping::{ChangeKeys, Pace, PartitionKeys};
 pub use links::{NoLinks, PartitionLinks, PartitionMessage};
 pub use metrics::{Metrics, as_gauge};
@@ -63,5 +63,5 @@ pub use traffic::{NodeTraffic, PartitionTraffic, StreamMetrics, TrafficCounts};
 pub use turn::PeerEvent;
 pub use write::{
     Admission, AdmissionPermit, BatchOrder, PublishBatch, PublishOutcome, PublishReply, QueuedOutcome, Refusals,
-    ReplyQueue, SyncRules, cost_bytes,
+    ReplyQueue, cost_bytes,
 };

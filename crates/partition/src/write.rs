@@ -23,5 +23,4 @@ pub(crate) use proposal::{Proposal, Terms, batch_rules};
 pub use publish_batch::{BatchOrder, PublishBatch};
 pub use publish_reply::{PublishOutcome, PublishReply, Refusals};
 pub use reply_queue::{QueuedOutcome, ReplyQueue};
-pub use syncers::SyncRules;
 pub(crate) use syncers::{Started, Synced, Syncers};

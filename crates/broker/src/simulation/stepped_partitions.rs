@@ -225,6 +225,7 @@ impl SteppedPartitions {
     /// Removes the files of streams that are not in `agreed`, the streams that exist as of index `up_to`, and of
     /// partitions that only other brokers keep. Returns the streams of which some files are left.
     pub fn remove_orphans(&self, up_to: LogIndex, agreed: &[Arc<Stream>]) -> Vec<DeletedStream> {
+        self.host.keep_journal_entries_of(|directory| directories::is_kept(directory, agreed, &self.me));
         for stream in agreed {
             let kept = self.partitions.keys().filter(|(of, _)| *of == stream.id).map(|(_, id)| *id).collect();
             // If the directory cannot be read, the next start tries again.

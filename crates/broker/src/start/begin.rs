@@ -350,6 +350,7 @@ fn is_to_vote(node: &Node, voters_max: Option<usize>) -> bool {
 /// in.
 async fn open_streams(node: &Arc<Node>, threads_max: usize) -> Result<LogIndex, StartError> {
     let (index, streams): (LogIndex, Vec<Arc<Stream>>) = node.member.metadata.streams();
+    node.replicas.host.keep_journal_entries_of(|directory| directories::is_kept(directory, &streams, &node.member.id));
     let threads =
         std::thread::available_parallelism().map_or(1, NonZero::get).saturating_mul(2).min(threads_max).max(1);
     let share = streams.len().div_ceil(threads).max(1);

@@ -13,11 +13,12 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 
 use liftbridge_commitlog::Volume;
-use liftbridge_metadata_raft::{DeletedStream, LogIndex};
+use liftbridge_metadata_raft::{DeletedStream, LogIndex, Stream};
 use liftbridge_partition::place_of;
-use liftbridge_types::{PartitionId, StreamId, StreamName};
+use liftbridge_types::{BrokerId, PartitionId, StreamId, StreamName};
 
 use crate::errors::StartError;
 
@@ -40,6 +41,17 @@ pub(crate) fn check_readable(volume: &dyn Volume) -> Result<(), StartError> {
 pub(crate) fn unreadable(volume: &dyn Volume, directory: &str, error: &io::Error) -> StartError {
     let reason = format!("cannot read `{}`: {error}", place_of(volume, directory));
     StartError::Storage { reason }
+}
+
+/// Whether `directory` is that of a partition of these streams, and the broker `me` is one of its replicas.
+pub(crate) fn is_kept(directory: &str, streams: &[Arc<Stream>], me: &BrokerId) -> bool {
+    let kept = || {
+        let (stream, partition) = directory.strip_prefix(ROOT)?.strip_prefix('/')?.split_once('/')?;
+        let id = StreamId::new(stream.split_once('-')?.0.parse().ok()?);
+        let stream = streams.iter().find(|stream| stream.id == id)?;
+        Some(stream.partition(PartitionId::new(partition.parse().ok()?)?)?.replicas.contains(me))
+    };
+    kept().unwrap_or(false)
 }
 
 /// The directory of a partition's log.

@@ -119,6 +119,8 @@ impl CommitLog {
     /// # Errors
     /// As [`CommitLog::sync`].
     pub fn finish_sync(&mut self, pending: &PendingSync, outcome: io::Result<()>) -> Result<Offset, AppendError> {
+        // Another sync may have failed in the meantime, and cut these records off.
+        self.check_usable()?;
         // If the log began a new segment in the meantime, it synced the old file itself, and another file is active
         // now.
         let active = self.active.as_mut().filter(|active| Arc::ptr_eq(&active.file, &pending.file));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::commit_log::PendingSync;
 use crate::journal::entry::Entry;
-use crate::journal::{path_of, split_path};
+use crate::journal::paths::{path_of, split_path};
 
 /// The number of the journal file for an entry whose round is not written yet.
 const NOT_WRITTEN: u64 = u64::MAX;
@@ -18,6 +18,8 @@ pub(super) enum Need {
     Sync(PendingSync),
     /// The entries have to be written to it again: after a crash, or after a failed sync that may have dropped them.
     Rewrite,
+    /// The directory has no log. If the file comes back, its entries have to be written to it.
+    ItsLog,
     Nothing,
 }
 
@@ -68,12 +70,24 @@ impl CoveredFiles {
 
     /// Notes what a file needs after its entries in the journal files before `sealed_end` were dealt with.
     pub(super) fn note_need(&mut self, path: &str, need: Need, sealed_end: u64) {
-        match (self.files.get_mut(path), need) {
-            (_, Need::Rewrite) => self.note_failed_sync(path),
-            // With newer entries it needs what it needed before.
-            (Some(file), need) if file.newest < sealed_end => file.need = need,
-            _ => {}
+        // With newer entries it needs what it needed before.
+        if let Some(file) = self.files.get_mut(path).filter(|file| file.newest < sealed_end) {
+            file.need = need;
         }
+    }
+
+    /// Notes that a file is there, which may have been missing.
+    pub(super) fn note_present(&mut self, path: &str) {
+        if let Some(file) = self.files.get_mut(path).filter(|file| matches!(file.need, Need::ItsLog)) {
+            file.need = Need::Rewrite;
+        }
+    }
+
+    /// Lets the entries of missing logs go, unless their directory `is_wanted`. Returns whether there were any.
+    pub(super) fn give_up_missing(&mut self, is_wanted: impl Fn(&str) -> bool) -> bool {
+        let missing = self.files.iter_mut().filter(|(_, file)| matches!(file.need, Need::ItsLog));
+        missing.filter(|(path, _)| !is_wanted(split_path(path).0)).map(|(_, file)| file.need = Need::Nothing).count()
+            > 0
     }
 
     /// Notes that a sync of a file has failed.
@@ -102,15 +116,14 @@ impl CoveredFiles {
     pub(super) fn unsynced(&self) -> Vec<(Arc<str>, PendingSync)> {
         let sync = |(path, file): (&Arc<str>, &Covered)| match &file.need {
             Need::Sync(sync) => Some((Arc::clone(path), sync.duplicate())),
-            Need::Rewrite | Need::Nothing => None,
+            Need::Rewrite | Need::ItsLog | Need::Nothing => None,
         };
         self.files.iter().filter_map(sync).collect()
     }
 
-    /// The files to which their entries have to be written again.
-    pub(super) fn unwritten(&self) -> BTreeSet<Arc<str>> {
-        let unwritten = self.files.iter().filter(|(_, file)| matches!(file.need, Need::Rewrite));
-        unwritten.map(|(path, _)| Arc::clone(path)).collect()
+    /// The files with such a need.
+    pub(super) fn needing(&self, is_such: impl Fn(&Need) -> bool) -> BTreeSet<Arc<str>> {
+        self.files.iter().filter(|(_, file)| is_such(&file.need)).map(|(path, _)| Arc::clone(path)).collect()
     }
 
     /// The path, if the file has an entry with bytes at or after `position`.

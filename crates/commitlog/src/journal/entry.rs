@@ -1,9 +1,9 @@
-//! The format of an entry: bytes of a log file, and their place. `docs/log-format.md` describes it.
+//! The format of an entry: bytes of a log file, and their place. `docs/journal.md` describes it.
 
 use crate::checksum::crc32c;
 use crate::codec::Cursor;
 use crate::file_names;
-use crate::journal::split_path;
+use crate::journal::paths::split_path;
 
 /// Stored on disk: never reuse it. The format version follows it.
 const MAGIC: [u8; 3] = *b"LBJ";

@@ -1,16 +1,17 @@
 //! A log's directory that keeps the journal's entries true.
 //!
 //! After a crash, each entry is written to the file that has its name then. So the journal is settled before a file
-//! with entries is cut, and before another file gets its name. A file may be removed at any time: entries without a
-//! file are left out.
+//! with entries is cut, and before another file gets its name. A file may be removed at any time: if a log lacks
+//! the file of an entry, the entry is left out.
 
 use std::io::{self, IoSlice};
 use std::sync::{Arc, Weak};
 
 use crate::directory_lock::DirectoryLockError;
 use crate::file_names;
+use crate::journal::Journal;
 use crate::journal::covered_files::Need;
-use crate::journal::{Journal, path_of};
+use crate::journal::paths::path_of;
 use crate::log_lock::LogLock;
 use crate::storage::{FileEntry, Storage, StorageFile};
 
@@ -34,8 +35,18 @@ impl GuardedDirectory {
     /// Runs `work`, which gives this name to another file.
     fn replacing<T>(&self, name: &str, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let Some(path) = self.log_path(name) else { return work() };
+        // If the log was missing, it begins anew.
+        self.journal.give_up_missing(|directory| directory != self.path);
         self.journal.make_way(|covered| covered.reaching(&path, 0))?;
         work().inspect(|_| self.journal.state.lock().covered.forget_failure(&path))
+    }
+
+    /// Notes that the file with this name is gone.
+    fn on_removed(&self, name: &str) {
+        if let Some(path) = self.log_path(name) {
+            let mut state = self.journal.state.lock();
+            state.holds_removed_file |= state.covered.reaching(&path, 0).is_some();
+        }
     }
 
     fn guarded(&self, name: &str, below: Arc<dyn StorageFile>) -> Arc<dyn StorageFile> {
@@ -61,6 +72,11 @@ impl Storage for GuardedDirectory {
 
     /// Every opening of a log begins with this. It must not judge a file that lacks the bytes of its entries.
     fn list(&self) -> io::Result<Vec<FileEntry>> {
+        if self.journal.covers(&self.path) {
+            for path in self.below.list()?.iter().filter_map(|file| self.log_path(&file.name)) {
+                self.journal.state.lock().covered.note_present(&path);
+            }
+        }
         self.journal.make_way(|covered| {
             let mut files = covered.in_directory(&self.path);
             files.find(|(_, need)| matches!(need, Need::Rewrite)).map(|(path, _)| Arc::clone(path))
@@ -69,11 +85,11 @@ impl Storage for GuardedDirectory {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.replacing(to, || self.below.rename(from, to))
+        self.replacing(to, || self.below.rename(from, to)).inspect(|()| self.on_removed(from))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.below.remove(name)
+        self.below.remove(name).inspect(|()| self.on_removed(name))
     }
 
     fn sync_directory(&self) -> io::Result<()> {
@@ -128,8 +144,9 @@ impl StorageFile for GuardedFile {
 
     fn drop_cache(&self) -> io::Result<()> {
         let journal = self.journal()?;
-        // Without the cache, a file may lack the bytes of entries that have to be written again.
-        journal.make_way(|covered| covered.reaching(&self.path, 0).filter(|path| covered.has_failed(path)))?;
+        // The system may have failed to write the bytes of entries, and only a sync tells. Without the cache, the file
+        // would lack them.
+        journal.make_way(|covered| covered.reaching(&self.path, 0))?;
         self.below.drop_cache()?;
         journal.state.lock().covered.forget_failure(&self.path);
         Ok(())

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::commit_log::CommitLog;
 use crate::error::LogError;
 use crate::journal::entry::{self, Entry, FORMAT_VERSION};
 use crate::journal::patched::{Patch, PatchedDirectory, Patches};
-use crate::journal::{JOURNAL_DIRECTORY, path_of, split_path};
+use crate::journal::paths::{JOURNAL_DIRECTORY, path_of, split_path};
 use crate::small_file;
 use crate::storage::{Storage, Volume};
 
@@ -72,33 +73,92 @@ fn patches(storage: &dyn Storage, numbers: &[u64], wanted: impl Fn(&str) -> bool
     Ok(patches)
 }
 
-/// Writes the entries of the `unwritten` files to these files, and syncs them. Returns the files for which that failed.
-pub(super) fn write_back(
-    volume: &dyn Volume,
-    storage: &dyn Storage,
-    numbers: &[u64],
-    unwritten: &BTreeSet<Arc<str>>,
-) -> Result<BTreeMap<String, LogError>, LogError> {
-    if unwritten.is_empty() {
-        return Ok(BTreeMap::new());
+/// Why the entries of a file stay in the journal.
+#[derive(Debug)]
+pub(super) enum Kept {
+    /// Its directory has no log. That may be so because a disk is not mounted.
+    LogIsGone,
+    Failed(LogError),
+}
+
+impl Kept {
+    pub(super) fn into_error(self) -> Option<LogError> {
+        if let Self::Failed(error) = self { Some(error) } else { None }
     }
-    let failed = |(path, patches): (String, Vec<Patch>)| {
-        let source = write_to_file(volume, &path, &patches).err()?;
-        Some((path.clone(), LogError::new("write the journal's entries to", &path, source)))
-    };
-    Ok(patches(storage, numbers, |path| unwritten.contains(path))?.into_iter().filter_map(failed).collect())
+}
+
+/// The files of the journal that take no more entries.
+#[derive(Debug)]
+pub(super) struct SealedFiles {
+    /// Ascending.
+    numbers: Vec<u64>,
+    /// The log files whose entries, and no others, are known to be in the oldest one.
+    remaining: BTreeSet<Arc<str>>,
+}
+
+impl SealedFiles {
+    pub(super) fn new(numbers: Vec<u64>) -> Self {
+        Self { numbers, remaining: BTreeSet::new() }
+    }
+
+    pub(super) fn add(&mut self, number: Option<u64>) {
+        self.numbers.extend(number);
+    }
+
+    /// Writes the entries of the `unwritten` files to these files, and syncs them. Returns the files for which that did
+    /// not work.
+    pub(super) fn write_back(
+        &self,
+        volume: &dyn Volume,
+        storage: &dyn Storage,
+        unwritten: &BTreeSet<Arc<str>>,
+    ) -> Result<BTreeMap<String, Kept>, LogError> {
+        if unwritten.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let kept = |(path, patches): (String, Vec<Patch>)| {
+            let failed = |source| Some(Kept::Failed(LogError::new("write the journal's entries to", &path, source)));
+            write_to_file(volume, &path, &patches).unwrap_or_else(failed).map(|kept| (path, kept))
+        };
+        Ok(patches(storage, &self.numbers, |path| unwritten.contains(path))?.into_iter().filter_map(kept).collect())
+    }
+
+    /// Removes the files durably. The entries of the `staying` log files stay in the oldest one.
+    pub(super) fn keep_only(&mut self, storage: &dyn Storage, staying: BTreeSet<Arc<str>>) -> Result<(), LogError> {
+        let Some(oldest) = self.numbers.first() else { return Ok(()) };
+        // Such files get no new entries. So a full disk need not keep the others from going.
+        let is_written = std::mem::take(&mut self.remaining) == staying;
+        if !staying.is_empty() && !is_written {
+            let mut content = Vec::new();
+            for (path, patches) in patches(storage, &self.numbers, |path| staying.contains(path))? {
+                for Patch { position, bytes } in patches {
+                    content.extend(Entry { path: &path, position, bytes: &bytes }.header().unwrap_or_default());
+                    content.extend_from_slice(&bytes);
+                }
+            }
+            small_file::replace_file(storage, UNFINISHED, &name(*oldest), &[&content])?;
+        }
+        let kept = usize::from(!staying.is_empty());
+        self.numbers.iter().skip(kept).try_for_each(|number| small_file::remove(storage, &name(*number)))?;
+        small_file::sync_directory(storage)?;
+        self.numbers.truncate(kept);
+        self.remaining = staying;
+        Ok(())
+    }
 }
 
 /// Writes the bytes even if the file seems to have them. After a failed sync, the cache shows bytes that never reach
 /// the medium.
-fn write_to_file(volume: &dyn Volume, path: &str, patches: &[Patch]) -> io::Result<()> {
+fn write_to_file(volume: &dyn Volume, path: &str, patches: &[Patch]) -> io::Result<Option<Kept>> {
     let (directory, name) = split_path(path);
     let directory = volume.directory(directory);
     let file = match directory.open(name) {
-        // The file was removed. The listing fails if its disk is not mounted, and after the sync no crash brings the
-        // file back without these bytes.
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return directory.list().and_then(|_| directory.sync_directory());
+            if !directory.list()?.iter().any(|file| CommitLog::is_shown_by(&file.name)) {
+                return Ok(Some(Kept::LogIsGone));
+            }
+            // The log has removed the file. After this sync no crash brings it back without these bytes.
+            return directory.sync_directory().map(|()| None);
         }
         opened => opened?,
     };
@@ -106,31 +166,7 @@ fn write_to_file(volume: &dyn Volume, path: &str, patches: &[Patch]) -> io::Resu
         let mut buffers: Vec<_> = run.iter().map(|patch| IoSlice::new(&patch.bytes)).collect();
         file.append(run.first().map_or(0, |first| first.position), &mut buffers)?;
     }
-    file.sync()
-}
-
-/// Removes these journal files durably. If files have `failed`, their entries stay in the oldest one.
-pub(super) fn keep_only(
-    storage: &dyn Storage,
-    numbers: &mut Vec<u64>,
-    failed: &BTreeMap<String, LogError>,
-) -> Result<(), LogError> {
-    let Some(oldest) = numbers.first() else { return Ok(()) };
-    if !failed.is_empty() {
-        let mut content = Vec::new();
-        for (path, patches) in patches(storage, numbers, |path| failed.contains_key(path))? {
-            for Patch { position, bytes } in patches {
-                content.extend(Entry { path: &path, position, bytes: &bytes }.header().unwrap_or_default());
-                content.extend_from_slice(&bytes);
-            }
-        }
-        small_file::replace_file(storage, UNFINISHED, &name(*oldest), &[&content])?;
-    }
-    let kept = usize::from(!failed.is_empty());
-    numbers.iter().skip(kept).try_for_each(|number| small_file::remove(storage, &name(*number)))?;
-    small_file::sync_directory(storage)?;
-    numbers.truncate(kept);
-    Ok(())
+    file.sync().map(|()| None)
 }
 
 /// The entries that a volume's journal has at one moment. For offline tools, which must not change any file.

@@ -153,6 +153,11 @@ impl Server {
             assert!(written.starts_with(&found), "{case}: {found:?} is not the beginning of {written:?}");
             assert_eq!(found, rehearsed, "{case}: offline tools see what the start finds");
         }
+        // A log that was cut to nothing may have no file left.
+        let journal = self.journal.as_ref().expect(case);
+        if journal.give_up_missing(|_| false) {
+            journal.settle().unwrap();
+        }
         assert_eq!(self.journal_files(), 0, "{case}: the start empties the journal");
     }
 
@@ -319,7 +324,7 @@ fn a_large_sync_and_a_full_journal_take_no_entry() {
         log.sync().unwrap();
         journaled.is_some()
     };
-    assert_eq!([2, 1, 1, 1].map(&mut is_taken), [false, true, true, false]);
+    assert_eq!([2, 1, 1, 1, 1].map(&mut is_taken), [false, true, true, true, false]);
     assert!(journal.is_due());
     journal.settle().unwrap();
     assert!(is_taken(1));
@@ -334,4 +339,54 @@ fn a_journal_of_a_newer_version_is_refused_and_stays() {
     let refusal = Journal::open(Arc::new(server.volume.clone()), JournalOptions::default()).unwrap_err();
     assert!(refusal.to_string().contains("it has format 3, and this version reads format 1"), "{refusal}");
     assert_eq!(server.journal_files(), 1);
+}
+
+#[test]
+fn the_entries_of_a_missing_log_wait_until_it_is_back_or_begins_anew_or_is_given_up() {
+    let mut server = server_with_one_round();
+    let volume = server.volume.clone();
+    volume.crash();
+    // Their disk is not mounted, and the directories are empty.
+    volume.rename_directory("logs", "unmounted").unwrap();
+    server.writers = Default::default();
+    server.start();
+    server.start();
+    let journal = server.journal.clone().unwrap();
+    assert_eq!(DIRECTORIES.map(|directory| journal.covers(directory)), [true; 3]);
+
+    volume.rename_directory("unmounted/a", "logs/a").unwrap();
+    let (back, _) = CommitLog::open(journal.directory("logs/a"), options()).unwrap();
+    assert_eq!(back.log_end().get(), 2);
+    server.run(&[Step::Append(1), Step::Sync(1)]);
+    assert_eq!(DIRECTORIES.map(|directory| journal.covers(directory)), [false, false, true]);
+    assert!(journal.give_up_missing(|directory| directory != "logs/c"));
+    journal.settle().unwrap();
+    assert_eq!(server.journal_files(), 0);
+    volume.crash();
+    server.start();
+    assert_eq!(values(&server.writers[1].log.as_ref().unwrap().view()), server.writers[1].written);
+}
+
+#[test]
+fn a_sync_that_succeeded_counts_for_nothing_after_a_later_one_has_cut_its_records_off() {
+    let mut server = Server::new(1);
+    server.run(&[Step::Append(0), Step::Add(0)]);
+    let (sync, journaled) = server.writers[0].added.take().unwrap();
+    let outcome = journaled.unwrap().run();
+    let log = server.writers[0].log.as_mut().unwrap();
+    server.volume.fail_operation(0, ErrorKind::Other);
+    assert!(outcome.is_ok() && log.sync().is_err());
+    assert!(log.finish_sync(&sync, outcome).is_err());
+    assert_eq!(log.durable_end(), Offset::ZERO);
+}
+
+#[test]
+fn the_journal_is_due_when_it_keeps_a_removed_segment_open() {
+    let mut server = server_with_one_round();
+    let (journal, log) = (server.journal.as_ref().unwrap(), server.writers[0].log.as_mut().unwrap());
+    assert!(!journal.is_due());
+    log.trim(log.log_end(), log.log_end()).unwrap();
+    assert!(journal.is_due());
+    journal.settle().unwrap();
+    assert!(!journal.is_due());
 }

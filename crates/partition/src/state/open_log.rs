@@ -31,7 +31,8 @@ pub(crate) struct OpenLog {
     pub(crate) damaged: Damage,
     /// This log's share of the memory for the tails of all logs.
     pub(crate) tail: TailShare,
-    /// How many batches of the leader's last messages claimed that earlier records are durable while they were not yet durable here.
+    /// How many batches of the leader's last messages claimed that earlier records are durable while they were not
+    /// yet durable here.
     pub(crate) claims_settled: u32,
     /// Whether the files are as a clean stop leaves them.
     pub(crate) parked: bool,

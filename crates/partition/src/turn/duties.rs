@@ -44,6 +44,8 @@ impl Turn<'_> {
     /// Works on the log, if it is open. If that fails, the partition goes offline.
     fn maintain(&mut self, work: impl FnOnce(&mut LogMaintenance<'_>) -> Result<(), AppendError>) {
         let worked = self.maintenance().map_or(Ok(()), |mut log| work(&mut log));
+        // The work may have removed files that the journal keeps open.
+        self.context.server.syncers.settle_if_due();
         if let Err(error) = worked {
             self.become_offline(error.to_string());
         }

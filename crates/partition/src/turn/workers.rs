@@ -102,6 +102,15 @@ impl<J: Job> Workers<J> {
         self.threads_max > 0
     }
 
+    /// Whether a queued job would get its turn. Not if the system refuses to start the first thread.
+    pub(crate) fn can_run(&self) -> bool {
+        let mut queue = self.shared.queue.lock();
+        if queue.phase == Phase::Open && queue.threads.is_empty() && self.has_threads() {
+            self.start_thread(&mut queue);
+        }
+        !queue.threads.is_empty() || !self.has_threads()
+    }
+
     /// How many jobs wait for their turn.
     pub(crate) fn queued(&self) -> usize {
         self.shared.queue.lock().jobs.len()

@@ -11,32 +11,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use liftbridge_commitlog::{Journal, JournalOptions, JournaledSync, PendingSync};
+use liftbridge_commitlog::{Journal, JournaledSync, PendingSync};
 use parking_lot::Mutex;
 
 use crate::clock::Clock;
+use crate::host_config::SyncRules;
 use crate::turn::{Abandoned, AfterTurn, Job, Workers};
 
 /// For how long the journal is not used after it has failed.
 const JOURNAL_REST: Duration = Duration::from_secs(10);
-
-/// When a log is not synced in its partition's turn.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SyncRules {
-    /// From this many bytes on, a sync runs beside the turns.
-    pub beside_bytes_min: u64,
-    /// The journal is used when this many other partitions wait for a sync or for a turn.
-    pub journal_waiting_min: usize,
-    /// The sizes of the journal.
-    pub journal: JournalOptions,
-}
-
-impl Default for SyncRules {
-    fn default() -> Self {
-        let journal = JournalOptions::default();
-        Self { beside_bytes_min: journal.entry_bytes_max, journal_waiting_min: 8, journal }
-    }
-}
 
 /// A sync that has run outside of a turn.
 #[derive(Debug)]
@@ -129,12 +112,13 @@ impl Syncers {
             return Started::No;
         }
         let asked_at = shared.clock.elapsed();
-        let may_journal = !is_large && shared.journal_from.lock().is_some_and(|from| from <= asked_at);
+        let may_journal =
+            !is_large && shared.journal_from.lock().is_some_and(|from| from <= asked_at) && self.by_journal.can_run();
         let journaled = if may_journal { shared.journal.add(directory, sync) } else { None };
-        let (started, pool) = match (&journaled, is_large) {
-            (Some(_), _) => (Started::ByJournal, &self.by_journal),
-            (None, true) => (Started::Beside, &self.beside),
-            (None, false) => return Started::No,
+        let (started, pool) = match &journaled {
+            Some(_) => (Started::ByJournal, &self.by_journal),
+            None if is_large && self.beside.can_run() => (Started::Beside, &self.beside),
+            None => return Started::No,
         };
         shared.waiting.fetch_add(1, Ordering::Relaxed);
         let (sync, shared, report) = (Arc::clone(sync), Arc::clone(shared), Mutex::new(Some(Box::new(report) as _)));
@@ -154,6 +138,18 @@ impl Syncers {
     /// log that was deleted.
     pub(crate) fn on_closed(&self, directory: &str) {
         if self.shared.journal.covers(directory) {
+            self.shared.settle_soon();
+        }
+    }
+
+    /// Has the journal settled if that is due, for example after a log has removed files.
+    pub(crate) fn settle_if_due(&self) {
+        self.shared.settle_if_due();
+    }
+
+    /// Drops the journal's entries of logs that are gone, unless their directory `is_wanted`.
+    pub(crate) fn give_up_missing(&self, is_wanted: impl Fn(&str) -> bool) {
+        if self.shared.journal.give_up_missing(is_wanted) {
             self.shared.settle_soon();
         }
     }
@@ -179,6 +175,12 @@ impl Syncers {
 }
 
 impl Shared {
+    fn settle_if_due(&self) {
+        if self.journal.is_due() {
+            self.settle_soon();
+        }
+    }
+
     fn settle_soon(&self) {
         if !self.settling.is_queued.swap(true, Ordering::AcqRel) {
             self.settler.queue(Arc::clone(&self.settling));
@@ -212,14 +214,14 @@ impl Job for SyncJob {
 
     fn run(self: Arc<Self>, (): &mut ()) -> AfterTurn {
         self.report(self.journaled.as_ref().map_or_else(|| self.sync.run(), JournaledSync::run));
-        if self.journaled.is_some() && self.shared.journal.is_due() {
-            self.shared.settle_soon();
+        if self.journaled.is_some() {
+            self.shared.settle_if_due();
         }
         AfterTurn::Rest
     }
 
     fn abandon(self: Arc<Self>, cause: Abandoned) {
-        // When the server stops, the partition answers its publishers by itself.
+        // A stop is no failure of the medium, which would have the log cut. The calls of the publishers end with it.
         if cause == Abandoned::Panicked {
             self.report(Err(io::Error::other("internal error, see the server's log")));
         }

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use liftbridge_commitlog::{
-    DiskVolume, FileEntry, JOURNAL_DIRECTORY, Journal, JournalContent, JournalOptions, Storage, Volume, paths_to,
+    CommitLog, DiskVolume, FileEntry, JOURNAL_DIRECTORY, Journal, JournalContent, JournalOptions, Storage, Volume,
+    paths_to,
 };
 
 use crate::failure::Failure;
@@ -45,6 +46,8 @@ pub(super) fn settle(directory: &Path) -> Result<(), Failure> {
     let journal = Journal::open(Arc::new(DiskVolume::new(data)), JournalOptions::default())?;
     if journal.covers(&path) {
         journal.settle()?;
+        // This fails if the entries could not be written back.
+        CommitLog::is_in(&*journal.directory(&path))?;
     }
     Ok(())
 }

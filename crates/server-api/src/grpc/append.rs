@@ -269,15 +269,19 @@ async fn hand_over(
 /// The end of a call whose next request could not be received. A request that is too large or malformed is the
 /// client's mistake. Otherwise the server is stopping, or the client has broken off.
 fn not_received(error: &Status) -> Status {
-    match error.code() {
-        Code::OutOfRange | Code::InvalidArgument => status::refused_for_good(Status::invalid_argument(error.message())),
-        code => status::not_stored_yet(Status::new(code, error.message())),
+    // The transport calls bytes that it cannot decode an internal error. Errors of the connection have a source.
+    let is_malformed = error.code() == Code::Internal && std::error::Error::source(error).is_none();
+    if is_malformed || matches!(error.code(), Code::OutOfRange | Code::InvalidArgument) {
+        return status::refused_for_good(Status::invalid_argument(error.message()));
     }
+    status::not_stored_yet(Status::new(error.code(), error.message()))
 }
 
 #[cfg(test)]
 mod tests {
-    use liftbridge_proto::NOT_STORED;
+    use liftbridge_proto::{NOT_STORED, NOT_STORED_REFUSED, NOT_STORED_YET};
+    use tonic::codec::Codec;
+    use tonic_prost::ProstCodec;
 
     use super::*;
 
@@ -295,6 +299,20 @@ mod tests {
         let end = items.split_off(UNDER_WAY_MAX).pop();
         assert!(items.iter().all(Result::is_ok));
         end.map(Result::unwrap_err)
+    }
+
+    #[tokio::test]
+    async fn a_malformed_request_is_refused_for_good_and_a_broken_connection_is_not() {
+        let advice = |error: &Status| not_received(error).metadata().get(NOT_STORED).cloned().unwrap();
+        let (no_protobuf, bad_flag) = (&b"\0\0\0\0\x03\xff\xff\xff"[..], &b"\x07\0\0\0\0"[..]);
+        for bytes in [no_protobuf, bad_flag] {
+            let decoder = ProstCodec::<AppendResponse, AppendRequest>::default().decoder();
+            let mut requests = Streaming::new_request(decoder, axum::body::Body::from(bytes), None, None);
+            assert_eq!(advice(&requests.message().await.unwrap_err()), NOT_STORED_REFUSED);
+        }
+        let mut reset = Status::internal("h2 protocol error");
+        reset.set_source(Arc::new(std::io::Error::from(std::io::ErrorKind::ConnectionReset)));
+        assert_eq!(advice(&reset), NOT_STORED_YET);
     }
 
     #[tokio::test]

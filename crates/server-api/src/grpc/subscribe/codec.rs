@@ -9,8 +9,9 @@ use super::message::Delivered;
 
 /// How much memory the transport allocates at a time for outgoing bytes.
 const BUFFER_BYTES: usize = 64 * 1024;
-/// How many bytes the transport gathers before it sends them: one frame.
-const GATHERED_BYTES_MAX: usize = 64 * 1024;
+/// How many bytes the transport gathers before it sends them. The last message must still fit into the buffer, because
+/// a buffer that grows is copied.
+const GATHERED_BYTES_MAX: usize = BUFFER_BYTES - 4 * 1024;
 
 /// Reads [`SubscribeRequest`]s, writes [`Delivered`] messages.
 #[derive(Debug)]

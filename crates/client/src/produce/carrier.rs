@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,6 +26,8 @@ use crate::retry::Pauses;
 const UNDER_WAY_MAX: usize = 64;
 /// With so many batches under way, only full ones follow. Many small batches would slow a busy server down further.
 const UNDER_WAY_SMALL_MAX: usize = 5;
+/// With so many batches of all partitions without an outcome, only a full batch follows another one of its partition.
+const UNSETTLED_SMALL_MAX: usize = 256;
 /// Longer timeouts count as this one.
 const ACK_TIMEOUT_MAX: Duration = Duration::from_hours(24);
 /// How long a line waits for another one that asks for the leaders, before it asks itself.
@@ -149,9 +152,10 @@ impl Line {
         let (mut under_way_bytes, mut has_ended) = (0, false);
         while !(has_ended && under_way.is_empty()) {
             let has_room = under_way.len() < UNDER_WAY_MAX && under_way_bytes < self.shared.options.in_flight_bytes;
+            let is_crowded = self.shared.unsettled.load(Ordering::Relaxed) >= UNSETTLED_SMALL_MAX;
             let (due, patience) = match under_way.len() {
                 0 => (Due::AtOnce, IDLE_TIME_MAX),
-                1..UNDER_WAY_SMALL_MAX => (Due::AfterLinger, ack_timeout),
+                1..UNDER_WAY_SMALL_MAX if !is_crowded => (Due::AfterLinger, ack_timeout),
                 _ => (Due::WhenFull, ack_timeout),
             };
             tokio::select! {

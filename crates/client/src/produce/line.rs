@@ -33,6 +33,8 @@ pub(super) struct Shared {
     pub(super) stream: String,
     pub(super) options: Options,
     pub(super) memory: Memory,
+    /// How many batches of all lines have begun and have no outcome yet.
+    pub(super) unsettled: AtomicUsize,
     /// Held by the line that asks for the leaders.
     pub(super) lookup: tokio::sync::Mutex<()>,
 }
@@ -146,6 +148,7 @@ impl Line {
             tokio::spawn(carrier::run(Arc::clone(self)));
         }
         gathered.begun += 1;
+        self.shared.unsettled.fetch_add(1, Ordering::Relaxed);
         gathered.open.insert(Batch { records, fate: Arc::default(), held_bytes: 0, began_at: Instant::now() })
     }
 
@@ -195,6 +198,7 @@ impl Line {
     /// Tells the publishers of a batch its outcome.
     pub(super) fn settle(&self, fate: &Fate, held_bytes: usize, outcome: Outcome) {
         self.shared.memory.give_back(held_bytes);
+        self.shared.unsettled.fetch_sub(1, Ordering::Relaxed);
         fate.resolve(outcome);
         self.gathered.lock().settled += 1;
         self.settled.notify_waiters();

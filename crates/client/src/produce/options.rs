@@ -1,6 +1,7 @@
 //! How a producer of batches is set up.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use liftbridge_types::{AckPolicy, Compression};
@@ -67,7 +68,7 @@ impl StreamProducerBuilder {
 
     /// How long a batch waits for more messages while an earlier one of its partition has no answer yet. A message
     /// never waits if there is none. Behind five batches without an answer, a batch waits until it is full or one of
-    /// them is answered. Default: 5 ms.
+    /// them is answered. While the producer has 256 batches without an outcome, it waits so behind one. Default: 5 ms.
     pub fn linger(mut self, time: Duration) -> Self {
         self.options.linger = time.min(TIME_MAX);
         self
@@ -117,7 +118,8 @@ impl StreamProducerBuilder {
         let found = router.stream_of_any_broker(&stream).await.map_err(|cause| PublishError::NotSent { cause })?;
         let found = found.ok_or_else(|| PublishError::no_stream(&stream))?;
         let (router, memory) = (Arc::clone(router), Memory::new(memory_bytes));
-        let shared = Arc::new(Shared { router, stream, options, memory, lookup: tokio::sync::Mutex::new(()) });
+        let (unsettled, lookup) = (AtomicUsize::new(0), tokio::sync::Mutex::new(()));
+        let shared = Arc::new(Shared { router, stream, options, memory, unsettled, lookup });
         let lines = found.partitions.iter().map(|partition| Line::new(Arc::clone(&shared), partition.id)).collect();
         Ok(StreamProducer::new(lines, shared))
     }

@@ -20,8 +20,8 @@ use liftbridge_types::PartitionId;
 pub use ack::{PendingAck, Stored};
 pub(crate) use append_call::{AppendCall, IDLE_TIME_MAX, Unanswered};
 pub use options::StreamProducerBuilder;
-pub(crate) use record::HEADERS_MAX;
 pub use record::Record;
+pub(crate) use record::{HEADERS_MAX, SERVERS_HEADERS};
 
 use crate::client::Client;
 use crate::error::PublishError;

@@ -85,7 +85,8 @@ pub(crate) struct PublishArguments {
     #[arg(long, default_value = "leader", value_parser = values::ack_policy)]
     ack: AckPolicy,
     /// Publish a message again when it may have been stored or not, as when the leader is killed. It can then be
-    /// there twice.
+    /// there twice. A message that has no ack after --timeout is not published again, nor are those behind it in its
+    /// batches.
     #[arg(long)]
     at_least_once: bool,
     /// Write the numbers of the lines that were not acknowledged to this file, one a line, each with `not stored` or

@@ -9,7 +9,7 @@ use crate::error::PublishError;
 /// The most headers of a message that servers accept in a batch.
 pub(crate) const HEADERS_MAX: usize = 4094;
 /// The headers that servers add when they deliver a message.
-const SERVERS_HEADERS: &[&[u8]] = &[b"subject", b"reply"];
+pub(crate) const SERVERS_HEADERS: &[&[u8]] = &[b"subject", b"reply"];
 
 /// A message for a [`StreamProducer`](crate::StreamProducer). Without a choice of partition, messages with the same key
 /// go to the same partition, and messages without a key to all partitions in turn.

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::{Address, Router};
 use crate::error::{CallError, PublishError};
-use crate::produce::{AppendCall, HEADERS_MAX, IDLE_TIME_MAX, Stored, Unanswered};
+use crate::produce::{AppendCall, HEADERS_MAX, IDLE_TIME_MAX, SERVERS_HEADERS, Stored, Unanswered};
 use crate::publish::publish_stream::Unsent;
 use crate::publish::{Ack, AckFuture, may_be_stored};
 
@@ -204,10 +204,12 @@ impl BatchLane {
         }
         let mut records = BatchBuilder::with_room_for(bytes);
         for Taken { unsent: Unsent { request, .. }, .. } in &messages {
-            // As a server does with single messages: an empty key is none, and headers are sorted.
+            // As a server does with single messages: an empty key is none, its own headers are dropped, and the
+            // others are sorted.
             let key = Some(&request.key[..]).filter(|key| !key.is_empty());
             let header = |(name, value): (&String, &Bytes)| Header { name: name.clone().into(), value: value.clone() };
             let mut headers: Vec<Header> = request.headers.iter().map(header).collect();
+            headers.retain(|header| !SERVERS_HEADERS.contains(&&header.name[..]));
             headers.sort_unstable_by(|a, b| a.name.cmp(&b.name));
             records.push(key, &request.value, &headers).expect("`suits_batches` limits the size and the headers");
         }

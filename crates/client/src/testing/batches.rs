@@ -39,6 +39,9 @@ impl MockBroker {
 
     fn append_one(&self, partition: i32, request: &v1::AppendRequest) -> Result<v1::AppendResponse, Status> {
         let batch = OpenBatch::parse(&request.batch).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        if batch.records().flat_map(|record| record.headers()).any(|(name, _)| name == b"subject") {
+            return Err(Status::invalid_argument("the header `subject` is reserved"));
+        }
         let script = &mut self.script().batches;
         if let Some(Some(end)) = script.ends.pop_front() {
             return Err(end);

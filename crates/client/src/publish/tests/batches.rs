@@ -55,6 +55,14 @@ async fn messages_share_a_batch_and_each_gets_its_own_ack() {
 }
 
 #[tokio::test]
+async fn a_received_message_is_published_again_in_a_batch_without_the_headers_of_the_server() {
+    let broker = broker_with_foo(1).await;
+    let (_, producer) = with_lane(&broker, PATIENT).await;
+    publish_all(&producer, [Outgoing::new("again").header("subject", "bar")]).await.remove(0).unwrap();
+    assert_eq!(batched(&broker), ["first", "again"]);
+}
+
+#[tokio::test]
 async fn a_refused_batch_goes_again_as_single_messages_and_only_the_bad_one_fails() {
     let broker = broker_with_foo(1).await;
     let (_, producer) = with_lane(&broker, PATIENT).await;

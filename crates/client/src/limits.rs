@@ -4,12 +4,27 @@ use std::time::Duration;
 
 use liftbridge_types::{Compression, MESSAGE_BYTES_LIMIT};
 
-use crate::publish::ProducerWindow;
 use crate::retry::{Patience, RetryPlan, Tries};
 
 /// How much larger than its message an answer may be: it also has the names of stream and subjects, and the lengths
 /// of headers.
 const MESSAGE_SLACK_BYTES: usize = 4 * 1024 * 1024;
+
+/// How many messages, and how many bytes of them, may wait for acks. Publishing waits while the window is full. A
+/// message that is larger than the whole window may be outstanding alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProducerWindow {
+    /// Messages; at least 1. Default: 4096.
+    pub messages: u32,
+    /// Bytes of keys, values and headers; at least 1. Default: 64 MiB.
+    pub bytes: u32,
+}
+
+impl Default for ProducerWindow {
+    fn default() -> Self {
+        Self { messages: 4096, bytes: 64 * 1024 * 1024 }
+    }
+}
 
 /// All limits of a client, and the compression of its messages.
 #[derive(Clone, Debug)]

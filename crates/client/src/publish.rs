@@ -31,12 +31,12 @@ pub use outgoing::Outgoing;
 pub use partitioner::{Partitioner, RoundRobin, partition_of_key};
 pub use producer::Producer;
 pub(crate) use publisher::Publisher;
-pub use window::ProducerWindow;
 
 use crate::client::Client;
 use crate::cluster::ApiClient;
 use crate::convert;
 use crate::error::{CallError, PublishError};
+pub use crate::limits::ProducerWindow;
 use crate::publish::doubt::Doubt;
 use crate::publish::publisher::Company;
 use crate::retry::Patience;

@@ -5,26 +5,11 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::PublishError;
+use crate::limits::ProducerWindow;
 
 /// What a message costs in addition to its payload, in bytes: roughly the memory that is used while its ack is
 /// outstanding.
 const OVERHEAD_BYTES: usize = 256;
-
-/// How many messages, and how many bytes of them, may wait for acks. Publishing waits while the window is full. A
-/// message that is larger than the whole window may be outstanding alone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProducerWindow {
-    /// Messages; at least 1. Default: 4096.
-    pub messages: u32,
-    /// Bytes of keys, values and headers; at least 1. Default: 64 MiB.
-    pub bytes: u32,
-}
-
-impl Default for ProducerWindow {
-    fn default() -> Self {
-        Self { messages: 4096, bytes: 64 * 1024 * 1024 }
-    }
-}
 
 /// A window in use.
 #[derive(Clone, Debug)]

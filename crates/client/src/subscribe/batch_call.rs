@@ -6,13 +6,12 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use liftbridge_commitlog::{Batch, BatchError, OpenBatch};
 use liftbridge_proto::{PARTITION_SUBJECT, v1};
-use liftbridge_types::Offset;
 use tonic::Streaming;
 
 use crate::cluster::{Address, BatchesClient, Router};
 use crate::convert;
 use crate::error::SubscribeError;
-use crate::subscribe::reading::{Interruption, ReadCall};
+use crate::subscribe::reading::{Interruption, Polled, ReadCall};
 use crate::subscribe::{Subscribe, handshake};
 
 /// A running call.
@@ -54,7 +53,7 @@ impl ReadCall for BatchCall {
         Ok(Self { answers, batches: Vec::new().into_iter(), subject })
     }
 
-    fn poll_item(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<(OpenBatch, Offset)>, Interruption>> {
+    fn poll_item(&mut self, context: &mut Context<'_>) -> Poll<Polled<OpenBatch>> {
         let Some(batch) = ready!(self.poll_batch(context))? else { return Poll::Ready(Ok(None)) };
         let last = batch.header().base_offset.plus(batch.header().last_offset_delta.into());
         Poll::Ready(Ok(Some((batch.open().map_err(malformed)?, last))))

@@ -12,7 +12,7 @@ use crate::convert;
 use crate::error::SubscribeError;
 use crate::limits::Limits;
 use crate::subscribe::batch_call::BatchCall;
-use crate::subscribe::reading::{Interruption, ReadCall};
+use crate::subscribe::reading::{Interruption, Polled, ReadCall};
 use crate::subscribe::unpacking::Unpacking;
 use crate::subscribe::{ReceivedMessage, Subscribe, handshake};
 
@@ -51,7 +51,7 @@ impl ReadCall for MessageCall {
         }
     }
 
-    fn poll_item(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<(Self::Item, Offset)>, Interruption>> {
+    fn poll_item(&mut self, context: &mut Context<'_>) -> Poll<Polled<Self::Item>> {
         let message = match self {
             Self::Read(unpacking) => ready!(unpacking.poll_message(context))?,
             Self::Subscribe { messages, .. } => {

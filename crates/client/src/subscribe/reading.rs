@@ -26,6 +26,9 @@ const PAUSE_FIRST: Duration = Duration::from_millis(100);
 /// The longest pause between attempts.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
+/// An item with the last offset that it covers. `None` when the server has ended the call without an error.
+pub(crate) type Polled<T> = Result<Option<(T, Offset)>, Interruption>;
+
 /// A call that reads a partition at one server.
 pub(crate) trait ReadCall: Sized + Send + 'static {
     /// What it delivers.
@@ -44,8 +47,8 @@ pub(crate) trait ReadCall: Sized + Send + 'static {
         None
     }
 
-    /// The next item, with the last offset that it covers. `None` when the server has ended the call without an error.
-    fn poll_item(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<(Self::Item, Offset)>, Interruption>>;
+    /// The next item of the call.
+    fn poll_item(&mut self, context: &mut Context<'_>) -> Poll<Polled<Self::Item>>;
 }
 
 /// Why a call did not begin, or does not go on.

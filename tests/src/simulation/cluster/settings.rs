@@ -55,9 +55,11 @@ impl Settings {
 
     /// Some worlds sync every log in its turn, some beside it, some through the journal, and most in all three ways.
     fn roll_syncs(dice: &mut Dice) -> SyncRules {
-        let mut syncs = SyncRules::default();
-        syncs.beside_bytes_min = [0, 300, 300, 600, u64::MAX][dice.index(5)];
-        syncs.journal_waiting_min = [0, 0, 0, 1, usize::MAX][dice.index(5)];
+        let mut syncs = SyncRules {
+            beside_bytes_min: [0, 300, 300, 600, u64::MAX][dice.index(5)],
+            journal_waiting_min: [0, 0, 0, 1, usize::MAX][dice.index(5)],
+            ..SyncRules::default()
+        };
         syncs.journal.settle_bytes = 500 + dice.below(8000);
         syncs
     }

@@ -169,7 +169,8 @@ impl BatchLane {
                     Some(_) => return self.give_up(under_way.into_iter().flatten()),
                     None => break,
                 },
-                () = self.changed.notified() => {}
+                // Publishers that wait for their acks wake together. The first one must not get a batch of its own.
+                () = self.changed.notified() => tokio::task::yield_now().await,
             }
         }
         call.finish();

@@ -298,14 +298,13 @@ impl CommitLog {
             self.make_key(&segment)?;
         }
         let file = segment.create_file(self.storage())?;
-        if let Err(error) = self.sync_directory() {
-            // The next attempt creates the file again.
-            small_file::remove(self.storage(), segment.log_name()).map_err(|doubt| self.fail(doubt))?;
-            return Err(error);
-        }
         let mut segments = self.shared.segments().to_vec();
         segments.push(segment.clone());
         self.shared.replace_segments(segments);
+        self.active = None;
+        // If this fails, the file stays, and the next append syncs its name. A server may have noted that the file
+        // exists, and would take a log without it for lost.
+        self.sync_directory()?;
         self.active = Some(Active { segment, file, durable_bytes: 0, sync_failed: Arc::default() });
         Ok(())
     }

@@ -272,6 +272,7 @@ impl Storage for Watched {
 #[cfg(test)]
 mod tests {
     use liftbridge_commitlog::{CommitLog, DiskVolume, FaultyVolume, LogOptions, MemoryVolume, OpenError};
+    use liftbridge_types::{LeaderEpoch, Timestamp};
 
     use super::*;
 
@@ -325,6 +326,22 @@ mod tests {
             check_not_missed(&volume, after);
             let (volume, is_made) = begin_with(|volume| volume.fail_operation(after, io::ErrorKind::Other), after);
             if !is_made {
+                check_not_missed(&volume, after);
+            }
+        }
+    }
+
+    #[test]
+    fn a_log_whose_first_append_fails_is_not_missed() {
+        for after in 0..2 * OPERATIONS {
+            let volume = FaultyVolume::new(after);
+            let begun = Arc::new(KnownLogs::open(&volume).unwrap());
+            let directory = begun.watched(log(7, 0), volume.directory("log"));
+            let (mut first, _) = CommitLog::open(directory, LogOptions::default()).unwrap();
+            let mut records = liftbridge_commitlog::BatchBuilder::default();
+            records.push(None, b"value", &[]).unwrap();
+            volume.fail_operation(after, io::ErrorKind::StorageFull);
+            if first.append(&mut records, LeaderEpoch::new(1), Timestamp::from_nanos(1)).is_err() {
                 check_not_missed(&volume, after);
             }
         }

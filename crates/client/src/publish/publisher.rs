@@ -138,7 +138,12 @@ impl Publisher {
         if let Partitioner::Fixed(partition) = message.partitioner {
             return Ok(Some(partition));
         }
-        let Some(stream) = self.router.stream_of_any_broker(stream).await? else { return Ok(None) };
+        // Lookups are boxed. Their futures take kilobytes, which would be copied for each message.
+        let known = match self.router.cache().stream(stream) {
+            Some(known) => Some(known),
+            None => Box::pin(self.router.stream_of_any_broker(stream)).await?,
+        };
+        let Some(stream) = known else { return Ok(None) };
         let key = message.key.as_deref().unwrap_or_default();
         Ok(Some(message.partitioner.choose(key, u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX))))
     }
@@ -154,7 +159,7 @@ impl Publisher {
         if let Some(found) = self.lines.lock().binding(stream, partition)? {
             return Ok(found);
         }
-        let address = self.router.publish_address(stream, partition).await.map_err(PublishError::unsent)?;
+        let address = Box::pin(self.router.publish_address(stream, partition)).await.map_err(PublishError::unsent)?;
         let mut lines = self.lines.lock();
         if let Some(found) = lines.binding(stream, partition)? {
             return Ok(found);

@@ -193,6 +193,10 @@ impl GroupCommitLog {
         let Some(pending) = pending else { return Ok(self.log.lock().durable_end()) };
         let outcome = pending.run();
         let mut log = self.log.lock();
+        // The log may have been closed meanwhile. It has synced these records then, and takes no outcome any more.
+        if outcome.is_ok() && log.durable_end() == log.log_end() {
+            return Ok(log.durable_end());
+        }
         let durable_end = log.finish_sync(&pending, outcome)?;
         // Durable records stay durable even if the checkpoint fails. If the failure is serious, the next append
         // reports it.

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use async_nats::{Client, ConnectOptions};
+use async_nats::{Client, ConnectOptions, Subscriber};
+use futures_util::StreamExt as _;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
@@ -85,6 +86,16 @@ impl Killed {
 pub async fn client(address: &str) -> Client {
     let connecting = ConnectOptions::new().request_timeout(None).connect(address);
     within("a connection to NATS", connecting).await.expect("a NATS server lets clients in")
+}
+
+/// Subscribes, and waits until the server knows the subscription. A flush only waits until it is sent.
+pub async fn subscribed(client: &Client, subject: &'static str) -> Subscriber {
+    let subscriber = client.subscribe(subject).await.expect("the client is open");
+    let inbox = client.new_inbox();
+    let mut echo = client.subscribe(inbox.clone()).await.expect("the client is open");
+    client.publish(inbox, "".into()).await.expect("the client is open");
+    within("an echo", echo.next()).await.expect("the client is open");
+    subscriber
 }
 
 fn binary() -> Option<PathBuf> {

@@ -43,7 +43,8 @@ impl Fixture {
         admin(server, &["streams", "create", "--name", "weather"]).await.succeeded();
         let file = self.weather.file.to_str().expect("a temporary path is text");
         let publish = ["publish", "weather", "--file", file, "--csv", "--key-column", "origin", "--ack", "all"];
-        admin(server, &publish).await.succeeded();
+        // With a compression, the messages travel singly, and the server makes the batches.
+        admin(server, &[&publish[..], &["--compression", "zstd"]].concat()).await.succeeded();
     }
 
     fn partition(&self) -> PathBuf {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use liftbridge_nats::envelope::{self, EnvelopeKind};
 use liftbridge_tests::api::{Pipeline, publish, read_committed, values, wire};
+use liftbridge_tests::nats::subscribed;
 use liftbridge_tests::server::within;
 use prost::Message as _;
 use serde_json::Value;
@@ -115,8 +116,7 @@ async fn an_inbox_that_an_api_call_names_gets_an_ack_from_each_stream(mut attach
     for name in ["one", "two"] {
         attached.stream(name, "acked", "").await;
     }
-    let mut inbox = attached.nats.subscribe("my.acks").await.unwrap();
-    attached.nats.flush().await.unwrap();
+    let mut inbox = subscribed(&attached.nats, "my.acks").await;
     let (ack_inbox, ack_policy) = ("my.acks".to_owned(), wire::AckPolicy::All.into());
     let correlation_id = "by name".to_owned();
     let by_name =
@@ -267,8 +267,7 @@ async fn what_the_api_publishes_is_heard_by_nats_subscribers_and_other_streams_o
 
 async fn what_the_api_publishes_to_a_wildcard_stream_is_heard_by_who_listens_to_all_of_it(mut attached: Attached) {
     attached.stream("wild", "wild.>", "").await;
-    let mut subscriber = attached.nats.subscribe("wild.>").await.unwrap();
-    attached.nats.flush().await.unwrap();
+    let mut subscriber = subscribed(&attached.nats, "wild.>").await;
     Pipeline::open(&mut attached.api).await.publish(publish("wild", 0, "api")).await.unwrap();
     let heard = within("a message", subscriber.next()).await.unwrap();
     let enveloped = wire::Message::decode(envelope::open(EnvelopeKind::Publish, &heard.payload).unwrap()).unwrap();

@@ -3,7 +3,7 @@
 use futures_util::StreamExt as _;
 use liftbridge_tests::admin::admin;
 use liftbridge_tests::api::{connect, create, publish_values, values};
-use liftbridge_tests::nats::{NatsServer, client};
+use liftbridge_tests::nats::{NatsServer, client, subscribed};
 use liftbridge_tests::server::{Server, next_check, within};
 use tempfile::TempDir;
 
@@ -65,8 +65,7 @@ async fn a_message_that_a_client_publishes_again_after_a_restart_is_stored() {
     let mut api = connect(&server).await;
     create(&mut api, "again", 1).await;
     let nats = client(&nats_server.address).await;
-    let mut heard = nats.subscribe("again").await.unwrap();
-    within("a flush", nats.flush()).await.unwrap();
+    let mut heard = subscribed(&nats, "again").await;
     publish_values(&mut api, "again", 0, &["once"]).await;
     let heard = within("a message", heard.next()).await.unwrap();
     server.stop().await;

@@ -80,7 +80,8 @@ async fn ten_rotten_places_and_a_lost_disk_are_repaired_from_the_one_replica_tha
     .succeeded();
     let file = weather.file.to_str().expect("a temporary path is text");
     let publish = ["publish", super::STREAM, "--file", file, "--csv", "--key-column", "time_hour", "--ack", "all"];
-    admin(first, &publish).await.succeeded();
+    // With a compression, the messages travel singly, and the server makes the batches.
+    admin(first, &[&publish[..], &["--compression", "zstd"]].concat()).await.succeeded();
     for member in &cluster.members {
         let compacted = async { while member.running().metric("liftbridge_compacted_messages_total").await == 0.0 {} };
         within("compaction", compacted).await;

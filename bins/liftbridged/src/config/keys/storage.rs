@@ -30,6 +30,11 @@ pub(super) const KEYS: &[Key] = &[
         "168h",
         "How often the scrubber reads all stored data, at least a second.",
     ),
-    works("batch.max.messages", Kind::Integer(1, 1_000_000), "1024", "Most messages that are appended at once."),
+    works(
+        "batch.max.messages",
+        Kind::Integer(1, 1_000_000),
+        "1024",
+        "Most single messages that are appended at once. A client's batch stays whole.",
+    ),
     works("batch.max.time", ANY_TIME, "0s", "How long a batch waits for more messages; 0 = not at all."),
 ];

@@ -343,7 +343,8 @@ impl Router {
     pub(crate) async fn stream(&self, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
         match self.cache.stream(name) {
             Some(stream) => Ok(Some(stream)),
-            None => self.refresh(name).await,
+            // Boxed, because this future takes kilobytes, which a publisher would copy for each message.
+            None => Box::pin(self.refresh(name)).await,
         }
     }
 
@@ -356,7 +357,7 @@ impl Router {
                 break;
             }
             self.preferred.fetch_add(1, Ordering::Relaxed);
-            stream = self.refresh(name).await?;
+            stream = Box::pin(self.refresh(name)).await?;
         }
         Ok(stream)
     }

@@ -138,12 +138,7 @@ impl Publisher {
         if let Partitioner::Fixed(partition) = message.partitioner {
             return Ok(Some(partition));
         }
-        // Lookups are boxed. Their futures take kilobytes, which would be copied for each message.
-        let known = match self.router.cache().stream(stream) {
-            Some(known) => Some(known),
-            None => Box::pin(self.router.stream_of_any_broker(stream)).await?,
-        };
-        let Some(stream) = known else { return Ok(None) };
+        let Some(stream) = self.router.stream_of_any_broker(stream).await? else { return Ok(None) };
         let key = message.key.as_deref().unwrap_or_default();
         Ok(Some(message.partitioner.choose(key, u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX))))
     }

@@ -42,7 +42,10 @@ struct Writer {
     added: Option<(PendingSync, Option<JournaledSync>)>,
     /// The value at each offset.
     written: Vec<String>,
-    /// How many of them were reported as durable.
+    /// What was written before an opening found less. After a failed sync the log cuts its file, and that cut is
+    /// durable only with the next append. Until then a crash may bring the records back.
+    written_before: Vec<Vec<String>>,
+    /// How many records were reported as durable.
     promised: usize,
     /// Whether `written` is certain to be all records. After a failure it is not.
     is_exact: bool,
@@ -85,6 +88,10 @@ impl Server {
             if let Some(log) = &writer.log {
                 let end = usize::try_from(log.log_end().get()).unwrap();
                 assert!(end >= writer.promised, "{directory} ends at {end}, and {} were durable", writer.promised);
+                if writer.is_exact {
+                    writer.written_before.clear();
+                }
+                writer.written_before.push(writer.written.clone());
                 writer.written.truncate(end);
             }
         }
@@ -100,7 +107,7 @@ impl Server {
             Step::Restart => return self.start(),
             Step::Append(n) | Step::Add(n) | Step::Finish(n) | Step::Sync(n) | Step::Cut(n, _) | Step::Park(n) => n,
         };
-        let (Some(journal), Writer { log: Some(log), added, written, promised, is_exact }) =
+        let (Some(journal), Writer { log: Some(log), added, written, written_before, promised, is_exact }) =
             (&self.journal, &mut self.writers[number])
         else {
             return;
@@ -113,7 +120,9 @@ impl Server {
                     batch.push(None, value.as_bytes(), &[]).unwrap();
                     written.push(value.clone());
                 }
-                log.append(&mut batch, LeaderEpoch::new(1), Timestamp::EPOCH).is_ok()
+                log.append(&mut batch, LeaderEpoch::new(1), Timestamp::EPOCH)
+                    .inspect(|_| written_before.clear())
+                    .is_ok()
             }
             Step::Add(_) if added.is_none() => {
                 let with_entry = |sync| (journal.add(DIRECTORIES[number], &sync), sync);
@@ -146,11 +155,11 @@ impl Server {
         let content = JournalContent::read(&self.volume).unwrap();
         let rehearse = |path| Rehearsal::of(&content.applied_to(path, self.volume.directory(path))).unwrap();
         let rehearsed = DIRECTORIES.map(|path| values(&rehearse(path).view()));
-        let written = self.writers.each_ref().map(|writer| writer.written.clone());
         self.start();
-        for ((writer, written), rehearsed) in self.writers.iter().zip(written).zip(rehearsed) {
+        for (writer, rehearsed) in self.writers.iter().zip(rehearsed) {
             let found = values(&writer.log.as_ref().expect(case).view());
-            assert!(written.starts_with(&found), "{case}: {found:?} is not the beginning of {written:?}");
+            let written = &writer.written_before;
+            assert!(written.iter().any(|one| one.starts_with(&found)), "{case}: {found:?} begins none of {written:?}");
             assert_eq!(found, rehearsed, "{case}: offline tools see what the start finds");
         }
         // A log that was cut to nothing may have no file left.

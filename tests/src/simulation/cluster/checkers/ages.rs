@@ -54,11 +54,12 @@ impl Ages {
         let Some(stamps) = self.partitions.get(&partition).filter(|_| offsets.start < offsets.end) else {
             return Ok(());
         };
-        let mut is_dated = false;
+        // If a log begins with messages from a clock that was behind, the server cannot know that. It also takes the
+        // messages before them for old.
+        let undated = stamps.range(offsets.start..).take_while(|(_, stamp)| stamp.clock != LeaderClock::Right);
+        let last_behind = undated.filter(|(_, stamp)| stamp.clock == LeaderClock::Behind).last();
         for (offset, stamp) in stamps.range(offsets.clone()) {
-            is_dated |= stamp.clock == LeaderClock::Right;
-            // If a log begins with such messages, the server cannot know that the clock was behind.
-            let looks_old = stamp.clock == LeaderClock::Behind && !is_dated;
+            let looks_old = last_behind.is_some_and(|(last, _)| offset <= last);
             if stamp.published_at > newest && !looks_old {
                 return Err(format!(
                     "{partition}: offset {offset} of {offsets:?} is removed too early: {stamp:?}, {newest:?}"

@@ -262,8 +262,11 @@ impl World {
             };
             // Messages that were removed before they were read do not count.
             let is_behind = |reading: &Reading| {
+                // A consumer reads nothing while the answer to a move of its group is missing.
+                let place = |source: &Source| GroupPlace { group: group.clone(), partition: source.partition };
+                let is_moving = reading.source.as_ref().is_some_and(|source| self.moving.contains(&place(source)));
                 let ends = reading.source.as_ref().and_then(ends);
-                ends.is_none_or(|(log_start, log_end)| reading.committed.max(log_start) < log_end)
+                !is_moving && ends.is_none_or(|(log_start, log_end)| reading.committed.max(log_start) < log_end)
             };
             let behind = readings.iter().find(|(_, reading)| is_behind(reading));
             behind.map(|(key, reading)| format!("{id} of {group} has not read {key:?} to its end: {reading:?}"))

@@ -186,6 +186,7 @@ pub(crate) struct RecordParts<'a> {
 
 impl<'a> RecordParts<'a> {
     /// Decodes the next record from `cursor`. Checks every length in it, also those of the headers.
+    #[inline]
     pub(crate) fn decode(cursor: &mut Cursor<'a>) -> Result<Self, RecordFault> {
         let mut body = Cursor::new(cursor.prefixed()?);
         let offset_delta = body.varint_u32()?;
@@ -223,6 +224,7 @@ impl<'a> RecordParts<'a> {
     }
 
     /// Builds the record. It shares the memory of `batch`, so the fields must be slices of `batch`.
+    #[inline]
     pub(crate) fn to_record(self, batch: &Bytes, offset: Offset, time: Timestamp) -> Record {
         let key = self.key.map(|key| batch.slice_ref(key));
         let headers = self.headers().map(|(name, value)| (batch.slice_ref(name), batch.slice_ref(value)));

@@ -23,6 +23,7 @@ mod request_body;
 mod request_budget;
 mod serve;
 mod service;
+mod socket;
 mod status;
 mod streams;
 mod subscribe;

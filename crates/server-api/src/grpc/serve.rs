@@ -29,6 +29,7 @@ use super::read::{READ_PATH, serve_read};
 use super::refuse::refuse;
 use super::request_body::CountedBody;
 use super::request_budget::RequestBudget;
+use super::socket::Socket;
 use super::subscribe::SubscribeRoute;
 use super::{ApiService, flatbuffers};
 use crate::connection::Connection;
@@ -134,8 +135,9 @@ impl Serve for GrpcServer {
             async move { answered.await.map(blame_the_client_for_oversize) }
         });
         let calls = TaskTracker::new();
-        let served = BOUNDS.server(&lifetime.tasks, &calls).serve_connection(TokioIo::new(connection), service);
-        if let Err(error) = lifetime.until_stopped(served, &calls).await {
+        let (socket, flusher) = Socket::new(connection);
+        let served = BOUNDS.server(&lifetime.tasks, &calls).serve_connection(TokioIo::new(socket), service);
+        if let Err(error) = flusher.run(lifetime.until_stopped(served, &calls)).await {
             // Clients disconnect all the time, so this is not worth a warning.
             debug!(%error, %identity, "connection broke");
         }

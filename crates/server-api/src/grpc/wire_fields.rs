@@ -15,6 +15,7 @@ pub(super) enum Field<'a> {
 
 impl Field<'_> {
     /// The number of bytes of the field, its tag included.
+    #[inline]
     pub(super) fn bytes(self) -> usize {
         match self {
             Self::Text([]) | Self::Number(0) => 0,
@@ -23,31 +24,31 @@ impl Field<'_> {
         }
     }
 
+    #[inline]
     pub(super) fn put(self, tag: u8, into: &mut impl BufMut) {
         match self {
             Self::Text([]) | Self::Number(0) => {}
             Self::Text(text) => {
-                into.put_u8(tag);
-                put_varint(text.len() as u64, into);
+                put_tagged(tag, text.len() as u64, into);
                 into.put_slice(text);
             }
-            Self::Number(number) => {
-                into.put_u8(tag);
-                put_varint(number.cast_unsigned(), into);
-            }
+            Self::Number(number) => put_tagged(tag, number.cast_unsigned(), into),
         }
     }
 }
 
+#[inline]
 fn varint_bytes(number: u64) -> usize {
     let bits = u64::BITS - (number | 1).leading_zeros();
     bits.div_ceil(7) as usize
 }
 
-pub(super) fn put_varint(mut number: u64, into: &mut impl BufMut) {
-    let mut bytes = [0; 10];
-    let mut length = 0;
-    for byte in &mut bytes {
+/// Writes a tag and a number in one piece. For a text, the number is its length.
+#[inline]
+pub(super) fn put_tagged(tag: u8, mut number: u64, into: &mut impl BufMut) {
+    let mut bytes = [tag; 11];
+    let mut length = 1;
+    for byte in &mut bytes[1..] {
         length += 1;
         let [lowest, ..] = number.to_le_bytes();
         number >>= 7;

@@ -8,7 +8,7 @@ use prost::Message as _;
 
 use super::message::CorrelationId;
 use crate::grpc::convert;
-use crate::grpc::wire_fields::{DELIMITED, Field, put_varint};
+use crate::grpc::wire_fields::{DELIMITED, Field, put_tagged};
 
 /// The answer to one message.
 #[derive(Debug)]
@@ -70,8 +70,7 @@ fn encode_acked(acked: &Acked, policy: AckPolicy, correlation_id: &[u8], into: &
         (ACK_RECEPTION_TIMESTAMP, Field::Number(acked.received_at.as_nanos())),
         (ACK_COMMIT_TIMESTAMP, Field::Number(acked.acked_at.as_nanos())),
     ];
-    into.put_u8(RESPONSE_ACK);
-    put_varint(fields.iter().map(|(_, field)| field.bytes()).sum::<usize>() as u64, into);
+    put_tagged(RESPONSE_ACK, fields.iter().map(|(_, field)| field.bytes()).sum::<usize>() as u64, into);
     fields.iter().for_each(|(tag, field)| field.put(*tag, into));
     Field::Text(correlation_id).put(RESPONSE_CORRELATION_ID, into);
 }

@@ -185,6 +185,7 @@ struct Cursor<'a> {
 
 impl<'a> Cursor<'a> {
     /// The number and the wire type of the next field; `None` at the end.
+    #[inline]
     fn tag(&mut self) -> Result<Option<(u64, u64)>, Malformed> {
         if self.at == self.bytes.len() {
             return Ok(None);
@@ -197,6 +198,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    #[inline]
     fn varint(&mut self) -> Result<u64, Malformed> {
         let mut number = 0;
         for shift in (0..64).step_by(7) {
@@ -231,7 +233,9 @@ impl<'a> Cursor<'a> {
     fn text(&mut self, field: u64, wire_type: u64) -> Result<&'a [u8], Malformed> {
         let range = self.delimited(field, wire_type)?;
         let text = self.bytes.get(range).ok_or(Malformed::Short)?;
-        utf8(field, text)?;
+        if !text.is_ascii() {
+            utf8(field, text)?;
+        }
         Ok(text)
     }
 

@@ -13,7 +13,7 @@ use liftbridge_proto::v1::ReadResponse;
 use prost::Message as _;
 use tonic::Status;
 
-use crate::grpc::wire_fields::{DELIMITED, Field, put_varint};
+use crate::grpc::wire_fields::{DELIMITED, Field, put_tagged};
 
 const BATCHES: u8 = 1 << 3 | DELIMITED;
 const HIGH_WATERMARK: u8 = 2 << 3;
@@ -74,8 +74,7 @@ fn pieces_of(answer: ReadResponse) -> Result<VecDeque<Bytes>, Status> {
     Field::Number(answer.high_watermark.cast_signed()).put(HIGH_WATERMARK, &mut gathered);
     let mut pieces = VecDeque::new();
     for batch in answer.batches {
-        gathered.put_u8(BATCHES);
-        put_varint(batch.len() as u64, &mut gathered);
+        put_tagged(BATCHES, batch.len() as u64, &mut gathered);
         if batch.len() < PIECE_BYTES_MIN {
             gathered.put_slice(&batch);
         } else {

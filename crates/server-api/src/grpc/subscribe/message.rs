@@ -11,7 +11,7 @@ use bytes::{BufMut, Bytes};
 use liftbridge_broker::{PartitionRoute, Record};
 
 use crate::grpc::convert;
-use crate::grpc::wire_fields::{DELIMITED, Field, put_varint};
+use crate::grpc::wire_fields::{DELIMITED, Field, put_tagged};
 
 /// The header with the subject on which a message was published.
 pub(crate) const SUBJECT_HEADER: &[u8] = b"subject";
@@ -113,8 +113,7 @@ fn put_rest(route: &PartitionRoute, headers: &[(Cow<'_, [u8]>, &[u8])], into: &m
 
 fn put_header(name: &[u8], value: &[u8], into: &mut impl BufMut) {
     let (name, value) = (Field::Text(name), Field::Text(value));
-    into.put_u8(HEADERS);
-    put_varint((name.bytes() + value.bytes()) as u64, into);
+    put_tagged(HEADERS, (name.bytes() + value.bytes()) as u64, into);
     name.put(HEADER_NAME, into);
     value.put(HEADER_VALUE, into);
 }

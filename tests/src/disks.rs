@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use liftbridge_commitlog::scan::{ScanItem, log_files, scan_file};
+use liftbridge_commitlog::scan::{LogFile, ScanItem, log_files, scan_file};
 use liftbridge_commitlog::{DiskVolume, Volume as _};
 
 /// The batches in a partition's directory, each with its header. `None` if any part cannot be read.
@@ -15,7 +15,7 @@ pub fn sound_batches(partition: &Path) -> Option<Vec<Bytes>> {
         let scanned = scan_file(&*storage, &file, |item| {
             match item {
                 ScanItem::Batch { batch, .. } => batches.push(batch.bytes().clone()),
-                ScanItem::Damaged { .. } => is_sound = false,
+                ScanItem::Damaged { file_position, .. } => is_sound = is_preallocated(partition, &file, file_position),
             }
             is_sound
         });
@@ -24,4 +24,11 @@ pub fn sound_batches(partition: &Path) -> Option<Vec<Bytes>> {
         }
     }
     Some(batches)
+}
+
+/// Whether the file has only zeros from this position on.
+fn is_preallocated(partition: &Path, file: &LogFile, position: u64) -> bool {
+    let content = std::fs::read(partition.join(&file.name)).unwrap_or_default();
+    let rest = usize::try_from(position).ok().and_then(|position| content.get(position..));
+    rest.is_some_and(|rest| rest.iter().all(|byte| *byte == 0))
 }

@@ -10,6 +10,7 @@ pub(crate) mod claims;
 mod clean;
 mod compact;
 mod durability;
+mod preallocation;
 mod repair;
 mod reset;
 mod splice;
@@ -30,6 +31,7 @@ pub(crate) use claims::VOID_CLAIMS;
 #[cfg(test)]
 pub(crate) use compact::COMPACTED_END;
 pub use durability::PendingSync;
+use preallocation::Preallocation;
 pub use repair::Repair;
 pub use repair::set_aside::SetAside;
 
@@ -145,6 +147,15 @@ struct Active {
     durable_bytes: u64,
     /// Whether a sync of the file failed. A running sync holds this mutex.
     sync_failed: Arc<Mutex<bool>>,
+    preallocation: Preallocation,
+}
+
+impl Active {
+    /// A segment whose file is durable to its end.
+    fn new(segment: Arc<Segment>, file: Arc<dyn StorageFile>) -> Self {
+        let durable_bytes = segment.log_bytes();
+        Self { segment, file, durable_bytes, sync_failed: Arc::default(), preallocation: Preallocation::default() }
+    }
 }
 
 impl CommitLog {

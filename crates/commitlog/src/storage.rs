@@ -149,8 +149,8 @@ pub trait Storage: Send + Sync + fmt::Debug {
 /// One file. The readers and the single appender may use it at the same time.
 pub trait StorageFile: Send + Sync + fmt::Debug {
     /// Appends all of `buffers` at `position`. `position` must be the end of the file, which the single appender
-    /// tracks. Only a [`Journal`](crate::Journal) also writes at other positions: bytes that were appended there
-    /// before.
+    /// tracks. Two callers also write at earlier positions. A [`Journal`](crate::Journal) writes bytes that were
+    /// appended there before. A log that [preallocates](crate::CommitLog::preallocate) overwrites its zeros.
     ///
     /// # Errors
     /// The error of the medium. The bytes from `position` on are then undefined, and the caller must truncate the

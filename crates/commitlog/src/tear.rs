@@ -1,10 +1,10 @@
 //! Tells rot from torn writes by the bytes themselves, if no checkpoint, index or later batch shows that they were
 //! durable. It judges the bytes at the end of a log that do not verify.
 //!
-//! A torn write does not change the places on the medium that it did not reach. A log file only grows, and truncating
-//! it frees its blocks, so these places read as zeros. A torn batch therefore either ends beyond the file, or its
-//! part in one of the sectors is all zeros. A batch that lies completely inside the file and has no such part was
-//! written completely, and has *rotted* since.
+//! A torn write does not change the places on the medium that it did not reach. Appends go to new blocks or
+//! overwrite zeros, and truncating a file frees its blocks. So these places read as zeros. A torn batch therefore
+//! either ends beyond the file, or its part in one of the sectors is all zeros. A batch that lies completely inside
+//! the file and has no such part was written completely, and has *rotted* since.
 //!
 //! Example: A is synced and acknowledged, then B is written, then the power fails. A bit in the header of A flips. Of
 //! B, only the second of its two sectors was written. After correcting one bit, the header of A shows where A ends.

@@ -172,7 +172,7 @@ impl CommitLog {
 
     /// Writes at the end of the active segment and returns the position. If the write fails, its bytes are cut off
     /// again. If that fails, too, or the error is not a full disk, the log is read-only until it is opened again.
-    fn write(&mut self, buffers: &mut [IoSlice<'_>]) -> Result<u64, AppendError> {
+    pub(super) fn write(&mut self, buffers: &mut [IoSlice<'_>]) -> Result<u64, AppendError> {
         let active = self.active.as_ref().expect("`prepare_active` opened it");
         let position = active.segment.log_bytes();
         let Err(error) = active.file.append(position, buffers) else { return Ok(position) };
@@ -283,7 +283,7 @@ impl CommitLog {
     /// Seals the active segment and begins another one at the log end. The sealed segment, its index and the leader
     /// epochs are durable before the name of the new file is. So recovery can trust every segment except the newest.
     pub(super) fn roll(&mut self) -> Result<(), AppendError> {
-        self.sync()?;
+        self.sync_and_trim()?;
         self.store_epochs()?;
         if let Some(newest) = self.shared.segments().last() {
             newest.snapshot_index(self.storage())?;
@@ -305,7 +305,7 @@ impl CommitLog {
         // If this fails, the file stays, and the next append syncs its name. A server may have noted that the file
         // exists, and would take a log without it for lost.
         self.sync_directory()?;
-        self.active = Some(Active { segment, file, durable_bytes: 0, sync_failed: Arc::default() });
+        self.active = Some(Active::new(segment, file));
         Ok(())
     }
 
@@ -365,7 +365,6 @@ impl CommitLog {
     fn open_active(&self, segment: Arc<Segment>) -> Result<Active, AppendError> {
         let file = segment.open_file(self.storage())?;
         segment.hold_index(self.storage())?;
-        let durable_bytes = segment.log_bytes();
-        Ok(Active { segment, file, durable_bytes, sync_failed: Arc::default() })
+        Ok(Active::new(segment, file))
     }
 }

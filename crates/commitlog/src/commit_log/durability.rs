@@ -229,6 +229,7 @@ impl CommitLog {
     /// its own file.
     pub fn park(&mut self, high_watermark: Offset) -> Result<(), AppendError> {
         let written_since_open = self.active.is_some();
+        self.sync_and_trim()?;
         match self.checkpoint(high_watermark) {
             // Everything is synced at this point. If every log waited for a free descriptor before it closed its own
             // file, no log would ever get one.

@@ -143,6 +143,9 @@ impl CommitLog {
         let segments = self.shared.segments();
         let Some(segment) = segments.get(index) else { return Ok(()) };
         let is_newest = index + 1 == segments.len();
+        if is_newest {
+            self.sync_and_trim()?;
+        }
         self.forget_compacted(gap.start)?;
         self.drop_claims(segment, is_newest, gap.bytes.start)?;
         self.replace_lost_key(segment)?;

@@ -44,7 +44,7 @@ impl CommitLog {
             return Ok(());
         }
         // The checkpoint written below states that everything before the new end is durable.
-        self.sync()?;
+        self.sync_and_trim()?;
         let result = self.cut_to(end);
         result.map_err(|error| match error {
             AppendError::Storage(error) => self.fail(error),

@@ -27,6 +27,7 @@ impl Turn<'_> {
             let report = move |synced| target.post(Event::Synced(synced));
             match context.server.syncers.start((&context.directory, &sync), partition.host.workers.queued(), report) {
                 Started::No => {
+                    open.log.preallocate()?;
                     open.sync()?;
                     // With followers, publishers get their answers only when the followers have synced too, and send
                     // again after that.

@@ -27,7 +27,7 @@ fn run(seed: u64, steps: &[(u8, u8)]) {
         match action % 16 {
             0..=6 => append_modelled(&mut log, &mut model, serial, *amount),
             7..=9 => {
-                if let Ok(end) = log.sync() {
+                if let Ok(end) = log.preallocate().and_then(|()| log.sync()) {
                     model.durable_end = end.get();
                 }
             }
@@ -41,6 +41,14 @@ fn run(seed: u64, steps: &[(u8, u8)]) {
             13 => clean_modelled(&mut log, &mut model),
             14 if amount % 3 == 0 => copy_modelled(&mut log, &mut model, *amount),
             14 => volume.fail_operation(u64::from(*amount % 12), std::io::ErrorKind::Other),
+            _ if amount % 4 == 0 => {
+                // Enough small syncs for zeros ahead of the appends.
+                for _ in 0..10 {
+                    append_modelled(&mut log, &mut model, serial, 0);
+                    model.durable_end =
+                        log.preallocate().and_then(|()| log.sync()).map_or(model.durable_end, Offset::get);
+                }
+            }
             _ => {
                 drop(log);
                 volume.crash();
@@ -58,7 +66,8 @@ fn reopen(volume: &FaultyVolume) -> CommitLog {
     let retention = crate::options::RetentionLimits { messages: Some(30), ..Default::default() };
     // Small batches are not compressed, so the log has batches of both kinds.
     let compression = Compression::of(Codec::Lz4);
-    let options = LogOptions { segment_bytes_max: 700, retention, compression: compression.into(), ..options() };
+    let segment_bytes_max = if volume.operation_count().is_multiple_of(2) { 700 } else { 3000 };
+    let options = LogOptions { segment_bytes_max, retention, compression: compression.into(), ..options() };
     loop {
         // A planned fault may affect the opening itself. The next attempt sees the medium in the resulting state.
         if let Ok((log, report)) = CommitLog::open(volume.directory("log"), options) {

@@ -137,7 +137,7 @@ impl Verdict {
         match self.unacknowledged_bytes {
             0 => {}
             bytes if self.in_use => {
-                text += &format!("\n{bytes} bytes at the end are of a batch that was being written")
+                text += &format!("\n{bytes} bytes at the end are of a batch that was being written, or room for one")
             }
             bytes => {
                 text += &format!("\n{bytes} bytes at the end were never acknowledged; the next start cuts them");

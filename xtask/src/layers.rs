@@ -52,6 +52,11 @@ const LAYERS: &[Layer] = &[
         never: &["tonic", "prost", "axum", "hyper", "raft"],
     },
     Layer {
+        name: "liftbridge-ingest-formats",
+        may_use: MayUse::Only(&["liftbridge-types"]),
+        never: &["tokio", "http", "axum", "hyper", "tonic", "rand"],
+    },
+    Layer {
         name: "liftbridge-partition",
         may_use: MayUse::Only(&["liftbridge-types", "liftbridge-commitlog", "liftbridge-replication"]),
         never: &["tonic", "prost", "axum", "hyper", "raft", "rand"],
@@ -82,6 +87,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-server-api",
         may_use: MayUse::Only(&[
+            "liftbridge-ingest-formats",
             "liftbridge-types",
             "liftbridge-proto",
             "liftbridge-tls",

@@ -13,6 +13,7 @@ mod host_port;
 mod message;
 mod names;
 mod position;
+mod rfc3339;
 mod setting_texts;
 mod size_text;
 mod stream_settings;
@@ -30,12 +31,13 @@ pub use duration_text::{
 };
 pub use go_duration::parse as parse_go_duration;
 pub use host_port::{HostPort, InvalidAddress, WrittenAddress, bracketed, is_loopback, is_wildcard, parse_host};
-pub use message::{Header, MESSAGE_BYTES_LIMIT, Message};
+pub use message::{HEADER_COUNT_MAX, Header, MESSAGE_BYTES_LIMIT, Message};
 pub use names::{
     BrokerId, ConsumerId, GroupId, InvalidName, NAME_BYTES_MAX, PartitionId, StreamId, StreamName, cursor_of_group,
     group_of_cursor,
 };
 pub use position::{BrokerIncarnation, GroupEpoch, LeaderEpoch, Offset, PartitionEpoch};
+pub use rfc3339::TimeText;
 pub use setting_texts::AppliedSetting;
 pub use size_text::{InvalidSize, parse as parse_size, write as size_text};
 pub use stream_settings::{

@@ -5,6 +5,9 @@ use bytes::Bytes;
 /// The upper limit for the server's maximum message size, in bytes of [`Message::payload_bytes`].
 pub const MESSAGE_BYTES_LIMIT: usize = 64 * 1024 * 1024;
 
+/// The most headers that a publisher may give a message.
+pub const HEADER_COUNT_MAX: usize = 4094;
+
 /// A header: a name and a value that travel with a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {

@@ -1,0 +1,81 @@
+//! Decides the type of a field, and writes it as JSON. Digits are copied, never computed.
+
+use super::options::ColumnType;
+use crate::bad_row::{Fault, shown};
+use crate::json_text::write_text;
+
+/// The largest integer that a browser reads exactly, 2^53 - 1. Longer numbers are mostly ids.
+const EXACT_INTEGER_MAX: &[u8] = b"9007199254740991";
+
+/// How sure it is that a text is meant as a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Number {
+    Certain,
+    /// JSON allows it, but it may be an id or a part number, such as `12E5`.
+    Possible,
+}
+
+/// Writes a field. `decimal` is the decimal sign of the file, if it is known.
+#[inline]
+pub(super) fn write(
+    text: &[u8],
+    is_quoted: bool,
+    kind: ColumnType,
+    decimal: Option<u8>,
+    json: &mut Vec<u8>,
+) -> Result<(), Fault> {
+    match (kind, is_quoted) {
+        (ColumnType::Number, _) | (_, false) if text.is_empty() => json.extend_from_slice(b"null"),
+        (ColumnType::Number, _) if number(text, decimal).is_some() => write_number(text, json),
+        (ColumnType::Number, _) => {
+            let hint = if is_number(text) { ": name the decimal sign with `decimal=`" } else { "" };
+            return Err(Fault::new(format!("`{}` is not a number{hint}", shown(text))));
+        }
+        (ColumnType::Detected, false) if matches!(text, b"true" | b"false") => json.extend_from_slice(text),
+        (ColumnType::Detected, false) if decimal.is_some() && number(text, decimal) == Some(Number::Certain) => {
+            write_number(text, json);
+        }
+        _ => write_text(text, json),
+    }
+    Ok(())
+}
+
+/// Whether the text is a number with one of the decimal signs.
+pub(super) fn is_number(text: &[u8]) -> bool {
+    [b'.', b','].into_iter().any(|decimal| number(text, Some(decimal)).is_some())
+}
+
+fn write_number(text: &[u8], json: &mut Vec<u8>) {
+    json.extend(text.iter().map(|byte| if *byte == b',' { b'.' } else { *byte }));
+}
+
+#[inline]
+fn number(text: &[u8], decimal: Option<u8>) -> Option<Number> {
+    let (whole, mut rest) = digits(text.strip_prefix(b"-").unwrap_or(text))?;
+    if let [b'0', _, ..] = whole {
+        return None;
+    }
+    if rest.is_empty() {
+        let is_exact = (whole.len(), whole) <= (EXACT_INTEGER_MAX.len(), EXACT_INTEGER_MAX);
+        return Some(if is_exact { Number::Certain } else { Number::Possible });
+    }
+    if rest.first().copied() == decimal {
+        (_, rest) = digits(&rest[1..])?;
+    }
+    let (exponent, certainty) = match rest {
+        [] => return Some(Number::Certain),
+        [b'e' | b'E', b'+' | b'-', exponent @ ..] => (exponent, Number::Certain),
+        [b'e' | b'E', exponent @ ..] => (exponent, Number::Possible),
+        _ => return None,
+    };
+    // No program writes a longer exponent, and JSON parsers refuse it.
+    let (exponent, rest) = digits(exponent)?;
+    (rest.is_empty() && (exponent.len(), exponent) <= (3, b"324")).then_some(certainty)
+}
+
+/// The digits at the start, at least one, and the rest.
+#[inline]
+fn digits(text: &[u8]) -> Option<(&[u8], &[u8])> {
+    let count = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    (count > 0).then(|| text.split_at(count))
+}

@@ -1,0 +1,205 @@
+//! InfluxDB line protocol: `measurement[,tag=value…] field=value[,field=value…] [timestamp]`.
+//!
+//! The rules are those of InfluxDB 1 and 2, because senders were tested against them.
+
+mod line_end;
+mod number;
+mod precision;
+#[cfg(test)]
+mod tests;
+
+use std::ops::Range;
+
+use liftbridge_types::{TimeText, Timestamp};
+
+pub use precision::Precision;
+
+use crate::bad_row::{Fault, shown};
+use crate::json_text::{check_names, separate, write_text};
+use crate::syntax::{Draft, Input, Step, Syntax, first_line, not_utf8};
+
+/// The options of line protocol.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LineProtocolOptions {
+    /// The unit of timestamps.
+    pub precision: Precision,
+    /// Whether the value has the timestamp, too. It is always in a header.
+    pub timestamp_in_value: bool,
+}
+
+/// Reads line protocol.
+pub(crate) struct LineProtocol {
+    options: LineProtocolOptions,
+    is_keyed_by_measurement: bool,
+    /// A text without its escapes.
+    unescaped: Vec<u8>,
+    /// The places of the names of the tags, or of the fields, in the value.
+    names: Vec<Range<usize>>,
+}
+
+impl LineProtocol {
+    pub(crate) fn new(options: LineProtocolOptions, is_keyed_by_measurement: bool) -> Self {
+        Self { options, is_keyed_by_measurement, unescaped: Vec::new(), names: Vec::new() }
+    }
+
+    fn write_point(&mut self, mut rest: &[u8], draft: &mut Draft) -> Result<(), Fault> {
+        std::str::from_utf8(rest).map_err(|error| not_utf8(error.valid_up_to()))?;
+        let measurement = take_text(&mut rest, Part::Measurement, &mut self.unescaped);
+        if measurement.is_empty() {
+            return Err(Fault::new("the measurement is missing"));
+        }
+        if self.is_keyed_by_measurement {
+            draft.set_key(measurement);
+        }
+        let json = &mut draft.value;
+        json.extend_from_slice(br#"{"measurement":"#);
+        write_text(measurement, json);
+        json.extend_from_slice(br#","tags":{"#);
+        self.write_tags(&mut rest, json)?;
+        json.extend_from_slice(br#"},"fields":{"#);
+        rest = rest.trim_ascii_start();
+        self.write_fields(&mut rest, json)?;
+        json.push(b'}');
+        if let written @ [_, ..] = rest.trim_ascii() {
+            let nanos = self.options.precision.nanos(written)?;
+            draft.timestamp = Some(nanos);
+            if self.options.timestamp_in_value {
+                json.extend_from_slice(br#","timestamp":"#);
+                write_text(TimeText::from(Timestamp::from_nanos(nanos)).as_bytes(), json);
+            }
+        }
+        json.push(b'}');
+        Ok(())
+    }
+
+    fn write_tags(&mut self, rest: &mut &[u8], json: &mut Vec<u8>) -> Result<(), Fault> {
+        self.names.clear();
+        while take(rest, b',') {
+            let name = self.write_name(rest, "tag", json)?;
+            match take_text(rest, Part::TagValue, &mut self.unescaped) {
+                [] => return Err(Fault::new("the tag has no value").in_column(&json[name])),
+                value => write_text(value, json),
+            }
+        }
+        check_names(json, &mut self.names)
+    }
+
+    fn write_fields(&mut self, rest: &mut &[u8], json: &mut Vec<u8>) -> Result<(), Fault> {
+        if rest.is_empty() {
+            return Err(Fault::new("the line has no fields"));
+        }
+        self.names.clear();
+        loop {
+            let name = self.write_name(rest, "field", json)?;
+            self.write_field_value(rest, json).map_err(|fault| fault.in_column(&json[name]))?;
+            if !take(rest, b',') {
+                return check_names(json, &mut self.names);
+            }
+        }
+    }
+
+    /// Writes the name of a tag or field and takes its `=`. Returns the place of the name in `json`.
+    fn write_name(&mut self, rest: &mut &[u8], kind: &str, json: &mut Vec<u8>) -> Result<Range<usize>, Fault> {
+        let name = take_text(rest, Part::Name, &mut self.unescaped);
+        if name.is_empty() {
+            return Err(Fault::new(format!("a {kind} has no name")));
+        }
+        if !take(rest, b'=') {
+            return Err(Fault::new(format!("the {kind} has no value")).in_column(name));
+        }
+        separate(json);
+        let start = json.len() + 1;
+        write_text(name, json);
+        let place = start..json.len() - 1;
+        json.push(b':');
+        self.names.push(place.clone());
+        Ok(place)
+    }
+
+    fn write_field_value(&mut self, rest: &mut &[u8], json: &mut Vec<u8>) -> Result<(), Fault> {
+        let is_end = |byte: &u8| matches!(byte, b',' | b' ');
+        if !take(rest, b'"') {
+            let value;
+            (value, *rest) = rest.split_at(rest.iter().position(is_end).unwrap_or(rest.len()));
+            return number::write(value, json);
+        }
+        write_text(take_text(rest, Part::Quoted, &mut self.unescaped), json);
+        if !take(rest, b'"') {
+            return Err(Fault::new("a quote is not closed"));
+        }
+        match rest.first().is_none_or(is_end) {
+            true => Ok(()),
+            false => Err(Fault::new(format!("`{}` follows the closing quote", shown(rest)))),
+        }
+    }
+}
+
+impl Syntax for LineProtocol {
+    fn step(&mut self, input: Input<'_>, draft: &mut Draft) -> Step {
+        let Some((line, used)) = first_line(input) else { return Step::Short };
+        if matches!(line.trim_ascii_start(), [] | [b'#', ..]) {
+            return Step::Passed(used);
+        }
+        let whole = if line.contains(&b'"') { line_end::with_quotes(input) } else { Some((line, used)) };
+        whole.map_or(Step::Short, |(line, used)| Step::row(self.write_point(line.trim_ascii_start(), draft), used))
+    }
+}
+
+/// A kind of text in a line.
+#[derive(Clone, Copy)]
+enum Part {
+    Measurement,
+    /// Of a tag or a field.
+    Name,
+    TagValue,
+    Quoted,
+}
+
+impl Part {
+    /// The position of the first backslash, or of the end of the text.
+    #[inline]
+    fn next_stop(self, bytes: &[u8]) -> Option<usize> {
+        match self {
+            Self::Measurement | Self::TagValue => memchr::memchr3(b',', b' ', b'\\', bytes),
+            Self::Name => bytes.iter().position(|byte| matches!(byte, b'=' | b',' | b' ' | b'\\')),
+            Self::Quoted => memchr::memchr2(b'"', b'\\', bytes),
+        }
+    }
+
+    /// Whether a backslash escapes this byte. Before any other byte it is a normal character. So two backslashes in a
+    /// tag stay two: senders do not escape them.
+    fn is_escaped(self, byte: u8) -> bool {
+        match self {
+            Self::Measurement => matches!(byte, b',' | b' '),
+            Self::Name | Self::TagValue => matches!(byte, b',' | b' ' | b'='),
+            Self::Quoted => matches!(byte, b'"' | b'\\'),
+        }
+    }
+}
+
+/// Takes a text from the start of `rest`. `unescaped` holds it if it has a backslash.
+#[inline]
+fn take_text<'a, 'line: 'a>(rest: &mut &'line [u8], part: Part, unescaped: &'a mut Vec<u8>) -> &'a [u8] {
+    unescaped.clear();
+    loop {
+        let plain;
+        (plain, *rest) = rest.split_at(part.next_stop(rest).unwrap_or(rest.len()));
+        let (byte, length) = match **rest {
+            [b'\\', next, ..] if part.is_escaped(next) => (next, 2),
+            [b'\\', ..] => (b'\\', 1),
+            _ if unescaped.is_empty() => return plain,
+            _ => {
+                unescaped.extend_from_slice(plain);
+                return unescaped;
+            }
+        };
+        unescaped.extend_from_slice(plain);
+        unescaped.push(byte);
+        *rest = &rest[length..];
+    }
+}
+
+/// Takes this byte from the start of `rest`, if it is there.
+fn take(rest: &mut &[u8], byte: u8) -> bool {
+    rest.strip_prefix(&[byte]).map(|after| *rest = after).is_some()
+}

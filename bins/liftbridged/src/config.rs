@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use liftbridge_broker::{CursorsConfig, GroupTimeouts, ScrubConfig, StreamMetrics};
 use liftbridge_nats::AttachmentConfig;
-use liftbridge_server_api::{ClientAuthorities, HttpTls, TlsFiles};
+use liftbridge_server_api::{ClientAuthorities, HttpApiConfig, HttpTls, InvalidOrigin, TlsFiles};
 use liftbridge_types::{AckPolicy, BrokerId, InvalidName, StreamSettings};
 use thiserror::Error;
 
@@ -54,6 +54,8 @@ pub(crate) struct Config {
     /// `None` = no HTTP listener.
     pub(crate) http: Option<HostPort>,
     pub(crate) http_tls: HttpTls,
+    /// `None` = the HTTP listener serves only health and metrics.
+    pub(crate) http_api: Option<HttpApiConfig>,
     pub(crate) data_directory: PathBuf,
     /// `None` = a random id.
     pub(crate) server_id: Option<BrokerId>,
@@ -128,6 +130,8 @@ pub(crate) enum ConfigError {
     Host(AddressError),
     #[error("`http.listen`: {0}")]
     HttpListen(AddressError),
+    #[error("`http.origins`: {0}")]
+    HttpOrigin(InvalidOrigin),
     #[error("`{key}` is not a legal name: {reason}")]
     Name { key: &'static str, reason: InvalidName },
     #[error("`tls.cert` and `tls.key` must be set both or not at all: `{missing}` is missing")]
@@ -188,6 +192,7 @@ impl Config {
         Ok(Self {
             addresses,
             http: http(&settings)?,
+            http_api: http_api(&settings)?,
             http_tls: http_tls(&settings, tls.as_ref())?,
             data_directory: settings.path("data.dir").unwrap_or_else(|| data_directory::default(&namespace, variable)),
             server_id,
@@ -264,6 +269,20 @@ fn http(settings: &Settings) -> Result<Option<HostPort>, ConfigError> {
             bind_address(&listen, default).map(Some).map_err(ConfigError::HttpListen)
         }
     }
+}
+
+/// Operators have opened the HTTP port to their monitoring because it was read-only. So the API is not on there unless
+/// they say so.
+fn http_api(settings: &Settings) -> Result<Option<HttpApiConfig>, ConfigError> {
+    let origins: Result<_, _> = settings.list("http.origins").iter().map(|origin| origin.parse()).collect();
+    let config = HttpApiConfig {
+        origins: origins.map_err(ConfigError::HttpOrigin)?,
+        body_bytes_max: size(settings, "limits.http.bytes"),
+    };
+    let is_on = |address: HostPort| {
+        settings.text("http.api").map_or_else(|| liftbridge_types::is_loopback(&address.host), |it| it == "on")
+    };
+    Ok(http(settings)?.is_some_and(is_on).then_some(config))
 }
 
 /// How the HTTP listener uses the certificates from `tls`: like the API, unless the settings say otherwise.

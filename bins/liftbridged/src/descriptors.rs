@@ -19,7 +19,7 @@ pub(crate) fn raise_limit() -> Option<u64> {
     }
 }
 
-/// The most connections of HTTP clients. That is plenty for health checks and for programs that read the metrics.
+/// The most HTTP connections without the HTTP API. That is plenty for health checks and metrics.
 const HTTP_CONNECTIONS_MAX: usize = 1024;
 /// The most connections of other servers. No cluster needs so many.
 const PEER_CONNECTIONS_MAX: usize = 1024;
@@ -30,7 +30,7 @@ const PEER_CONNECTIONS_MAX: usize = 1024;
 pub(crate) struct ConnectionShares {
     /// Connections to the API.
     pub(crate) api: usize,
-    /// Connections for health checks and metrics.
+    /// Connections to the HTTP listener.
     pub(crate) http: usize,
     /// Connections of other servers.
     pub(crate) peers: usize,
@@ -41,9 +41,10 @@ pub(crate) struct ConnectionShares {
 impl ConnectionShares {
     /// Divides `limit` file descriptors (`None` = no limit). `configured` is the number of API connections in the
     /// settings.
-    pub(crate) fn new(configured: usize, limit: Option<u64>) -> Self {
+    pub(crate) fn new(configured: usize, has_http_api: bool, limit: Option<u64>) -> Self {
         let limit = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
-        let http = (limit / 32).clamp(1, HTTP_CONNECTIONS_MAX);
+        let for_probes = (limit / 32).clamp(1, HTTP_CONNECTIONS_MAX);
+        let http = if has_http_api { configured.min(limit / 8).max(1) } else { for_probes };
         let peers = (limit / 16).clamp(1, PEER_CONNECTIONS_MAX);
         let api = (limit / 2).max(1);
         if api < configured {
@@ -74,12 +75,14 @@ mod tests {
     #[test]
     fn connections_leave_half_of_the_descriptors_to_logs() {
         let shares = |configured, limit| {
-            let ConnectionShares { api, http, peers, nats } = ConnectionShares::new(configured, limit);
+            let ConnectionShares { api, http, peers, nats } = ConnectionShares::new(configured, false, limit);
             [api, http, peers, nats]
         };
         assert_eq!(shares(10_000, Some(1024)), [512, 32, 64, 256]);
         assert_eq!(shares(10_000, Some(65_536)), [10_000, 1024, 1024, 16_384]);
         assert_eq!(shares(10_000, None), [10_000, 1024, 1024, usize::MAX / 4]);
         assert_eq!(shares(5, Some(0)), [1, 1, 1, 1]);
+        let with_http_api = |limit| ConnectionShares::new(10_000, true, Some(limit)).http;
+        assert_eq!([0, 65_536, 1 << 20].map(with_http_api), [1, 8192, 10_000]);
     }
 }

@@ -23,7 +23,7 @@ pub(crate) struct Arguments {
     /// `port`: port of the API.
     #[arg(short, long, value_name = "PORT")]
     pub(crate) port: Option<String>,
-    /// `http.listen`: address of health and metrics, or `off`.
+    /// `http.listen`: address of health, metrics and the HTTP API, or `off`.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) http_listen: Option<String>,
     /// `logging.level`: debug, info, warn or error.

@@ -61,7 +61,7 @@ pub(crate) fn run(config: Config) -> Result<(), StartError> {
     // The server does not handle signals yet, so they end the process, even if the command for the keys hangs.
     let keys = master_keys(&config)?;
     let runtime = runtime().map_err(StartError::Runtime)?;
-    let shares = ConnectionShares::new(config.connections_max, descriptors::raise_limit());
+    let shares = ConnectionShares::new(config.connections_max, config.http_api.is_some(), descriptors::raise_limit());
     let outcome = runtime.block_on(start_and_serve(config, keys, shares));
     // The remaining tasks have no more work that matters to a client or another server.
     runtime.shutdown_timeout(FAST_GRACE);
@@ -189,6 +189,7 @@ fn server_config(config: &Config, shares: ConnectionShares, tls: Option<Arc<Tls>
         grpc_address: bindable(&config.addresses.bind),
         http_address: config.http.as_ref().map(bindable),
         http_connections_max: shares.http,
+        http_api: config.http_api.clone(),
         tls,
         http_tls: config.http_tls,
         connections_max: shares.api,

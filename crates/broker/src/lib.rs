@@ -51,7 +51,7 @@ pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, ChangeKeys, Copies, Delivery, EventTimes, GoOn, LeaseChange, MetadataUnavailable,
     NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, Publish, PublishError, PublishOutcome, PublishReply,
     QueuedOutcome, Refusals, ReplyQueue, ServerShortage, StartPosition, StopPosition, StreamMetrics, SubscribeError,
-    SubscriptionEnd, SyncRules,
+    SubscriptionEnd, SyncRules, record_bytes,
 };
 pub use peers::{
     Join, JoinAnswer, NoPeers, PartitionExtent, PeerAnswer, PeerCall, PeerError, PeerInbox, Peers, PositionCorrection,
@@ -62,10 +62,10 @@ pub use publish::{
     Publisher, SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply, Waiting,
 };
 pub use read::{
-    Circumstances, ConnectionId, Coordinator, CursorError, CursorKeeper, CursorName, FetchAssignments,
-    FetchAssignmentsError, FetchCursor, FoundCursor, GroupAssignment, GroupDescription, GroupMemberDescription,
-    GroupPlace, GroupReaders, JoinGroup, JoinGroupError, LeaveGroup, LeaveGroupError, LedLog, ReaderPlace,
-    ReportCoordinator, ReportCoordinatorError, SetCursor, Subscription,
+    Circumstances, ConnectionId, Coordinator, CursorError, CursorKeeper, CursorName, Fetch, FetchAssignments,
+    FetchAssignmentsError, FetchCursor, FetchError, FetchGoal, Fetched, FoundCursor, GroupAssignment, GroupDescription,
+    GroupMemberDescription, GroupPlace, GroupReaders, JoinGroup, JoinGroupError, LeaveGroup, LeaveGroupError, LedLog,
+    ReaderPlace, ReportCoordinator, ReportCoordinatorError, SetCursor, StreamOutline, Subscription,
 };
 pub use requests::{
     AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, ElectLeader, GroupReader, MoveReplicas,

@@ -16,7 +16,7 @@ use liftbridge_types::{BrokerId, GroupId, Offset, PartitionId, StreamId};
 use thiserror::Error;
 use tokio::time::Instant;
 
-use crate::read::{CursorError, FetchCursor, FoundCursor, SetCursor};
+use crate::read::{CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, SetCursor};
 
 /// The future answer to a call to another server. Dropping it is always safe, but the other server may still do what
 /// it was asked.
@@ -223,6 +223,9 @@ pub trait Peers: PartitionLinks {
         patience: Duration,
     ) -> PeerCall<'_, Result<FoundCursor, CursorError>>;
 
+    /// Asks `to`, which leads the partition, to read it for a client of this server.
+    fn fetch(&self, to: &BrokerId, fetch: Fetch, patience: Duration) -> PeerCall<'_, Result<Fetched, FetchError>>;
+
     /// Tells `to`, which coordinates the group, which partitions led here are not read.
     fn tell_unread(&self, to: &BrokerId, unread: UnreadPartitions) -> PeerCall<'_, ()>;
 
@@ -265,6 +268,9 @@ pub trait PeerInbox: Send + Sync + 'static {
         fetch: FetchCursor,
         known: Option<StreamId>,
     ) -> PeerAnswer<'_, Result<FoundCursor, CursorError>>;
+
+    /// A client of another server reads a partition. Refused if it is not led here.
+    fn fetch(&self, fetch: Fetch) -> PeerAnswer<'_, Result<Fetched, FetchError>>;
 
     /// Members of a group that is coordinated here do not read partitions assigned to them. Must not block.
     fn on_unread(&self, unread: UnreadPartitions);
@@ -348,6 +354,10 @@ impl Peers for NoPeers {
         _known: Option<StreamId>,
         _patience: Duration,
     ) -> PeerCall<'_, Result<FoundCursor, CursorError>> {
+        Self::unreachable(to.as_str())
+    }
+
+    fn fetch(&self, to: &BrokerId, _fetch: Fetch, _patience: Duration) -> PeerCall<'_, Result<Fetched, FetchError>> {
         Self::unreachable(to.as_str())
     }
 

@@ -1,6 +1,8 @@
-//! Reading: subscriptions, consumer groups and cursors.
+//! Reading: subscriptions, single reads, consumer groups and cursors.
 
 mod cursors;
+mod fetch;
+mod fetching;
 mod groups;
 mod subscribe;
 mod subscription;
@@ -10,6 +12,7 @@ pub use cursors::{
     SetCursor,
 };
 pub(crate) use cursors::{Cursors, make_cursors_stream, read_ahead};
+pub use fetching::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 pub use groups::{
     Coordinator, FetchAssignments, FetchAssignmentsError, GroupAssignment, GroupDescription, GroupMemberDescription,
     GroupReaders, JoinGroup, JoinGroupError, LeaveGroup, LeaveGroupError, ReaderPlace, ReportCoordinator,

@@ -7,9 +7,9 @@ use std::future::Future;
 
 use liftbridge_auth::{Action, Authorized, Authorizer, Denied, Identity};
 use liftbridge_broker::{
-    AlterStream, AppendBatches, ChangeKeys, CreateStream, DeleteStream, ElectLeader, FetchAssignments, FetchCursor,
-    JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject, RemoveMember,
-    ReportCoordinator, SetCursor, SetStreamReadonly, Subscribe, TrimPartition,
+    AlterStream, AppendBatches, ChangeKeys, CreateStream, DeleteStream, ElectLeader, Fetch, FetchAssignments,
+    FetchCursor, JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject,
+    RemoveMember, ReportCoordinator, SetCursor, SetStreamReadonly, Subscribe, TrimPartition,
 };
 use tokio::time::Instant;
 use tonic::{Code, Status};
@@ -55,6 +55,7 @@ governed! {
     AppendBatches: Publish on |request| &request.stream;
     PublishToSubject: PublishToSubject on |request| &request.subject;
     Subscribe: Subscribe on |request| &request.stream;
+    Fetch: Subscribe on |request| request.stream.as_str();
     RemoveMember: RemoveMember on |_request| EVERYTHING;
     ChangeKeys: MasterKeys on |_request| EVERYTHING;
     SetCursor: SetCursor on |request| &request.name.stream;

@@ -1,9 +1,17 @@
-//! The HTTP listener, with the routes for health, readiness and metrics.
+//! The HTTP listener: health, readiness and metrics, and the API for publishing and reading.
 //!
 //! It answers while the broker is still starting. So a slow start can be distinguished from a dead process.
 
+mod api;
+mod browsers;
+mod context;
 mod health;
+mod influx;
 mod metrics;
+mod parameters;
+mod publish;
+mod read;
+mod refusal;
 mod under_way;
 
 use std::sync::Arc;
@@ -16,20 +24,22 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use liftbridge_broker::Broker;
 use tokio::sync::{Semaphore, SetOnce};
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 use tracing::debug;
 
 use crate::connection::Connection;
+use crate::http2::Http2Bounds;
 use crate::lifetime::Lifetime;
 use crate::listener::Serve;
 use crate::metrics_page::MetricsPage;
-use under_way::UnderWay;
+pub use browsers::{InvalidOrigin, Origin};
+pub use context::HttpApiConfig;
+pub(crate) use context::{Api, Backend};
+use under_way::{ConnectionInUse, UnderWay};
 
 /// The answer to a client above the limit of connections.
 pub(crate) const REFUSAL: &[u8] =
@@ -39,10 +49,20 @@ pub(crate) const TLS_WANTED: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-length: 38\r\n\r\nTLS is spoken here: ask with https://\n";
 /// How long a client may take to send the head of a request, and how long it may stay connected between two requests.
 const HEAD_TIME_MAX: Duration = Duration::from_secs(30);
-/// How long an answer may take.
+/// How long an answer about health or metrics may take.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// The largest head of a request, in bytes.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
+/// How long a connection above the limit may stay.
+const SPARE_CONNECTION_TIME_MAX: Duration = Duration::from_secs(12);
+const BOUNDS: Http2Bounds = Http2Bounds {
+    streams_max: 128,
+    stream_window_bytes: 256 * 1024,
+    connection_window_bytes: 2 * 1024 * 1024,
+    send_buffer_bytes_max: 128 * 1024,
+    keepalive_interval: Duration::from_secs(20),
+    keepalive_timeout: Duration::from_secs(20),
+};
 
 /// How the HTTP listener uses the server's certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +80,7 @@ pub enum HttpTls {
 #[derive(Clone, Debug)]
 pub(crate) struct HttpState {
     /// Empty while the broker is starting.
-    pub(crate) broker: Arc<SetOnce<Broker>>,
+    pub(crate) backend: Arc<SetOnce<Backend>>,
     pub(crate) lifetime: Lifetime,
     pub(crate) page: MetricsPage,
     /// Only one metrics page is rendered at a time.
@@ -71,14 +91,16 @@ pub(crate) struct HttpState {
 #[derive(Clone, Debug)]
 pub(crate) struct HttpServer {
     routes: Router,
+    /// The routes for connections above the limit. A server that is full of readers must still pass its health check.
+    routes_when_full: Router,
     /// The routes for clients without a certificate, if other clients need one.
     routes_without_certificate: Option<Router>,
 }
 
 impl HttpServer {
-    /// Routes that use `state`.
-    pub(crate) fn new(state: HttpState, tls: HttpTls) -> Self {
-        let routes = Router::new()
+    /// Routes that use `state`. `api` is `None` if publishing and reading are off.
+    pub(crate) fn new(state: HttpState, api: Option<Api>, tls: HttpTls) -> Self {
+        let probes = Router::new()
             .route("/health", get(health::health))
             .route("/ready", get(health::ready))
             .route("/metrics", get(metrics::metrics));
@@ -88,31 +110,51 @@ impl HttpServer {
             .fallback(certificate_required);
         let finished =
             |routes: Router<HttpState>| routes.layer(middleware::from_fn(within_time)).with_state(state.clone());
-        let routes_without_certificate = (tls == HttpTls::Mutual).then(|| finished(without_certificate));
-        Self { routes: finished(routes), routes_without_certificate }
+        let (probes, api) = (finished(probes), api.map(Arc::new));
+        Self {
+            routes: probes.clone().merge(api::routes(api.clone())),
+            routes_when_full: probes.merge(api::routes_when_full(api)),
+            routes_without_certificate: (tls == HttpTls::Mutual).then(|| finished(without_certificate)),
+        }
     }
 
-    /// The routes that the client of this connection may use.
-    fn routes_for(&self, connection: &Connection) -> &Router {
-        let open = self.routes_without_certificate.as_ref().filter(|_| !connection.has_certificate());
-        open.unwrap_or(&self.routes)
+    /// Serves a connection until it ends, and until the WebSocket ends that it may become.
+    async fn serve_routes(&self, routes: &Router, keep_alive: bool, connection: Connection, lifetime: &Lifetime) {
+        let routes =
+            self.routes_without_certificate.as_ref().filter(|_| !connection.has_certificate()).unwrap_or(routes);
+        let (identity, requests) = (connection.identity(), TaskTracker::new());
+        let mut builder = BOUNDS.server_of_any_version(&lifetime.tasks, &requests);
+        let mut http1 = builder.http1();
+        http1
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEAD_TIME_MAX)
+            .max_buf_size(HEAD_BYTES_MAX)
+            .keep_alive(keep_alive);
+        let service = service_fn(|mut request: http::Request<Incoming>| {
+            let under_way = requests.token();
+            request.extensions_mut().insert(identity.clone());
+            request.extensions_mut().insert(ConnectionInUse::new(under_way.clone()));
+            let answered = routes.clone().oneshot(request);
+            async move { answered.await.map(|answer| answer.map(|body| UnderWay::new(body, under_way))) }
+        });
+        let served = builder.serve_connection_with_upgrades(TokioIo::new(connection), service);
+        if let Err(error) = lifetime.until_stopped(served, &requests).await {
+            debug!(%error, "connection broke");
+        }
+        requests.close();
+        lifetime.cut.run_until_cancelled(requests.wait()).await;
     }
 }
 
 impl Serve for HttpServer {
     async fn serve(&self, connection: Connection, lifetime: Lifetime) {
-        let mut builder = http1::Builder::new();
-        builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIME_MAX).max_buf_size(HEAD_BYTES_MAX);
-        let requests = TaskTracker::new();
-        let routes = self.routes_for(&connection);
-        let service = service_fn(|request: http::Request<Incoming>| {
-            let (under_way, answered) = (requests.token(), routes.clone().oneshot(request));
-            async move { answered.await.map(|answer| answer.map(|body| UnderWay::new(body, under_way))) }
-        });
-        let served = builder.serve_connection(TokioIo::new(connection), service);
-        if let Err(error) = lifetime.until_stopped(served, &requests).await {
-            debug!(%error, "connection broke");
-        }
+        self.serve_routes(&self.routes, true, connection, &lifetime).await;
+    }
+
+    async fn refuse(&self, connection: Connection, lifetime: Lifetime) {
+        let serving = self.serve_routes(&self.routes_when_full, false, connection, &lifetime);
+        // At the end of this time the connection is simply closed.
+        let _ = tokio::time::timeout(SPARE_CONNECTION_TIME_MAX, serving).await;
     }
 }
 

@@ -5,8 +5,8 @@ use std::future::Future;
 use std::time::Duration;
 
 use hyper::rt::Executor;
-use hyper::server::conn::http2;
 use hyper_util::rt::TokioTimer;
+use hyper_util::server::conn::auto;
 use tokio_util::task::TaskTracker;
 
 /// The largest frame. It is larger than the protocol's default of 16 KiB, which saves work on fast connections, and
@@ -34,9 +34,19 @@ pub(crate) struct Http2Bounds {
 
 impl Http2Bounds {
     /// The server's side of a connection with these limits. Its `calls` run among `tasks`.
-    pub(crate) fn server(&self, tasks: &TaskTracker, calls: &TaskTracker) -> http2::Builder<CallExecutor> {
-        let mut builder = http2::Builder::new(CallExecutor { tasks: tasks.clone(), calls: calls.clone() });
+    pub(crate) fn server(&self, tasks: &TaskTracker, calls: &TaskTracker) -> auto::Builder<CallExecutor> {
+        self.server_of_any_version(tasks, calls).http2_only()
+    }
+
+    /// The same for a connection whose client may also speak HTTP/1.1.
+    pub(crate) fn server_of_any_version(
+        &self,
+        tasks: &TaskTracker,
+        calls: &TaskTracker,
+    ) -> auto::Builder<CallExecutor> {
+        let mut builder = auto::Builder::new(CallExecutor { tasks: tasks.clone(), calls: calls.clone() });
         builder
+            .http2()
             .timer(TokioTimer::new())
             .max_concurrent_streams(self.streams_max)
             .initial_stream_window_size(self.stream_window_bytes)

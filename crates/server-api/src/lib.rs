@@ -1,5 +1,5 @@
-//! The network side of the server: the Liftbridge API over gRPC, health and metrics over HTTP, and the connections
-//! between servers.
+//! The network side of the server: the Liftbridge API over gRPC, publishing, reading, health and metrics over HTTP,
+//! and the connections between servers.
 //!
 //! This crate has the listeners, connections, TLS, the conversion between wire and domain types, and the access check
 //! of every request. It passes requests to the broker and returns the broker's answers. The broker stores messages
@@ -21,7 +21,7 @@ mod testing;
 mod tls;
 
 pub use grpc::activity_event;
-pub use http::HttpTls;
+pub use http::{HttpApiConfig, HttpTls, InvalidOrigin, Origin};
 pub use listener::BindError;
 pub use metrics_page::{MetricsPage, RecorderInstalled};
 pub use peer::{ClusterSecret, PeerConfig, PeerNetwork, PeerTls, PeerTlsFiles, SECRET_BYTES_MIN, ShortSecret};

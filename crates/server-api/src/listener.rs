@@ -177,7 +177,7 @@ enum ConnectionSlot {
 async fn handshake(stream: TcpStream, tls: &Tls, protocol: Protocol) -> io::Result<TlsStream<TcpStream>> {
     let accepting = async {
         // A client without TLS could not understand the TLS alert, so it gets an HTTP answer.
-        if let Protocol::Http1 { .. } = protocol
+        if let Protocol::Http { .. } = protocol
             && is_plain(&stream).await?
         {
             answer_plain(stream).await?;

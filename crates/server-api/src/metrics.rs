@@ -19,6 +19,14 @@ pub(crate) const CONNECTIONS_REFUSED: &str = "liftbridge_connections_refused_tot
 /// Open `PublishAsync` and `Append` calls.
 pub(crate) const PUBLISH_STREAMS: &str = "liftbridge_publish_streams";
 
+/// Rows of HTTP requests. Labels: `format`; `outcome`, which is `published`, `bad`, or `failed` for a good row that was
+/// not acknowledged.
+pub(crate) const HTTP_ROWS: &str = "liftbridge_http_rows_total";
+/// Bytes of the bodies of HTTP requests. Label: `stage`, `received` or `decompressed`.
+pub(crate) const HTTP_BODY_BYTES: &str = "liftbridge_http_body_bytes_total";
+/// Open event streams and WebSockets. Label: `kind`, `events` or `websocket`.
+pub(crate) const HTTP_READERS: &str = "liftbridge_http_readers";
+
 /// Messages to other servers that were dropped. Label: `reason`, which is `down` when there is no connection and
 /// `full` when too much is waiting already.
 pub(crate) const PEER_MESSAGES_DROPPED: &str = "liftbridge_peer_messages_dropped_total";
@@ -38,6 +46,9 @@ pub(crate) fn describe() {
     describe_gauge!(CONNECTIONS, "Open connections, by listener.");
     describe_counter!(CONNECTIONS_REFUSED, "Connections turned away, by listener and reason.");
     describe_gauge!(PUBLISH_STREAMS, "Open PublishAsync and Append calls.");
+    describe_counter!(HTTP_ROWS, "Rows of HTTP requests, by format and outcome.");
+    describe_counter!(HTTP_BODY_BYTES, Unit::Bytes, "Bytes of HTTP request bodies, before and after decompression.");
+    describe_gauge!(HTTP_READERS, "Open event streams and WebSockets.");
     describe_counter!(PEER_MESSAGES_DROPPED, "Messages to other servers that were dropped, by reason.");
     describe_counter!(PEER_MESSAGES_MALFORMED, "Messages of other servers that make no sense.");
     describe_counter!(PEER_GREETINGS_REFUSED, "Other servers that were not believed.");
@@ -111,6 +122,11 @@ impl Counted {
     /// Counts an open `PublishAsync` or `Append` call.
     pub(crate) fn publish_stream() -> Self {
         Self::new(gauge!(PUBLISH_STREAMS))
+    }
+
+    /// Counts an open event stream or WebSocket.
+    pub(crate) fn http_reader(kind: &'static str) -> Self {
+        Self::new(gauge!(HTTP_READERS, "kind" => kind))
     }
 
     fn new(gauge: metrics::Gauge) -> Self {

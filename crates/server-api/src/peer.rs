@@ -35,11 +35,16 @@ pub use network::{PeerConfig, PeerNetwork};
 pub use secret::{ClusterSecret, SECRET_BYTES_MIN, ShortSecret};
 pub use tls::{PeerTls, PeerTlsFiles};
 
+/// How many calls a connection between two servers carries at the same time, apart from reads.
+const CALLS_MAX: u32 = 1024;
+/// How many reads on behalf of clients it carries. Most of them wait for messages.
+const CLIENTS_READS_MAX: u32 = 16_384;
+
 /// The limits of a connection between two servers. There are few such connections and they carry everything, so the
 /// windows are large. Each one is probed often: until a dead peer is noticed, an election or a change of the in-sync
 /// replicas has to wait.
 const BOUNDS: Http2Bounds = Http2Bounds {
-    streams_max: 1024,
+    streams_max: CALLS_MAX + CLIENTS_READS_MAX,
     stream_window_bytes: 8 * 1024 * 1024,
     connection_window_bytes: 16 * 1024 * 1024,
     send_buffer_bytes_max: 1024 * 1024,

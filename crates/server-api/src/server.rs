@@ -10,13 +10,13 @@ use tokio::sync::{Semaphore, SetOnce};
 
 use crate::gate::Gate;
 use crate::grpc::{ApiService, GrpcServer};
-use crate::http::{self, HttpServer, HttpState, HttpTls};
+use crate::http::{self, Api, Backend, HttpApiConfig, HttpServer, HttpState, HttpTls};
 use crate::lifetime::Lifetime;
 use crate::listener::{BindError, Listener, ListenerConfig};
 use crate::metrics_page::MetricsPage;
 use crate::tls::{Protocol, Tls};
 
-/// How many API clients may be connected at the same time while they are told that there are too many connections. If
+/// How many clients of a listener may stay connected while they are told that there are too many connections. If
 /// the limit of connections is low, this is lower too, because open files are probably scarce.
 const REFUSED_CONNECTIONS_MAX: usize = 32;
 
@@ -25,13 +25,15 @@ const REFUSED_CONNECTIONS_MAX: usize = 32;
 pub struct ServerConfig {
     /// The address of the API, `host:port`. With port 0 the system chooses one.
     pub grpc_address: String,
-    /// The address for health and metrics; `None` = they are not served.
+    /// The address of the HTTP listener; `None` = there is none.
     pub http_address: Option<String>,
-    /// How many connections to the address for health and metrics there may be at the same time.
+    /// How many connections to it there may be at the same time.
     pub http_connections_max: usize,
+    /// Its routes for publishing and reading; `None` = it serves only health and metrics.
+    pub http_api: Option<HttpApiConfig>,
     /// The certificates of both listeners; `None` = no encryption.
     pub tls: Option<Arc<Tls>>,
-    /// How the listener for health and metrics uses them.
+    /// How the HTTP listener uses them.
     pub http_tls: HttpTls,
     /// How many API connections there may be at the same time.
     pub connections_max: usize,
@@ -50,7 +52,7 @@ pub struct Server {
     grpc_address: SocketAddr,
     grpc: Option<GrpcServer>,
     http_address: Option<SocketAddr>,
-    broker: Arc<SetOnce<Broker>>,
+    backend: Arc<SetOnce<Backend>>,
     lifetime: Lifetime,
 }
 
@@ -74,7 +76,7 @@ impl Server {
             grpc_listener: Some(grpc_listener),
             grpc: None,
             http_address: None,
-            broker: Arc::default(),
+            backend: Arc::default(),
             lifetime: Lifetime::default(),
             config,
         };
@@ -86,21 +88,31 @@ impl Server {
         let Some(address) = &self.config.http_address else { return Ok(()) };
         let config = ListenerConfig {
             name: "http",
-            protocol: Protocol::Http1 { takes_certificates: self.config.http_tls == HttpTls::Mutual },
+            protocol: Protocol::Http { takes_certificates: self.config.http_tls == HttpTls::Mutual },
             connections_max: self.config.http_connections_max,
-            refused_max: 0,
+            refused_max: (self.config.http_connections_max / 8).clamp(1, REFUSED_CONNECTIONS_MAX),
             refusal: http::REFUSAL,
             tls: self.config.tls.clone().filter(|_| self.config.http_tls != HttpTls::None),
         };
         let listener = Listener::bind(address, config).await?;
         self.http_address = Some(listener.address());
+        let is_on_loopback = listener.address().ip().is_loopback();
+        let api = self.config.http_api.clone().map(|config| {
+            Api::new(
+                config,
+                self.config.message_bytes_max,
+                is_on_loopback,
+                Arc::clone(&self.backend),
+                self.lifetime.clone(),
+            )
+        });
         let state = HttpState {
-            broker: Arc::clone(&self.broker),
+            backend: Arc::clone(&self.backend),
             lifetime: self.lifetime.clone(),
             page: self.config.metrics.clone(),
             rendering: Arc::new(Semaphore::new(1)),
         };
-        let server = HttpServer::new(state, self.config.http_tls);
+        let server = HttpServer::new(state, api, self.config.http_tls);
         self.lifetime.tasks.spawn(listener.run(self.lifetime.clone(), server));
         Ok(())
     }
@@ -110,7 +122,7 @@ impl Server {
         self.grpc_address
     }
 
-    /// The address for health and metrics.
+    /// The address of the HTTP listener.
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.http_address
     }
@@ -118,10 +130,11 @@ impl Server {
     /// Starts to answer the API's calls for this broker. If the broker is not ready yet, the health service says so.
     /// Call this again when the broker is ready.
     pub async fn serve(&mut self, broker: Broker, authorizer: Authorizer) {
+        let gate = Gate::new(authorizer);
         let grpc = match self.grpc.take() {
             Some(grpc) => grpc,
             None => {
-                let service = ApiService::new(broker.clone(), Gate::new(authorizer), self.lifetime.clone());
+                let service = ApiService::new(broker.clone(), gate.clone(), self.lifetime.clone());
                 GrpcServer::new(service, self.config.message_bytes_max).await
             }
         };
@@ -131,7 +144,7 @@ impl Server {
         }
         self.grpc = Some(grpc);
         // A second call has the same broker, so ignore the error.
-        let _ = self.broker.set(broker);
+        let _ = self.backend.set(Backend { broker, gate });
     }
 
     /// Makes the health service report that clients should use other servers. Everything is still served.

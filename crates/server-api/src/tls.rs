@@ -64,7 +64,8 @@ pub struct TlsFiles {
 /// The protocol of a listener, which TLS negotiates with the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
-    Http1 {
+    /// HTTP/1.1 or HTTP/2, as the client likes.
+    Http {
         /// Whether clients may show a certificate. The routes decide what clients without one can use.
         takes_certificates: bool,
     },
@@ -73,9 +74,9 @@ pub(crate) enum Protocol {
 
 #[derive(Debug)]
 struct Acceptors {
-    http1: Arc<ServerConfig>,
+    http: Arc<ServerConfig>,
     /// The same for clients that may show a certificate.
-    http1_with_certificates: Arc<ServerConfig>,
+    http_with_certificates: Arc<ServerConfig>,
     http2: Arc<ServerConfig>,
     /// For protocols without negotiation in TLS.
     other: Arc<ServerConfig>,
@@ -132,8 +133,8 @@ impl Tls {
     pub(crate) fn acceptor(&self, protocol: Protocol) -> TlsAcceptor {
         let current = self.current.load();
         let config = match protocol {
-            Protocol::Http1 { takes_certificates: false } => &current.http1,
-            Protocol::Http1 { takes_certificates: true } => &current.http1_with_certificates,
+            Protocol::Http { takes_certificates: false } => &current.http,
+            Protocol::Http { takes_certificates: true } => &current.http_with_certificates,
             Protocol::Http2 => &current.http2,
         };
         TlsAcceptor::from(Arc::clone(config))
@@ -156,7 +157,7 @@ impl Credentials {
 }
 
 fn acceptors(files: &TlsFiles, credentials: &Credentials) -> Result<Acceptors, TlsError> {
-    let config = |clients: Option<ClientCertificates>, protocol: Option<&[u8]>| {
+    let config = |clients: Option<ClientCertificates>, protocols: &[&[u8]]| {
         let builder = ServerConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| key_pair_error(files, &error))?;
@@ -167,14 +168,14 @@ fn acceptors(files: &TlsFiles, credentials: &Credentials) -> Result<Acceptors, T
             (None, _) | (_, None) => builder.with_no_client_auth(),
         };
         let mut config = builder.with_cert_resolver(credentials.pair.resolver());
-        config.alpn_protocols = protocol.into_iter().map(<[u8]>::to_vec).collect();
+        config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
         Ok(Arc::new(config))
     };
     Ok(Acceptors {
-        http1: config(None, Some(b"http/1.1"))?,
-        http1_with_certificates: config(Some(ClientCertificates::Optional), Some(b"http/1.1"))?,
-        http2: config(Some(ClientCertificates::Required), Some(b"h2"))?,
-        other: config(Some(ClientCertificates::Required), None)?,
+        http: config(None, &[b"h2", b"http/1.1"])?,
+        http_with_certificates: config(Some(ClientCertificates::Optional), &[b"h2", b"http/1.1"])?,
+        http2: config(Some(ClientCertificates::Required), &[b"h2"])?,
+        other: config(Some(ClientCertificates::Required), &[])?,
     })
 }
 

@@ -3558,6 +3558,79 @@ pub mod not_resumed {
         ShuttingDown(super::Empty),
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchRequest {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub stream_id: u64,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// Absent: after the newest message.
+    #[prost(oneof = "fetch_request::Start", tags = "4, 5, 6, 7")]
+    pub start: ::core::option::Option<fetch_request::Start>,
+    /// Absent: only find the offset of the start.
+    #[prost(oneof = "fetch_request::Goal", tags = "8, 9")]
+    pub goal: ::core::option::Option<fetch_request::Goal>,
+}
+/// Nested message and enum types in `FetchRequest`.
+pub mod fetch_request {
+    /// Absent: after the newest message.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Start {
+        #[prost(int64, tag = "4")]
+        Offset(i64),
+        /// Nanoseconds since the Unix epoch.
+        #[prost(int64, tag = "5")]
+        Time(i64),
+        #[prost(bool, tag = "6")]
+        Earliest(bool),
+        #[prost(bool, tag = "7")]
+        Latest(bool),
+    }
+    /// Absent: only find the offset of the start.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Goal {
+        /// Read some committed messages.
+        #[prost(bool, tag = "8")]
+        Records(bool),
+        /// Wait at most this many milliseconds until something is committed at or after the start.
+        #[prost(uint32, tag = "9")]
+        WaitMillis(u32),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchAnswer {
+    /// Why the partition was not read. If this is set, nothing else is.
+    #[prost(string, optional, tag = "1")]
+    pub refusal: ::core::option::Option<::prost::alloc::string::String>,
+    /// Where the read began, and where the next one begins.
+    #[prost(uint64, tag = "2")]
+    pub start: u64,
+    #[prost(uint64, tag = "3")]
+    pub next: u64,
+    /// The offsets between the two are damaged.
+    #[prost(bool, tag = "4")]
+    pub is_damaged: bool,
+    #[prost(uint64, tag = "5")]
+    pub high_watermark: u64,
+    #[prost(message, repeated, tag = "6")]
+    pub records: ::prost::alloc::vec::Vec<FetchedRecord>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchedRecord {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// Nanoseconds since the Unix epoch.
+    #[prost(int64, tag = "2")]
+    pub time: i64,
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub value: ::prost::bytes::Bytes,
+    #[prost(message, repeated, tag = "5")]
+    pub headers: ::prost::alloc::vec::Vec<ForwardedHeader>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ForwardedAckPolicy {
@@ -4238,6 +4311,25 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCursor"));
             self.inner.unary(req, path, codec).await
         }
+        /// A client of the caller reads a partition once. Answered by its leader only.
+        pub async fn fetch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchRequest>,
+        ) -> std::result::Result<tonic::Response<super::FetchAnswer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Fetch");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Fetch"));
+            self.inner.unary(req, path, codec).await
+        }
         /// A partition's leader reports to a group's coordinator that members do not read their assigned partitions.
         pub async fn tell_unread(
             &mut self,
@@ -4356,6 +4448,11 @@ pub mod peer_server {
             tonic::Response<super::FetchCursorAnswer>,
             tonic::Status,
         >;
+        /// A client of the caller reads a partition once. Answered by its leader only.
+        async fn fetch(
+            &self,
+            request: tonic::Request<super::FetchRequest>,
+        ) -> std::result::Result<tonic::Response<super::FetchAnswer>, tonic::Status>;
         /// A partition's leader reports to a group's coordinator that members do not read their assigned partitions.
         async fn tell_unread(
             &self,
@@ -4784,6 +4881,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchCursorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/Fetch" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::FetchRequest>
+                    for FetchSvc<T> {
+                        type Response = super::FetchAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::fetch(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -22,7 +22,7 @@ use crate::peers::{
     UnreadPartitions,
 };
 use crate::publish::CATCHING_UP_PATIENCE;
-use crate::read::{CursorError, FetchCursor, FoundCursor, SetCursor};
+use crate::read::{CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, SetCursor};
 
 /// Receives the calls of other servers.
 #[derive(Debug)]
@@ -122,6 +122,14 @@ impl PeerInbox for Inbox {
         Box::pin(async move {
             let node = self.node.upgrade().ok_or(CursorError::ShuttingDown)?;
             Broker::of(node).cursors().fetch_cursor_for_another(fetch, known).await
+        })
+    }
+
+    // The other server has already checked whether its client may read the partition.
+    fn fetch(&self, fetch: Fetch) -> PeerAnswer<'_, Result<Fetched, FetchError>> {
+        Box::pin(async move {
+            let node = self.node.upgrade().ok_or_else(|| FetchError::unavailable(&PublishError::ShuttingDown))?;
+            Broker::of(node).fetch_here(fetch).await
         })
     }
 

@@ -39,6 +39,11 @@ impl Subscription {
         Self { reader, group: Some(group) }
     }
 
+    /// The reader of the partition. Not for a consumer group, whose place would not hear what was read.
+    pub(crate) fn reader(&mut self) -> &mut liftbridge_partition::Subscription {
+        &mut self.reader
+    }
+
     /// The first message, if the consumer asked for another one. See `Broker::begin_reading`.
     pub fn moved_to(&self) -> Option<Offset> {
         self.group.as_ref().and_then(|group| group.moved_to)

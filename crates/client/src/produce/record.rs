@@ -7,7 +7,7 @@ use liftbridge_types::{Header, PartitionId, time_to_live};
 use crate::error::PublishError;
 
 /// The most headers of a message that servers accept in a batch.
-pub(crate) const HEADERS_MAX: usize = 4094;
+pub(crate) const HEADERS_MAX: usize = liftbridge_types::HEADER_COUNT_MAX;
 /// The headers that servers add when they deliver a message.
 pub(crate) const SERVERS_HEADERS: &[&[u8]] = &[b"subject", b"reply"];
 

@@ -375,7 +375,7 @@ fn memory_bytes(record: &Record) -> usize {
 }
 
 /// The bytes of a record's key, value and headers, as size limits and metrics count them.
-pub(crate) fn record_bytes(record: &Record) -> usize {
+pub fn record_bytes(record: &Record) -> usize {
     let headers: usize = record.headers.iter().map(|header| header.name.len() + header.value.len()).sum();
     record.key.as_ref().map_or(0, Bytes::len) + record.value.len() + headers
 }

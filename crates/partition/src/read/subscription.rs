@@ -44,6 +44,13 @@ pub struct Subscription {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
+/// What a subscription does when it has delivered all committed records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum AtEnd {
+    Wait,
+    Return,
+}
+
 /// A blocking read under way.
 #[derive(Debug)]
 struct Reading {
@@ -141,7 +148,40 @@ impl Subscription {
     /// # Errors
     /// Why the subscription ended. Nothing follows.
     pub async fn next(&mut self) -> Result<Delivery, SubscriptionEnd> {
-        let delivery = self.next_of(Self::deliver).await?;
+        self.next_records(AtEnd::Wait).await
+    }
+
+    /// The next records; empty if all committed records were delivered. Cancel safe.
+    ///
+    /// # Errors
+    /// As [`Subscription::next`].
+    pub async fn next_committed(&mut self) -> Result<Delivery, SubscriptionEnd> {
+        self.next_records(AtEnd::Return).await
+    }
+
+    /// Waits until something was committed that is not delivered yet. Reads nothing. Cancel safe.
+    ///
+    /// # Errors
+    /// Why the subscription would end.
+    pub async fn committed(&self) -> Result<(), SubscriptionEnd> {
+        loop {
+            let mut changed = pin!(self.partition.published_state().changed());
+            changed.as_mut().enable();
+            match self.range.step(&self.partition.published_state().seen()) {
+                Step::End(end) => return Err(end),
+                Step::Read(_) => return Ok(()),
+                Step::Wait => changed.await,
+            }
+        }
+    }
+
+    /// The first offset that the log still has.
+    pub fn log_start(&self) -> Offset {
+        self.view.log_start()
+    }
+
+    async fn next_records(&mut self, at_end: AtEnd) -> Result<Delivery, SubscriptionEnd> {
+        let delivery = self.next_of(Self::deliver, at_end).await?;
         let bytes: usize = delivery.iter().map(record_bytes).sum();
         self.partition.traffic().went_out(delivery.len() as u64, bytes as u64);
         Ok(delivery)
@@ -154,7 +194,7 @@ impl Subscription {
     /// As [`Subscription::next`].
     pub async fn next_batches(&mut self) -> Result<BatchDelivery, SubscriptionEnd> {
         self.form = Form::Batches;
-        let batches = self.next_of(Self::deliver_batches).await?;
+        let batches = self.next_of(Self::deliver_batches, AtEnd::Wait).await?;
         let messages = batches.iter().map(|batch| u64::from(batch.header().record_count)).sum();
         let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
         self.partition.traffic().went_out(messages, bytes);
@@ -166,13 +206,16 @@ impl Subscription {
     async fn next_of<T>(
         &mut self,
         deliver: fn(&mut Self) -> Result<Vec<T>, SubscriptionEnd>,
+        at_end: AtEnd,
     ) -> Result<Vec<T>, SubscriptionEnd> {
         loop {
             if let Some(end) = &self.end {
                 return Err(end.clone());
             }
             let advanced = match deliver(self) {
-                Ok(delivery) if delivery.is_empty() => self.advance().await,
+                Ok(delivery) if delivery.is_empty() && (at_end == AtEnd::Wait || !self.is_at_end()) => {
+                    self.advance().await
+                }
                 Ok(delivery) => return Ok(delivery),
                 Err(end) => Err(end),
             };
@@ -180,6 +223,10 @@ impl Subscription {
                 self.end(end);
             }
         }
+    }
+
+    fn is_at_end(&self) -> bool {
+        self.reading.is_none() && self.range.step(&self.partition.published_state().seen()) == Step::Wait
     }
 
     /// Takes one step when the chunk is used up: reads the next one, or waits for records. Cancel safe.

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use liftbridge_commitlog::{BatchBuilder, EncodedBatchRules, RECORD_HEADERS_MAX};
-use liftbridge_types::{AckPolicy, Header, Message, time_to_live};
+use liftbridge_types::{AckPolicy, HEADER_COUNT_MAX, Header, Message, time_to_live};
 
 use crate::errors::PublishError;
 use crate::requests::Publish;
@@ -15,8 +15,8 @@ use crate::write::publish_reply::PublishReply;
 const SUBJECT_HEADER: &[u8] = b"subject";
 /// The header with the subject on which a message's sender expects replies. Publishers cannot set it.
 const REPLY_HEADER: &[u8] = b"reply";
-/// Most headers that a publisher may send: the server adds up to two.
-const PUBLISHED_HEADERS_MAX: usize = RECORD_HEADERS_MAX - 2;
+// The server adds up to two headers to those of a publisher.
+const _: () = assert!(HEADER_COUNT_MAX + 2 == RECORD_HEADERS_MAX);
 /// Most bytes of messages that share a proposal. A larger message has a proposal of its own.
 const TOGETHER_BYTES_MAX: usize = 256 * 1024;
 /// What a record takes besides the message, for lengths and deltas. An estimate.
@@ -89,8 +89,8 @@ impl Terms {
             return Err(PublishError::TooLarge { bytes: payload_bytes, limit: self.message_bytes_max });
         }
         let headers = message.headers.len();
-        if headers > PUBLISHED_HEADERS_MAX {
-            return Err(PublishError::TooManyHeaders { headers, limit: PUBLISHED_HEADERS_MAX });
+        if headers > HEADER_COUNT_MAX {
+            return Err(PublishError::TooManyHeaders { headers, limit: HEADER_COUNT_MAX });
         }
         time_to_live(message.headers.iter().map(|header| (&header.name[..], &header.value[..])))?;
         Ok(())
@@ -134,7 +134,7 @@ impl Proposal {
 /// What a server that accepts messages of at most this size accepts in batches of clients.
 pub(crate) fn batch_rules(message_bytes_max: usize) -> EncodedBatchRules<'static> {
     let reserved_headers = &[SUBJECT_HEADER, REPLY_HEADER];
-    EncodedBatchRules { message_bytes_max, headers_max: PUBLISHED_HEADERS_MAX, reserved_headers }
+    EncodedBatchRules { message_bytes_max, headers_max: HEADER_COUNT_MAX, reserved_headers }
 }
 
 impl GatheredProposal {
@@ -229,10 +229,10 @@ mod tests {
         assert_eq!(check(&request(b"12345").message), Ok(()));
         assert_eq!(check(&request(b"123456").message), Err(PublishError::TooLarge { bytes: 6, limit: 5 }));
         let mut many = request(b"12345").message;
-        many.headers = vec![header("", ""); PUBLISHED_HEADERS_MAX];
+        many.headers = vec![header("", ""); HEADER_COUNT_MAX];
         assert_eq!(check(&many), Ok(()));
         many.headers.push(header("", ""));
-        let (headers, limit) = (PUBLISHED_HEADERS_MAX + 1, PUBLISHED_HEADERS_MAX);
+        let (headers, limit) = (HEADER_COUNT_MAX + 1, HEADER_COUNT_MAX);
         assert_eq!(check(&many), Err(PublishError::TooManyHeaders { headers, limit }));
     }
 

@@ -38,7 +38,8 @@ const REFUSED_BOUNDS: Http2Bounds =
 pub(super) async fn refuse(connection: Connection, lifetime: Lifetime) {
     let service = service_fn(|_: Request<Incoming>| ready(Ok::<_, Infallible>(refusal())));
     let calls = TaskTracker::new();
-    let served = REFUSED_BOUNDS.server(&lifetime.tasks, &calls).serve_connection(TokioIo::new(connection), service);
+    let builder = REFUSED_BOUNDS.server(&lifetime.tasks, &calls);
+    let served = builder.serve_connection(TokioIo::new(connection), service);
     // To this connection, the end of its time looks like a stop of the server.
     let refused = Lifetime { stopping: lifetime.stopping.child_token(), ..lifetime };
     let time_is_over = async {

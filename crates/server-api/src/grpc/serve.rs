@@ -136,7 +136,8 @@ impl Serve for GrpcServer {
         });
         let calls = TaskTracker::new();
         let (socket, flusher) = Socket::new(connection);
-        let served = BOUNDS.server(&lifetime.tasks, &calls).serve_connection(TokioIo::new(socket), service);
+        let builder = BOUNDS.server(&lifetime.tasks, &calls);
+        let served = builder.serve_connection(TokioIo::new(socket), service);
         if let Err(error) = flusher.run(lifetime.until_stopped(served, &calls)).await {
             // Clients disconnect all the time, so this is not worth a warning.
             debug!(%error, %identity, "connection broke");

@@ -45,12 +45,11 @@ pub(super) async fn ready_without_certificate(State(state): State<HttpState>) ->
 async fn readiness(state: &HttpState) -> Result<(), String> {
     let leaving = &state.lifetime.leaving;
     // Ignore a timeout here: the code below checks whether the broker has started.
-    let _ = timeout(STARTING_PATIENCE, leaving.run_until_cancelled(state.broker.wait())).await;
+    let _ = timeout(STARTING_PATIENCE, leaving.run_until_cancelled(state.backend.wait())).await;
     if leaving.is_cancelled() {
         return Err("the server is stopping".to_owned());
     }
-    let broker = state.broker.get().ok_or("the broker is starting")?;
-    broker.ready()
+    state.backend.get().ok_or("the broker is starting")?.broker.ready()
 }
 
 fn answer(status: StatusCode, body: &Value) -> Response {

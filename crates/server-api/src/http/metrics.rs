@@ -16,8 +16,8 @@ pub(super) async fn metrics(State(state): State<HttpState>) -> Response {
     // Rendering thousands of partitions takes long enough to delay other requests, so it runs in its own thread.
     let rendered = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let Some(broker) = state.broker.get() else { return state.page.render() };
-        state.page.render_with(|| broker.show_metrics())
+        let Some(backend) = state.backend.get() else { return state.page.render() };
+        state.page.render_with(|| backend.broker.show_metrics())
     });
     match rendered.await {
         Ok(page) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], page).into_response(),

@@ -8,6 +8,18 @@ use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
+/// Keeps the connection of a request counted. A WebSocket holds it, because it outlives its request.
+#[derive(Clone, Debug)]
+pub(super) struct ConnectionInUse {
+    _request: TaskTrackerToken,
+}
+
+impl ConnectionInUse {
+    pub(super) fn new(request: TaskTrackerToken) -> Self {
+        Self { _request: request }
+    }
+}
+
 /// The body of an answer whose request is still counted.
 #[derive(Debug)]
 pub(super) struct UnderWay {

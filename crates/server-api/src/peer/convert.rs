@@ -2,6 +2,7 @@
 
 mod calls;
 mod cursors;
+mod fetch;
 mod publish;
 mod replication;
 
@@ -16,6 +17,7 @@ pub(crate) use cursors::{
     fetch_cursor, fetch_cursor_answer, set_cursor, set_cursor_answer, wire_fetch_cursor, wire_fetch_cursor_answer,
     wire_set_cursor, wire_set_cursor_answer,
 };
+pub(crate) use fetch::{fetch, fetch_answer, wire_fetch, wire_fetch_answer};
 pub(crate) use publish::{Routes, forwarded, outcome, publish};
 pub(crate) use replication::{partition_message, wire_partition_message};
 

@@ -35,7 +35,6 @@ use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use crate::lifetime::Lifetime;
-use crate::peer::BOUNDS;
 use crate::peer::link_body::LinkBody;
 use crate::peer::local::LocalPeer;
 use crate::peer::outbox::Outgoing;
@@ -43,11 +42,12 @@ use crate::peer::secret::{ClusterSecret, Greeting, Nonce, Side};
 use crate::peer::session::names;
 use crate::peer::strangers::Strangers;
 use crate::peer::tls::{PeerTls, is_disbelief};
+use crate::peer::{BOUNDS, CALLS_MAX, CLIENTS_READS_MAX};
 
 /// How long it may take to connect, the greeting included. A live server answers in a fraction of this time.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
-/// How many calls on behalf of clients may run at the same time: a quarter of what a connection allows.
-const CLIENTS_CALLS_MAX: usize = BOUNDS.streams_max as usize / 4;
+/// How many calls on behalf of clients may run at the same time: a quarter of the calls, apart from reads.
+const CLIENTS_CALLS_MAX: usize = CALLS_MAX as usize / 4;
 /// The path of the link's call, at [`origin`].
 const LINK_URI: &str = "http://peer/liftbridge.v1.Peer/Link";
 
@@ -137,6 +137,8 @@ pub(crate) struct PeerConnection {
     /// Limits the calls on behalf of clients. The rest of the connection's calls is reserved for the cluster itself,
     /// for example for heartbeats.
     pub(crate) clients_calls: Arc<Semaphore>,
+    /// The same for reads on behalf of clients.
+    pub(crate) clients_reads: Arc<Semaphore>,
 }
 
 impl PeerConnection {
@@ -204,7 +206,8 @@ impl Dialer {
         let id = self.greet(&requests, &shown, expected).await?;
         let client = PeerClient::with_origin(requests.clone(), origin());
         let clients_calls = Arc::new(Semaphore::new(CLIENTS_CALLS_MAX));
-        Ok(PeerConnection { id, client, requests, ended, clients_calls })
+        let clients_reads = Arc::new(Semaphore::new(CLIENTS_READS_MAX as usize));
+        Ok(PeerConnection { id, client, requests, ended, clients_calls, clients_reads })
     }
 
     async fn speak_http2<S>(&self, stream: S) -> Result<(Requests, CancellationToken), DialError>

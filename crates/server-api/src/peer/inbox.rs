@@ -6,8 +6,8 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use liftbridge_broker::{
-    FrameInbox, HeartbeatAnswer, Join, JoinAnswer, PeerInbox, ProposeAnswer, Publish, PublishError, PublishReply,
-    StoredPosition,
+    FetchError, FrameInbox, HeartbeatAnswer, Join, JoinAnswer, PeerInbox, ProposeAnswer, Publish, PublishError,
+    PublishReply, StoredPosition,
 };
 use liftbridge_proto::v1;
 use liftbridge_types::{BrokerId, GroupId, PartitionId, StreamId};
@@ -142,6 +142,15 @@ impl Inbox {
             }
             (None, _) | (_, Err(_)) => v1::FetchCursorAnswer::default(),
         }
+    }
+
+    /// Reads a partition for a client of another server.
+    pub(crate) async fn fetch(&self, request: &v1::FetchRequest) -> v1::FetchAnswer {
+        convert::wire_fetch_answer(match (self.broker.get(), convert::fetch(request)) {
+            (Some(inbox), Ok(fetch)) => inbox.fetch(fetch).await,
+            (None, _) => Err(FetchError::unavailable(&"its leader is starting")),
+            (_, Err(malformed)) => Err(FetchError::unavailable(&malformed)),
+        })
     }
 
     /// Receives a report about partitions that no member of a group reads. The other server leads these partitions,

@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_broker::{
-    Command, CursorError, FetchCursor, FoundCursor, FrameInbox, Heartbeat, HeartbeatAnswer, Join, JoinAnswer,
-    PartitionExtent, PartitionLinks, PartitionMessage, PeerCall, PeerError, PeerFrames, PeerInbox, Peers,
-    PositionCorrection, ProposeAnswer, Publish, PublishError, PublishReply, ReplicaMessageBody as Body, SetCursor,
-    StoredPosition, UnreadPartitions,
+    Command, CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, FrameInbox, Heartbeat, HeartbeatAnswer,
+    Join, JoinAnswer, PartitionExtent, PartitionLinks, PartitionMessage, PeerCall, PeerError, PeerFrames, PeerInbox,
+    Peers, PositionCorrection, ProposeAnswer, Publish, PublishError, PublishReply, ReplicaMessageBody as Body,
+    SetCursor, StoredPosition, UnreadPartitions,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::link_message::Message;
 use liftbridge_types::{BrokerId, GroupId, PartitionId, StreamId};
 use tonic::{Code, Request, Status};
 
+use crate::peer::MESSAGE_BYTES_MAX;
 use crate::peer::convert::{self, Malformed};
 use crate::peer::dial::{DialError, PeerConnection};
 use crate::peer::inbox::Inbox;
@@ -190,6 +191,19 @@ impl Peers for LinkedPeers {
             let answer = within(patience, connection.id.as_str(), answered).await?;
             convert::fetch_cursor_answer(answer.into_inner())
                 .map_err(|malformed| odd(connection.id.as_str(), malformed))
+        })
+    }
+
+    fn fetch(&self, to: &BrokerId, fetch: Fetch, patience: Duration) -> PeerCall<'_, Result<Fetched, FetchError>> {
+        let connection = self.connection(to);
+        Box::pin(async move {
+            let connection = connection?;
+            let Ok(_room) = connection.clients_reads.try_acquire() else {
+                return Ok(Err(FetchError::unavailable(&"too many clients of this server read from its leader")));
+            };
+            let mut client = connection.client.clone().max_decoding_message_size(MESSAGE_BYTES_MAX);
+            let answered = client.fetch(patient(convert::wire_fetch(&fetch), patience));
+            Ok(convert::fetch_answer(within(patience, connection.id.as_str(), answered).await?.into_inner()))
         })
     }
 

@@ -69,7 +69,8 @@ impl Serve for PeerListenerServer {
             }
         });
         let calls = TaskTracker::new();
-        let served = BOUNDS.server(&lifetime.tasks, &calls).serve_connection(TokioIo::new(connection), service);
+        let builder = BOUNDS.server(&lifetime.tasks, &calls);
+        let served = builder.serve_connection(TokioIo::new(connection), service);
         let served = lifetime.until_stopped(served, &calls);
         let ended = tokio::select! {
             ended = served => ended,

@@ -101,6 +101,12 @@ impl Peer for PeerService {
         within_deadline(request, |request| async move { self.inbox.fetch_cursor(request).await }).await
     }
 
+    async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<v1::FetchAnswer>, Status> {
+        caller(&request)?;
+        let answering = within_deadline(request, |request| async move { self.inbox.fetch(&request).await });
+        self.stopping.run_until_cancelled(answering).await.unwrap_or_else(|| Err(stopped()))
+    }
+
     async fn tell_unread(&self, request: Request<v1::UnreadPartitions>) -> Result<Response<v1::UnreadAnswer>, Status> {
         caller(&request)?;
         self.inbox.on_unread(&request.into_inner());

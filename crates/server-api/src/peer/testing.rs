@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_broker::{
-    Command, CursorError, FetchCursor, FoundCursor, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, PartitionExtent,
-    PartitionMessage, PeerAnswer, PeerInbox, Peers, PositionCorrection, ProposeAnswer, Publish, PublishError,
-    PublishReply, Rejection, SetCursor, StoredPosition, UnreadPartitions,
+    Command, CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, Heartbeat, HeartbeatAnswer, Join,
+    JoinAnswer, PartitionExtent, PartitionMessage, PeerAnswer, PeerInbox, Peers, PositionCorrection, ProposeAnswer,
+    Publish, PublishError, PublishReply, Rejection, SetCursor, StoredPosition, UnreadPartitions,
 };
 use liftbridge_proto::v1;
 use liftbridge_types::{BrokerId, GroupId, Offset, PartitionId, StreamId};
@@ -116,6 +116,11 @@ impl PeerInbox for Notebook {
         stream: Option<StreamId>,
     ) -> PeerAnswer<'_, Result<FoundCursor, CursorError>> {
         Box::pin(std::future::ready(Ok(FoundCursor { position: fetch.name.partition.into(), stream })))
+    }
+
+    /// Leads no partition.
+    fn fetch(&self, _: Fetch) -> PeerAnswer<'_, Result<Fetched, FetchError>> {
+        Box::pin(std::future::ready(Err(FetchError::NotFound)))
     }
 
     fn on_unread(&self, _: UnreadPartitions) {}

@@ -93,6 +93,7 @@ pub(crate) async fn bind_with(tls: Option<Arc<Tls>>) -> Server {
         grpc_address: "127.0.0.1:0".to_owned(),
         http_address: Some("127.0.0.1:0".to_owned()),
         http_connections_max: 16,
+        http_api: Some(HttpApiConfig { origins: Vec::new(), body_bytes_max: 64 << 20 }),
         http_tls: if tls.is_some() { HttpTls::Mutual } else { HttpTls::None },
         tls,
         connections_max: 16,

@@ -26,7 +26,17 @@ pub(super) const KEYS: &[Key] = &[
         "http.listen",
         Kind::Text,
         "127.0.0.1:9293",
-        "Address of `/health`, `/ready` and `/metrics`, written like `listen`; `off` for none.",
+        "Address of `/health`, `/ready`, `/metrics` and the HTTP API, written like `listen`; `off` for none.",
+    ),
+    unset(
+        "http.api",
+        Kind::OneOf(&["on", "off"]),
+        "Whether clients can publish and read over HTTP. Unset = `on` if `http.listen` is a loopback address, else `off`.",
+    ),
+    unset(
+        "http.origins",
+        Kind::List,
+        "Origins of the web pages that may use the HTTP API, such as `https://example.com`; `*` = every page. Unset = none.",
     ),
     unset(
         "http.tls",
@@ -40,7 +50,7 @@ pub(super) const KEYS: &[Key] = &[
         Kind::Integer(1, 1_000_000),
         "10000",
         "Most connections to the API at once; more are turned away. Never more than half of the files the process may \
-         have open, so that logs can be opened.",
+         have open, so that logs can be opened. The HTTP API has the same limit, and at most an eighth of the files.",
     ),
     works(
         "limits.subscriptions",
@@ -54,6 +64,12 @@ pub(super) const KEYS: &[Key] = &[
         "64MiB",
         "Most bytes of messages that wait to be stored, over all partitions; publishers beyond it wait. Messages that \
          other servers forward have a limit of the same size.",
+    ),
+    works(
+        "limits.http.bytes",
+        Kind::Size(32 * MIB, i64::MAX),
+        "128MiB",
+        "Most bytes of HTTP request bodies that are held to be checked; requests beyond it wait.",
     ),
     works(
         "limits.read.bytes",

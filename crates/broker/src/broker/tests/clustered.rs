@@ -196,6 +196,16 @@ impl Peers for Wire {
         Box::pin(async move { Ok(inbox?.fetch_cursor(fetch, known).await) })
     }
 
+    fn fetch(
+        &self,
+        to: &BrokerId,
+        fetch: crate::Fetch,
+        _: Duration,
+    ) -> PeerCall<'_, Result<crate::Fetched, crate::FetchError>> {
+        let inbox = self.to(to);
+        Box::pin(async move { Ok(inbox?.fetch(fetch).await) })
+    }
+
     fn tell_unread(&self, to: &BrokerId, unread: UnreadPartitions) -> PeerCall<'_, ()> {
         let inbox = self.to(to);
         Box::pin(async move {

@@ -1,0 +1,138 @@
+//! Single reads of a partition, whichever server leads it. They serve clients that cannot choose their server, such as
+//! browsers behind a load balancer.
+//!
+//! Only the leader answers, so a client finds every message that was acknowledged to it under `ALL`. No call stays open
+//! with data in it, so a slow client holds up nothing on the link between servers.
+
+use std::time::Duration;
+
+use liftbridge_auth::Authorized;
+use liftbridge_partition::{GoOn, PublishError, StopPosition, Subscription, SubscriptionEnd, record_bytes};
+
+use super::fetching::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
+use crate::broker::Broker;
+use crate::requests::Subscribe;
+
+/// A read ends once it has this many bytes, or this many records.
+const BYTES_TARGET: usize = 256 * 1024;
+const RECORDS_TARGET: usize = 8192;
+/// The longest wait of one fetch.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// How long the leader may take to answer, in addition to the wait.
+const PATIENCE: Duration = Duration::from_secs(7);
+
+impl Broker {
+    /// The outline of a stream.
+    ///
+    /// # Errors
+    /// When there is no such stream, or this server cannot know that yet.
+    pub async fn outline(&self, _request: &Authorized<()>, name: &str) -> Result<StreamOutline, FetchError> {
+        if matches!(self.asked_target(name, 0), Err(PublishError::StreamNotFound { .. })) {
+            self.node.replicas.hear_of_stream(name).await;
+        }
+        let stream = match self.asked_target(name, 0) {
+            Ok(target) => target.stream,
+            Err(PublishError::NoStream | PublishError::StreamNotFound { .. }) => return Err(FetchError::NotFound),
+            Err(refusal) => return Err(FetchError::unavailable(&refusal)),
+        };
+        let agreed = self.agreed(name).filter(|agreed| agreed.id == stream.id).ok_or(FetchError::NotFound)?;
+        Ok(StreamOutline {
+            name: stream.name.clone(),
+            id: stream.id,
+            created_at: agreed.created_at,
+            subject: agreed.subject.clone(),
+            partition_count: u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX),
+            is_readonly: stream.partitions.iter().all(|partition| partition.is_readonly()),
+            expects_offsets: stream.expects_offsets,
+        })
+    }
+
+    /// Reads a partition once, here or at its leader. It counts as a subscription there while it runs.
+    ///
+    /// # Errors
+    /// See [`FetchError`].
+    pub async fn fetch(&self, request: Authorized<Fetch>) -> Result<Fetched, FetchError> {
+        let fetch = request.into_request();
+        let member = &self.node.member;
+        if !member.lifecycle.is_running() {
+            return Err(FetchError::unavailable(&SubscriptionEnd::ShuttingDown));
+        }
+        let stream = self.node.replicas.streams.get_with_id(&fetch.stream, fetch.stream_id);
+        let leader = stream.and_then(|stream| Some(stream.partition(fetch.partition)?.leader()));
+        let leader = leader.ok_or(FetchError::NotFound)?.ok_or_else(|| FetchError::unavailable(&"it has no leader"))?;
+        if leader == member.id {
+            return self.fetch_here(fetch).await;
+        }
+        let wait = if let FetchGoal::Wait(wait) = fetch.goal { wait.min(WAIT_MAX) } else { Duration::ZERO };
+        let answered = member.peers.fetch(&leader, fetch, wait + PATIENCE).await;
+        answered.unwrap_or_else(|error| Err(FetchError::unavailable(&error)))
+    }
+
+    /// Reads a partition that is led here. It never answers `NotFound`: this server may not have heard of the stream
+    /// yet, and the caller learns of a deletion from its own metadata.
+    pub(crate) async fn fetch_here(&self, fetch: Fetch) -> Result<Fetched, FetchError> {
+        let Fetch { stream, stream_id, partition, start, goal } = fetch;
+        let subscribe = Subscribe {
+            stream: stream.as_str().to_owned(),
+            partition: partition.to_wire(),
+            start,
+            stop: StopPosition::OnCancel,
+            reverse: false,
+            resume: !matches!(goal, FetchGoal::Wait(_)),
+            read_isr_replica: false,
+            group: None,
+        };
+        let is_known = || self.node.replicas.streams.get_with_id(&stream, stream_id).is_some();
+        let unknown = || FetchError::unavailable(&"its leader does not have this stream");
+        is_known().then_some(()).ok_or_else(unknown)?;
+        let subscribed = self.subscribe(Authorized::internal(subscribe)).await;
+        let mut subscription = subscribed.map_err(|error| FetchError::unavailable(&error))?;
+        // The stream may have been deleted and created again meanwhile.
+        is_known().then_some(()).ok_or_else(unknown)?;
+        let reader = subscription.reader();
+        let start = reader.next_offset().unwrap_or_default();
+        let mut fetched = Fetched { start, next: start, ..Fetched::default() };
+        let done = match goal {
+            FetchGoal::Position => Ok(()),
+            FetchGoal::Records => read(reader, &mut fetched).await,
+            FetchGoal::Wait(wait) => {
+                tokio::time::timeout(wait.min(WAIT_MAX), reader.committed()).await.unwrap_or(Ok(()))
+            }
+        };
+        fetched.high_watermark = reader.partition().published_state().seen().high_watermark;
+        done.map(|()| fetched).map_err(|end| FetchError::unavailable(&end))
+    }
+}
+
+/// Adds committed records to `fetched`. Removed or damaged offsets are only ever at its start.
+async fn read(reader: &mut Subscription, fetched: &mut Fetched) -> Result<(), SubscriptionEnd> {
+    let mut bytes = 0;
+    while bytes < BYTES_TARGET && fetched.records.len() < RECORDS_TARGET {
+        let delivery = match reader.next_committed().await {
+            Ok(delivery) => delivery,
+            Err(SubscriptionEnd::ReadonlyEnd) => Vec::new(),
+            // The next fetch meets the same.
+            Err(_) if !fetched.records.is_empty() => break,
+            Err(SubscriptionEnd::DataLoss { start, go_on: GoOn::Upward(next), .. }) => {
+                (fetched.next, fetched.is_damaged) = if start > fetched.start { (start, false) } else { (next, true) };
+                break;
+            }
+            Err(end) => return Err(end),
+        };
+        let passed = reader.next_offset().unwrap_or_default().max(fetched.next);
+        let removed_to = reader.log_start().min(delivery.first().map_or(passed, |first| first.offset));
+        if removed_to > fetched.next {
+            if !fetched.records.is_empty() {
+                break;
+            }
+            fetched.start = removed_to;
+        }
+        fetched.next = delivery.last().map_or(passed, |last| last.offset.next());
+        if delivery.is_empty() {
+            break;
+        }
+        bytes += delivery.iter().map(record_bytes).sum::<usize>();
+        fetched.records.extend(delivery);
+    }
+    Ok(())
+}

@@ -1,0 +1,162 @@
+//! Publishes the rows of a request's body.
+//!
+//! A body of up to 16 MiB is checked before its first row is published, so a bad row stores nothing. It is parsed twice
+//! for that, because its rows can be far larger than the body. A longer body is published as it arrives.
+
+mod body;
+mod held;
+mod plan;
+mod report;
+mod storing;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use liftbridge_auth::Action;
+use liftbridge_broker::StreamOutline;
+use liftbridge_ingest_formats::{BadRow, Format, Parser, Reach, Row};
+use liftbridge_types::AckPolicy;
+use metrics::counter;
+use tokio::task::coop::consume_budget;
+
+use super::context::{Api, Caller, identity_of, stream_of};
+use super::parameters::{Known, header_text};
+use super::refusal::{Code, Refusal, json_line};
+use crate::metrics::HTTP_ROWS;
+pub(super) use body::RequestBody;
+use held::HeldBody;
+pub(super) use plan::{Plan, precision};
+pub(super) use report::Report;
+use storing::Storing;
+pub(super) use storing::{partition_of_key, publish_of};
+
+/// The most rows whose offsets an answer lists.
+const LISTED_OFFSETS_MAX: u64 = 100_000;
+
+/// Answers `HEAD`: whether the stream is there.
+pub(super) async fn check(api: &Api, head: &Parts) -> Result<(), Refusal> {
+    api.caller(identity_of(head)).await?.outline(Action::Publish, &stream_of(head)).await.map(drop)
+}
+
+/// Answers `POST`. `format` is that of the path.
+pub(super) async fn publish(api: &Api, format: Option<Format>, known: Known, head: &Parts, body: Body) -> Response {
+    let mut body = RequestBody::new(head, body, api.lifetime.stopping.clone());
+    let outcome = async {
+        let plan = Plan::of_request(api, format, known, head)?;
+        let report = ingest(api, head, &stream_of(head), &plan, &mut body).await?;
+        match report.refused.first.first().filter(|_| report.published == 0) {
+            Some(first) => Err(first.clone()),
+            None => Ok((plan.ack_policy, report)),
+        }
+    };
+    match outcome.await {
+        Ok(_) if header_text(&head.headers, "prefer").contains("return=minimal") => {
+            StatusCode::NO_CONTENT.into_response()
+        }
+        Ok((AckPolicy::None, report)) => json_line(StatusCode::ACCEPTED, &report),
+        Ok((_, report)) => json_line(StatusCode::OK, &report),
+        Err(refusal) => {
+            body.discard().await;
+            let published = refusal.details.published.unwrap_or_default();
+            refusal.after(published).into_response()
+        }
+    }
+}
+
+/// Publishes a body to a stream. Everything that needs no body is checked first, so that a client which waits for
+/// `100 Continue` sends nothing in vain.
+pub(super) async fn ingest(
+    api: &Api,
+    head: &Parts,
+    stream: &str,
+    plan: &Plan,
+    body: &mut RequestBody,
+) -> Result<Report, Refusal> {
+    let _server_waits = api.lifetime.publishes.token();
+    let caller: Caller = api.caller(identity_of(head)).await?;
+    let stream = caller.outline(Action::Publish, stream).await?;
+    plan.check_against(&stream)?;
+    let mut held = HeldBody::read(api, body).await?;
+    plan.check_start(&held)?;
+    let count_rows = |outcome, count| {
+        counter!(HTTP_ROWS, "format" => plan.options.layout.format().name(), "outcome" => outcome).increment(count);
+    };
+    if plan.lists_offsets || (held.is_whole && !plan.skips_bad_rows) {
+        let checked = check_rows(plan, &stream, &held).await;
+        checked.inspect_err(|refusal| count_rows("bad", u64::from(refusal.code == Code::BadRow)))?;
+    }
+    let mut storing = Storing::new(api, &caller, &stream, plan);
+    let mut parser = Parser::new(plan.options.clone());
+    let passed = pass_rows(&mut parser, &mut held, body, &mut storing).await;
+    let (mut report, failure) = storing.finish().await;
+    report.columns = parser.columns().map(<[String]>::to_vec);
+    count_rows("published", report.published);
+    count_rows("bad", report.refused.count);
+    count_rows("failed", report.failed);
+    // A failure to store comes first: it concerns an earlier row, and the sender must not drop its data.
+    match failure.or(passed.err()) {
+        Some(refusal) => Err(refusal.after(report.published)),
+        None => Ok(report),
+    }
+}
+
+/// Parses a whole body, and publishes nothing.
+async fn check_rows(plan: &Plan, stream: &StreamOutline, held: &HeldBody<'_>) -> Result<(), Refusal> {
+    let too_many =
+        || Refusal::new(Code::TooLarge, format!("`offsets=true` takes at most 16 MiB and {LISTED_OFFSETS_MAX} rows"));
+    if !held.is_whole {
+        return Err(too_many());
+    }
+    let (mut parser, mut count) = (Parser::new(plan.options.clone()), 0);
+    for piece in held.pieces().map(Some).chain([None]) {
+        feed(&mut parser, piece);
+        while let Some(row) = next_row(&mut parser, stream) {
+            match row {
+                Ok(_) => count += 1,
+                Err(bad) if plan.skips_bad_rows && bad.reach == Reach::Row => {}
+                Err(bad) => return Err(bad.into()),
+            }
+            consume_budget().await;
+        }
+    }
+    if plan.lists_offsets && count > LISTED_OFFSETS_MAX { Err(too_many()) } else { Ok(()) }
+}
+
+/// Hands the rows of the held pieces to the broker, and then those of the rest of the body.
+async fn pass_rows(
+    parser: &mut Parser,
+    held: &mut HeldBody<'_>,
+    body: &mut RequestBody,
+    storing: &mut Storing<'_>,
+) -> Result<(), Refusal> {
+    loop {
+        let piece = match held.take_piece() {
+            Some(piece) => Some(piece),
+            None => body.next_piece().await?,
+        };
+        feed(parser, piece.as_deref());
+        while let Some(row) = next_row(parser, storing.stream()) {
+            storing.add(row).await?;
+            consume_budget().await;
+        }
+        if piece.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// `None` is the end of the body.
+fn feed(parser: &mut Parser, piece: Option<&[u8]>) {
+    match piece {
+        Some(piece) => parser.push(piece),
+        None => parser.finish(),
+    }
+}
+
+fn next_row(parser: &mut Parser, stream: &StreamOutline) -> Option<Result<Row, BadRow>> {
+    Some(parser.next_row()?.and_then(|row| match row.partition.filter(|named| *named >= stream.partition_count) {
+        Some(named) => Err(parser.refuse_last(Refusal::no_partition(named, stream.partition_count).error)),
+        None => Ok(row),
+    }))
+}

@@ -1,0 +1,109 @@
+//! Reads the body of a request in decompressed pieces.
+
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream, HttpBody as _};
+use axum::http::request::Parts;
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use liftbridge_ingest_formats::{ContentEncoding, Decompressor};
+use metrics::{Counter, counter};
+use tokio::task::coop::consume_budget;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use crate::http::parameters::header_text;
+use crate::http::refusal::{Code, Refusal, quoted};
+use crate::metrics::HTTP_BODY_BYTES;
+
+/// How long a client may send nothing.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
+/// How much of a refused body is read, and for how long.
+const DISCARDED_BYTES_MAX: usize = 16 * 1024 * 1024;
+const DISCARD_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The body of one request.
+#[derive(Debug)]
+pub(in crate::http) struct RequestBody {
+    received: BodyDataStream,
+    /// The refusal if the compression is not known.
+    encoding: Result<ContentEncoding, Refusal>,
+    decompressor: Decompressor,
+    /// Its length as it is sent, if the client has named it.
+    pub(super) sent_bytes: Option<u64>,
+    /// Whether the client is sending. One that expects `100 Continue` begins when the server first reads.
+    is_coming: bool,
+    is_received: bool,
+    stopping: CancellationToken,
+    received_bytes: Counter,
+    decompressed_bytes: Counter,
+}
+
+impl RequestBody {
+    pub(in crate::http) fn new(head: &Parts, body: Body, stopping: CancellationToken) -> Self {
+        let name = header_text(&head.headers, "content-encoding");
+        let encoding = ContentEncoding::named(&name.to_ascii_lowercase()).ok_or_else(|| {
+            let error = format!("`Content-Encoding` is {}, and must be gzip, zstd, deflate or snappy", quoted(name));
+            Refusal::new(Code::UnsupportedEncoding, error)
+        });
+        Self {
+            sent_bytes: body.size_hint().exact(),
+            received: body.into_data_stream(),
+            decompressor: Decompressor::new(encoding.clone().unwrap_or(ContentEncoding::Identity)),
+            encoding,
+            is_coming: !header_text(&head.headers, "expect").eq_ignore_ascii_case("100-continue"),
+            is_received: false,
+            stopping,
+            received_bytes: counter!(HTTP_BODY_BYTES, "stage" => "received"),
+            decompressed_bytes: counter!(HTTP_BODY_BYTES, "stage" => "decompressed"),
+        }
+    }
+
+    pub(super) fn encoding(&self) -> Result<ContentEncoding, Refusal> {
+        self.encoding.clone()
+    }
+
+    /// The next bytes, at most 64 KiB. `None` at the end.
+    pub(in crate::http) async fn next_piece(&mut self) -> Result<Option<Bytes>, Refusal> {
+        loop {
+            consume_budget().await;
+            let piece = self.decompressor.next_piece()?;
+            if piece.is_some() || self.is_received {
+                return Ok(piece.inspect(|piece| self.decompressed_bytes.increment(piece.len() as u64)));
+            }
+            self.is_coming = true;
+            let received = self.stopping.run_until_cancelled(timeout(IDLE_TIME_MAX, self.received.next())).await;
+            match received.ok_or_else(Refusal::stopping)? {
+                Ok(Some(Ok(bytes))) => {
+                    self.received_bytes.increment(bytes.len() as u64);
+                    self.decompressor.push(bytes);
+                }
+                Ok(None) => {
+                    self.is_received = true;
+                    self.decompressor.finish();
+                }
+                Ok(Some(Err(error))) => return Err(self.broken(Code::BadBody, format!("the body broke off: {error}"))),
+                Err(_) => return Err(self.broken(Code::Timeout, "no more of the body came for 30 seconds".to_owned())),
+            }
+        }
+    }
+
+    /// Reads on for a while before a refusal. A client that is still sending would see a broken connection in place of
+    /// the answer.
+    pub(in crate::http) async fn discard(mut self) {
+        let mut left = if self.is_coming && !self.is_received { DISCARDED_BYTES_MAX } else { 0 };
+        let reading = async {
+            while left > 0
+                && let Some(Ok(bytes)) = self.received.next().await
+            {
+                left = left.saturating_sub(bytes.len());
+            }
+        };
+        self.stopping.run_until_cancelled(timeout(DISCARD_TIME_MAX, reading)).await;
+    }
+
+    fn broken(&mut self, code: Code, error: String) -> Refusal {
+        self.is_coming = false;
+        Refusal::new(code, error)
+    }
+}

@@ -1,0 +1,40 @@
+//! `GET /v1/streams/{stream}/messages`: one URL, read as JSON, as NDJSON, as Server-Sent Events or by WebSocket.
+
+mod events;
+mod item;
+mod page;
+mod position;
+mod reader;
+mod request;
+mod socket;
+mod source;
+
+use std::sync::Arc;
+
+use axum::http::HeaderMap;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+
+use super::context::Api;
+use super::parameters::Known;
+use super::refusal::Refusal;
+use request::{ReadRequest, Way};
+
+pub(super) async fn read(api: Arc<Api>, known: Known, head: Parts) -> Response {
+    let way = Way::of(&head.headers);
+    let request = ReadRequest::parse(way, known, &head);
+    let answer = match (way, request) {
+        (Way::WebSocket, request) => socket::upgrade(api, head, request).await,
+        (_, Err(refusal)) => Err(refusal),
+        (Way::Page, Ok(request)) => page::page(&api, &request).await,
+        (Way::Export, Ok(request)) => page::export(&api, &request).await,
+        (Way::Events, Ok(request)) => events::events(api, request).await,
+    };
+    answer.into_response()
+}
+
+/// The answer to a request that should come again later. A browser never reopens an event stream that was refused, so
+/// it gets one that ends at once.
+pub(super) fn refuse_for_now(headers: &HeaderMap, refusal: Refusal) -> Response {
+    if Way::of(headers) == Way::Events { events::come_again() } else { refusal.into_response() }
+}

@@ -1,0 +1,255 @@
+//! Reads several partitions in turns, each in its order, and keeps the position after what was taken.
+//!
+//! It holds the messages of one read at a time, however many partitions there are. It reads again only when these are
+//! taken, so a slow client slows only its own reads.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, FuturesUnordered};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use liftbridge_auth::Action;
+use liftbridge_broker::{FetchGoal, Fetched, Record, StartPosition, record_bytes};
+use liftbridge_types::{Header, Offset};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep};
+
+use super::item::{Gap, GapReason, Item, ItemWriter};
+use super::position::{PARTITIONS_MAX, Position};
+use super::request::{ReadRequest, Start};
+use super::source::{PATIENCE, RETRY_PAUSE, Source, at};
+use crate::http::context::Api;
+use crate::http::refusal::{Code, Refusal};
+
+/// How many partitions are asked for their start at the same time.
+const LOOKUPS_AT_ONCE: usize = 16;
+/// How many bytes of messages a reader keeps while too many others hold a whole read.
+const MODEST_BYTES: usize = 16 * 1024;
+
+/// One client's read. Partitions are named by their index in its position. All its waits are cancel safe.
+pub(super) struct Reader {
+    source: Arc<Source>,
+    position: Position,
+    writer: ItemWriter,
+    /// What was read and is not taken yet: the index, the item, and the offset after it.
+    at_hand: VecDeque<(usize, Item, Offset)>,
+    whole_reads: Arc<Semaphore>,
+    whole_read: Option<OwnedSemaphorePermit>,
+    /// Each partition is due, is being fetched, or waits for news.
+    due: VecDeque<usize>,
+    fetching: Option<(usize, BoxFuture<'static, Result<Fetched, Refusal>>)>,
+    waiting: FuturesUnordered<BoxFuture<'static, Result<usize, Refusal>>>,
+    /// Why partitions could not be read when they were last tried.
+    troubles: BTreeMap<usize, Refusal>,
+    /// For a read that ends: where each partition ended when it was first read.
+    ends: Option<BTreeMap<usize, Offset>>,
+}
+
+impl Reader {
+    /// Finds the start in each partition.
+    pub(super) async fn open(api: &Api, request: &ReadRequest) -> Result<Self, Refusal> {
+        let caller = api.caller(request.identity.clone()).await?;
+        let stream = caller.outline(Action::Subscribe, &request.stream).await?;
+        let (count, created_at) = (stream.partition_count, stream.created_at);
+        let partitions = match (request.partition, &request.start) {
+            (Some(partition), _) if partition >= count => return Err(Refusal::no_partition(partition, count)),
+            (Some(partition), _) => partition..partition + 1,
+            (None, Start::At(StartPosition::Offset(_))) if count > 1 => {
+                return Err(Refusal::bad_parameter("an offset in `from` needs `partition`"));
+            }
+            (None, _) if count > PARTITIONS_MAX => {
+                return Err(Refusal::bad_parameter(format!(
+                    "the stream has more than {PARTITIONS_MAX} partitions: name one with `partition`"
+                )));
+            }
+            (None, _) => 0..count,
+        };
+        let writer = ItemWriter::new(&stream.subject, partitions.clone(), request.embeds_json);
+        let (source, deadline) = (Arc::new(Source { caller, stream }), Instant::now() + PATIENCE);
+        let starts =
+            stream::iter(partitions.clone()).map(|partition| start_of(&source, partition, &request.start, deadline));
+        let offsets: Vec<Offset> = starts.buffered(LOOKUPS_AT_ONCE).try_collect().await?;
+        let is_new_stream = matches!(&request.start, Start::After(earlier) if earlier.created_at != created_at);
+        let gap = |(index, next): (usize, &Offset)| {
+            (index, Item::Gap(Gap { from: Offset::ZERO, to: Offset::ZERO, reason: GapReason::NewStream }), *next)
+        };
+        // Pages begin with another partition each time, so that a busy partition does not keep the others out.
+        let mut due: VecDeque<usize> = (0..offsets.len()).collect();
+        let sum = offsets.iter().fold(0_u64, |sum, offset| sum.wrapping_add(offset.get()));
+        due.rotate_left(if sum == 0 { 0 } else { crc32fast::hash(&sum.to_le_bytes()) as usize % offsets.len() });
+        Ok(Self {
+            at_hand: offsets.iter().enumerate().filter(|_| is_new_stream).map(gap).collect(),
+            position: Position { created_at, first_partition: partitions.start, offsets },
+            source,
+            writer,
+            whole_reads: Arc::clone(&api.whole_reads),
+            whole_read: None,
+            due,
+            fetching: None,
+            waiting: FuturesUnordered::new(),
+            troubles: BTreeMap::new(),
+            ends: None,
+        })
+    }
+
+    /// Makes the read end at the present end of each partition, however fast it grows.
+    pub(super) fn stop_at_present_end(&mut self) {
+        self.ends = Some(BTreeMap::new());
+    }
+
+    pub(super) fn source(&self) -> &Arc<Source> {
+        &self.source
+    }
+
+    /// The position after the items that were taken.
+    pub(super) fn position(&self) -> &Position {
+        &self.position
+    }
+
+    /// Why a partition is left out at the moment.
+    pub(super) fn trouble(&self) -> Option<&Refusal> {
+        self.troubles.values().next()
+    }
+
+    /// Whether the next item is a gap. `None` if no item is at hand.
+    pub(super) fn is_gap_next(&self) -> Option<bool> {
+        self.at_hand.front().map(|(_, item, _)| matches!(item, Item::Gap(_)))
+    }
+
+    /// Takes the next item, and writes it as JSON on one line.
+    pub(super) fn take(&mut self, json: &mut Vec<u8>) {
+        if let Some((index, item, next)) = self.at_hand.pop_front() {
+            self.writer.write(index, &item, json);
+            self.position.offsets[index] = next;
+        }
+        if self.at_hand.is_empty() {
+            (self.at_hand, self.whole_read) = (VecDeque::new(), None);
+        }
+    }
+
+    /// Reads until an item is at hand. `false` if all partitions are read to their end, or cannot be read.
+    pub(super) async fn fill(&mut self) -> Result<bool, Refusal> {
+        while self.at_hand.is_empty() {
+            if self.fetching.is_none() {
+                let Some(index) = self.due.pop_front() else { return Ok(false) };
+                let (source, partition, start) =
+                    (Arc::clone(&self.source), self.partition(index), at(self.position.offsets[index]));
+                self.fetching =
+                    Some((index, async move { source.fetch(partition, start, FetchGoal::Records).await }.boxed()));
+            }
+            let Some((index, fetching)) = &mut self.fetching else { continue };
+            let (index, fetched) = (*index, fetching.await);
+            self.fetching = None;
+            match fetched {
+                Ok(fetched) => self.take_in(index, fetched),
+                Err(refusal) if refusal.code == Code::Unavailable => {
+                    self.troubles.insert(index, refusal);
+                    self.waiting.push(sleep(RETRY_PAUSE).map(move |()| Ok(index)).boxed());
+                }
+                Err(refusal) => return Err(refusal),
+            }
+        }
+        Ok(true)
+    }
+
+    /// Waits until an item is at hand.
+    pub(super) async fn wait(&mut self) -> Result<(), Refusal> {
+        loop {
+            // A partition with news gets its turn also while others never reach their end.
+            while let Some(Some(index)) = self.waiting.next().now_or_never() {
+                self.due.push_back(index?);
+            }
+            if self.fill().await? {
+                return Ok(());
+            }
+            self.wait_for_news().await?;
+        }
+    }
+
+    /// Waits until a partition is worth reading again.
+    pub(super) async fn wait_for_news(&mut self) -> Result<(), Refusal> {
+        let Some(index) = self.waiting.next().await else { return std::future::pending().await };
+        self.due.push_back(index?);
+        Ok(())
+    }
+
+    fn take_in(&mut self, index: usize, mut fetched: Fetched) {
+        self.troubles.remove(&index);
+        self.whole_read =
+            Arc::clone(&self.whole_reads).try_acquire_owned().ok().filter(|_| !fetched.records.is_empty());
+        if self.whole_read.is_none() {
+            keep_few(&mut fetched);
+        }
+        let Fetched { start, records, next, is_damaged, high_watermark } = fetched;
+        let asked = self.position.offsets[index];
+        let gap = |from: Offset, to: Offset, reason, next| {
+            (from < to).then_some((index, Item::Gap(Gap { from, to, reason }), next))
+        };
+        self.at_hand.extend(gap(asked, start, GapReason::Retention, start));
+        // The log ends before the position. It has lost its end, as after a forced election.
+        self.at_hand.extend(gap(start, asked, GapReason::Damage, start));
+        self.at_hand.extend(gap(start, next, GapReason::Damage, next).filter(|_| is_damaged));
+        self.at_hand.extend(records.into_iter().map(|record| {
+            let after = record.offset.next();
+            (index, Item::Message(record), after)
+        }));
+        *self.at_hand.back_mut().map_or(&mut self.position.offsets[index], |(.., after)| after) = next;
+        match &mut self.ends {
+            Some(ends) => {
+                let end = high_watermark.min(*ends.entry(index).or_insert(high_watermark));
+                self.due.extend((next < end).then_some(index));
+            }
+            None if next < high_watermark => self.due.push_back(index),
+            None => {
+                let news = Arc::clone(&self.source).wait_for_news(self.partition(index), next);
+                self.waiting.push(news.map(move |waited| waited.map(|()| index)).boxed());
+            }
+        }
+    }
+
+    fn partition(&self, index: usize) -> u32 {
+        self.position.first_partition + u32::try_from(index).unwrap_or_default()
+    }
+}
+
+/// The offset at which a partition is read first.
+async fn start_of(source: &Source, partition: u32, start: &Start, deadline: Instant) -> Result<Offset, Refusal> {
+    let start = match start {
+        Start::At(start) => *start,
+        Start::After(earlier) => match earlier.of(partition).filter(|_| earlier.created_at == source.stream.created_at)
+        {
+            Some(next) => return Ok(next),
+            None => StartPosition::Earliest,
+        },
+    };
+    let found = source.find(partition, start, deadline).await?;
+    let StartPosition::Offset(asked) = start else { return Ok(found) };
+    if asked.unsigned_abs() > found.get() {
+        let mut refusal =
+            Refusal::new(Code::BeyondEnd, format!("offset {asked} is beyond the end of the partition, {found}"));
+        refusal.details.end = Some(found.get());
+        return Err(refusal);
+    }
+    // If the log has removed this offset, the first read reports the gap.
+    Ok(Offset::new(asked.unsigned_abs()))
+}
+
+/// Keeps copies of the first few records. A record shares the memory of all that was read with it.
+fn keep_few(fetched: &mut Fetched) {
+    let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
+    let (mut few, mut bytes) = (Vec::new(), 0);
+    for Record { offset, time, key, value, headers } in &fetched.records {
+        if bytes >= MODEST_BYTES {
+            fetched.next = *offset;
+            break;
+        }
+        let headers =
+            headers.iter().map(|header| Header { name: copy(&header.name), value: copy(&header.value) }).collect();
+        let record = Record { offset: *offset, time: *time, key: key.as_ref().map(copy), value: copy(value), headers };
+        bytes += record_bytes(&record) + size_of::<Record>();
+        few.push(record);
+    }
+    fetched.records = few;
+}

@@ -1,0 +1,237 @@
+//! Why a request is refused, and its answer. Every error of the broker gets its status code here.
+//!
+//! A request that can succeed later gets a 503, and one that never can gets a 4xx: senders keep their data after the
+//! first and drop it after the second. There is no 429, because some senders drop their data at any 4xx.
+
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use liftbridge_auth::Denied;
+use liftbridge_broker::{FetchError, PublishError};
+use liftbridge_ingest_formats::{BadRow, DecompressError, Place, Reach};
+use serde::Serialize;
+
+/// How many characters of a client's text an error repeats.
+const QUOTED_CHARACTERS_MAX: usize = 100;
+
+/// The kind of a refusal, for programs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Code {
+    BadRow,
+    BadParameter,
+    BadBody,
+    EmptyBody,
+    Forbidden,
+    /// A 403, because Telegraf then keeps its data, and the stream can become writable.
+    Readonly,
+    NotFound,
+    MethodNotAllowed,
+    Timeout,
+    WrongOffset,
+    TooLarge,
+    UnsupportedFormat,
+    UnsupportedEncoding,
+    BeyondEnd,
+    Unavailable,
+}
+
+impl Code {
+    pub(super) const fn status(self) -> StatusCode {
+        match self {
+            Self::BadRow | Self::BadParameter | Self::BadBody | Self::EmptyBody => StatusCode::BAD_REQUEST,
+            Self::Forbidden | Self::Readonly => StatusCode::FORBIDDEN,
+            Self::NotFound => StatusCode::NOT_FOUND,
+            Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
+            Self::Timeout => StatusCode::REQUEST_TIMEOUT,
+            Self::WrongOffset => StatusCode::PRECONDITION_FAILED,
+            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::UnsupportedFormat | Self::UnsupportedEncoding => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            Self::BeyondEnd => StatusCode::RANGE_NOT_SATISFIABLE,
+            Self::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
+}
+
+/// Whether sending a refused request again would store messages twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Stored {
+    No,
+    Some,
+    Unknown,
+}
+
+/// A refused request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Refusal {
+    /// It comes first, because Telegraf logs only the start of an answer.
+    pub(super) error: String,
+    pub(super) code: Code,
+    #[serde(flatten)]
+    pub(super) details: Box<Details>,
+}
+
+/// What only some refusals have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub(super) struct Details {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) line: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) byte: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) row: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) column: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) next_offset: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) end: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) published: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) stored: Option<Stored>,
+}
+
+impl Refusal {
+    pub(super) fn new(code: Code, error: impl Into<String>) -> Self {
+        Self { error: error.into(), code, details: Box::default() }
+    }
+
+    pub(super) fn bad_parameter(error: impl Into<String>) -> Self {
+        Self::new(Code::BadParameter, error)
+    }
+
+    pub(super) fn unavailable(error: impl Into<String>) -> Self {
+        Self::new(Code::Unavailable, error)
+    }
+
+    pub(super) fn stopping() -> Self {
+        Self::unavailable("the server is stopping")
+    }
+
+    /// Messages were handed to the broker, and their outcome is not known.
+    pub(super) fn unacknowledged(why: &str) -> Self {
+        let mut refusal = Self::unavailable(format!("{why}: messages may have been stored"));
+        refusal.details.stored = Some(Stored::Unknown);
+        refusal
+    }
+
+    pub(super) fn no_partition(partition: u32, count: u32) -> Self {
+        Self::new(Code::NotFound, format!("there is no partition {partition}: the stream has {count}, from 0"))
+    }
+
+    pub(super) fn of_stream(name: &str, error: &FetchError) -> Self {
+        match error {
+            FetchError::NotFound => Self::new(Code::NotFound, format!("there is no stream {}", quoted(name))),
+            FetchError::Unavailable { reason } => Self::unavailable(reason),
+        }
+    }
+
+    /// Says what a publish has stored before it was refused.
+    pub(super) fn after(mut self, published: u64) -> Self {
+        self.details.published = Some(published);
+        self.details.stored.get_or_insert(if published == 0 { Stored::No } else { Stored::Some });
+        self
+    }
+
+    /// The answer, with this body.
+    pub(super) fn answer_with(&self, body: &impl Serialize) -> Response {
+        let mut answer = json_line(self.code.status(), body);
+        let (name, value) = match self.code {
+            Code::Unavailable => (header::RETRY_AFTER, "1"),
+            Code::UnsupportedEncoding => (header::ACCEPT_ENCODING, "gzip, zstd, deflate, snappy"),
+            _ => return answer,
+        };
+        answer.headers_mut().insert(name, HeaderValue::from_static(value));
+        answer
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        self.answer_with(&self)
+    }
+}
+
+impl From<Denied> for Refusal {
+    fn from(denied: Denied) -> Self {
+        Self::new(Code::Forbidden, denied.to_string())
+    }
+}
+
+impl From<DecompressError> for Refusal {
+    fn from(error: DecompressError) -> Self {
+        match error {
+            DecompressError::Invalid(_) => Self::new(Code::BadBody, error.to_string()),
+            DecompressError::TooLarge => Self::new(Code::TooLarge, error.to_string()),
+        }
+    }
+}
+
+impl From<BadRow> for Refusal {
+    fn from(bad: BadRow) -> Self {
+        // One large message is no 413. Telegraf would halve its batch until that message is left, and keep it for ever.
+        let mut refusal =
+            Self::new(if bad.reach == Reach::Size { Code::TooLarge } else { Code::BadRow }, bad.to_string());
+        match bad.place {
+            Place::Line(line) => refusal.details.line = Some(line),
+            Place::Byte(byte) => refusal.details.byte = Some(byte),
+        }
+        (refusal.details.row, refusal.details.column) = (Some(bad.number), bad.column);
+        refusal
+    }
+}
+
+impl From<&PublishError> for Refusal {
+    fn from(error: &PublishError) -> Self {
+        use PublishError as E;
+        let code = match error {
+            E::IncorrectOffset { expected, next } => {
+                let mut refusal = Self::new(Code::WrongOffset, format!("the next offset is {next}, not {expected}"));
+                refusal.details.next_offset = Some(next.get());
+                return refusal;
+            }
+            E::TooLarge { bytes, limit } => {
+                return Self::new(Code::BadRow, format!("the message has {bytes} bytes, the limit is {limit}"));
+            }
+            E::NoStream | E::StreamNotFound { .. } | E::PartitionNotFound { .. } => Code::NotFound,
+            E::Readonly { .. } => Code::Readonly,
+            E::InvalidSubject | E::AckPolicyRequired => Code::BadParameter,
+            E::TooManyHeaders { .. } | E::InvalidTimeToLive(_) => Code::BadRow,
+            E::Resume(_)
+            | E::DiskFull
+            | E::FilesExhausted
+            | E::Offline { .. }
+            | E::TooFewInSync { .. }
+            | E::Overloaded { .. }
+            | E::NotLeader
+            | E::AfterRefused
+            | E::NoMajority(_)
+            | E::ShuttingDown
+            | E::LeadershipMoved
+            | E::LeaderLost
+            | E::Closed
+            | E::WentOffline { .. }
+            | E::Stopped
+            | E::OthersReached { .. } => Code::Unavailable,
+        };
+        let mut refusal = Self::new(code, error.to_string());
+        refusal.details.stored = error.may_be_stored().then_some(Stored::Unknown);
+        refusal
+    }
+}
+
+/// An answer of one line of JSON.
+pub(super) fn json_line(status: StatusCode, body: &impl Serialize) -> Response {
+    let mut line = serde_json::to_vec(body).expect("answers have only text as names");
+    line.push(b'\n');
+    (status, [(header::CONTENT_TYPE, "application/json")], line).into_response()
+}
+
+/// A client's text in backticks, cut to a length for an error.
+pub(super) fn quoted(text: &str) -> String {
+    match text.char_indices().nth(QUOTED_CHARACTERS_MAX) {
+        Some((end, _)) => format!("`{}…`", &text[..end]),
+        None => format!("`{text}`"),
+    }
+}

@@ -85,7 +85,7 @@ pub(super) fn routes(api: Option<Arc<Api>>) -> Router {
         router.route(route.0, any(move |State(api): State<Arc<Api>>, request: Request| answer(api, route, request)))
     });
     let unknown = async || Refusal::new(Code::NotFound, "there is no such path: `/openapi.json` lists all of them");
-    router.fallback(unknown).layer(middleware::from_fn_with_state(Arc::clone(&api), guard)).with_state(api)
+    router.layer(middleware::from_fn_with_state(Arc::clone(&api), guard)).fallback(unknown).with_state(api)
 }
 
 /// The routes for a connection above the limit.

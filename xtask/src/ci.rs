@@ -50,6 +50,7 @@ const BACKGROUND: &[Step] = &[
 const TESTS: &[Step] = &[
     ("tests", all_tests::run),
     ("conformance", || done(conformance::run())),
+    ("conformance-http", || done(conformance::http::run(&conformance::http::HttpArguments::default()))),
     ("cluster", || done(short_cluster_test())),
 ];
 

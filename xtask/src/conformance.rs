@@ -4,6 +4,7 @@
 //! take FlatBuffers. This module builds and starts the servers.
 
 mod founding;
+pub(crate) mod http;
 
 use std::io::{BufRead, BufReader, ErrorKind};
 use std::net::TcpListener;

@@ -49,6 +49,8 @@ enum Command {
     ClusterTest(cluster_test::ClusterTestArguments),
     /// Runs the unchanged Go client against fresh servers. Needs Go and `nats-server`.
     Conformance,
+    /// Runs unchanged senders and readers against the HTTP API. Needs Python, Node.js, curl and Chromium.
+    ConformanceHttp(conformance::http::HttpArguments),
 }
 
 fn main() -> ExitCode {
@@ -63,6 +65,7 @@ fn main() -> ExitCode {
         Command::Sim(arguments) => sim::run(&arguments),
         Command::ClusterTest(arguments) => cluster_test::run(&arguments),
         Command::Conformance => conformance::run(),
+        Command::ConformanceHttp(arguments) => conformance::http::run(&arguments),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -279,8 +279,9 @@ fn http_api(settings: &Settings) -> Result<Option<HttpApiConfig>, ConfigError> {
         origins: origins.map_err(ConfigError::HttpOrigin)?,
         body_bytes_max: size(settings, "limits.http.bytes"),
     };
-    let is_on = |address: HostPort| {
-        settings.text("http.api").map_or_else(|| liftbridge_types::is_loopback(&address.host), |it| it == "on")
+    let is_on = |address: HostPort| match settings.is_given("http.api") {
+        true => settings.flag("http.api"),
+        false => liftbridge_types::is_loopback(&address.host),
     };
     Ok(http(settings)?.is_some_and(is_on).then_some(config))
 }

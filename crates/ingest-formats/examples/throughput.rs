@@ -1,4 +1,4 @@
-//! Measures each parser on one core, with the same readings in every format. A row of CSV has 256 bytes.
+//! Measures each parser on one core, with the same readings in every format. A text fills each row to 256 bytes.
 //!
 //! `cargo run --release -p liftbridge-ingest-formats --example throughput [DIRECTORY]` also writes the bodies to the
 //! directory, for measurements with a server.
@@ -10,7 +10,8 @@ use std::time::Instant;
 use liftbridge_ingest_formats::{CsvOptions, JsonOptions, Layout, LineProtocolOptions, Options, Parser};
 use serde::Serialize;
 
-const ROW_COUNT: usize = 2_000_000;
+const ROW_COUNT: u32 = 2_000_000;
+const ROW_BYTES: usize = 256;
 const ROUNDS: usize = 5;
 const PIECE_BYTES: usize = 64 * 1024;
 
@@ -20,51 +21,61 @@ struct Reading {
     sensor: String,
     site: &'static str,
     temp: f64,
-    humidity: usize,
+    humidity: u32,
     ok: bool,
     note: String,
 }
 
-fn reading(number: usize) -> Reading {
-    Reading {
-        time: 1_705_305_600_000 + number as u64,
+type Write = fn(&Reading) -> Vec<u8>;
+
+fn csv(Reading { time, sensor, site, temp, humidity, ok, note }: &Reading) -> Vec<u8> {
+    format!("{time},{sensor},{site},{temp},{humidity},{ok},{note}\n").into()
+}
+
+fn line(Reading { time, sensor, site, temp, humidity, ok, note }: &Reading) -> Vec<u8> {
+    format!("weather,sensor={sensor},site={site} temp={temp},humidity={humidity}i,ok={ok},note=\"{note}\" {time}\n")
+        .into()
+}
+
+fn msgpack(reading: &Reading) -> Vec<u8> {
+    rmp_serde::to_vec_named(reading).expect("it is written to memory")
+}
+
+fn json(reading: &Reading) -> Vec<u8> {
+    [serde_json::to_vec(reading).expect("it is written to memory"), vec![b'\n']].concat()
+}
+
+fn row(number: u32, write: Write) -> Vec<u8> {
+    let mut reading = Reading {
+        time: 1_705_305_600_000 + u64::from(number),
         sensor: format!("sensor-{:04}", number % 1000),
         site: "north-hall",
-        temp: (number % 400 + 100) as f64 / 10.0 + 0.25,
+        temp: f64::from(number % 80 + 10) + 0.25,
         humidity: number % 80 + 10,
         ok: true,
-        note: format!("{number:08} the quick brown fox jumps").repeat(6),
-    }
+        note: format!("{number:08} the quick brown fox jumps").repeat(7),
+    };
+    let surplus = write(&reading).len() - ROW_BYTES;
+    reading.note.truncate(reading.note.len() - surplus);
+    write(&reading)
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let mut csv = csv::Writer::from_writer(Vec::new());
-    let [mut lines, mut msgpack, mut json] = [Vec::new(), Vec::new(), Vec::new()];
-    for reading in (0..ROW_COUNT).map(reading) {
-        csv.serialize(&reading)?;
-        rmp_serde::encode::write_named(&mut msgpack, &reading)?;
-        serde_json::to_writer(&mut json, &reading)?;
-        json.push(b'\n');
-        let Reading { time, sensor, site, temp, humidity, ok, note } = reading;
-        let fields = format!("temp={temp},humidity={humidity}i,ok={ok},note=\"{note}\"");
-        lines.extend(format!("weather,sensor={sensor},site={site} {fields} {time}\n").bytes());
-    }
-    let bodies = [
-        (Layout::Csv(CsvOptions::default()), csv.into_inner()?),
-        (Layout::LineProtocol(LineProtocolOptions::default()), lines),
-        (Layout::Msgpack, msgpack),
-        (Layout::Json(JsonOptions::default()), json),
+    let formats: [(Layout, &str, Write); 4] = [
+        (Layout::Csv(CsvOptions::default()), "time,sensor,site,temp,humidity,ok,note\n", csv),
+        (Layout::LineProtocol(LineProtocolOptions::default()), "", line),
+        (Layout::Msgpack, "", msgpack),
+        (Layout::Json(JsonOptions::default()), "", json),
     ];
-    for (layout, body) in bodies {
-        let name = layout.format().name();
+    for (layout, header, write) in formats {
+        let (name, mut body) = (layout.format().name(), Vec::from(header));
+        (0..ROW_COUNT).for_each(|number| body.append(&mut row(number, write)));
         if let Some(directory) = std::env::args_os().nth(1) {
             std::fs::write(Path::new(&directory).join(name), &body)?;
         }
         let mut seconds = (0..ROUNDS).map(|_| seconds_to_parse(&layout, &body)).collect::<Result<Vec<f64>, _>>()?;
         seconds.sort_by(f64::total_cmp);
-        let (median, row_bytes) = (seconds[ROUNDS / 2], body.len() / ROW_COUNT);
-        let (megabytes, rows) = (body.len() as f64 / 1e6 / median, ROW_COUNT as f64 / median);
-        println!("{name}: {row_bytes} bytes a row, {megabytes:.0} MB/s, {rows:.0} rows/s");
+        println!("{name}: {:.0} MB/s", body.len() as f64 / 1e6 / seconds[ROUNDS / 2]);
     }
     Ok(())
 }

@@ -21,6 +21,7 @@ pub(crate) struct Csv {
     key_field: Option<String>,
     /// Whether a line `sep=` can still come.
     is_at_start: bool,
+    has_skipped: bool,
     /// `None` until the header row is read.
     columns: Option<Columns>,
     fields: Vec<Field>,
@@ -30,7 +31,15 @@ pub(crate) struct Csv {
 
 impl Csv {
     pub(crate) fn new(options: CsvOptions, key_field: Option<String>) -> Self {
-        Self { options, key_field, is_at_start: true, columns: None, fields: Vec::new(), unquoted: Vec::new() }
+        Self {
+            options,
+            key_field,
+            is_at_start: true,
+            has_skipped: false,
+            columns: None,
+            fields: Vec::new(),
+            unquoted: Vec::new(),
+        }
     }
 
     /// Passes a line before the header row: `sep=;`, which Excel knows, or a title.
@@ -47,6 +56,7 @@ impl Csv {
             return Some(Step::Passed(used));
         }
         self.options.skipped_lines = self.options.skipped_lines.checked_sub(1)?;
+        self.has_skipped = true;
         Some(Step::Passed(used))
     }
 
@@ -71,17 +81,32 @@ impl Csv {
         let Some(columns) = &self.columns else { return Ok(()) };
         check_utf8(row)?;
         let (wanted, found) = (columns.names.len(), self.fields.len());
+        let counts =
+            || format!("the row has {found} field{}, the header has {wanted}", if found == 1 { "" } else { "s" });
+        // Under a title line, a file with another separator would become one column of text.
+        let other = |field: &&Field| columns.is_delimiter_assumed && !field.is_quoted;
+        if self
+            .fields
+            .first()
+            .filter(other)
+            .is_some_and(|field| fields::has_delimiter(field.text(row, &mut self.unquoted)))
+        {
+            return Err(Fault::new(
+                "the row has a separator, and the header has none: are there lines above the header? say `skip=`, or \
+                 `delimiter=,` if this is one column",
+            ));
+        }
         if self.fields.iter().skip(wanted).any(|extra| !extra.is_empty()) {
             let hint = if wanted == 1 {
                 "are there lines above the header? say `skip=`"
             } else {
                 "quote fields that contain the separator, or say `skip=` if there are lines above the header"
             };
-            return Err(Fault::new(format!("the row has {found} fields, the header has {wanted}: {hint}")));
+            return Err(Fault::new(format!("{}: {hint}", counts())));
         }
         if found < wanted && !self.options.fills_short_rows {
             let hint = "say `short_rows=null` if fields at the end may be missing";
-            return Err(Fault::new(format!("the row has {found} fields, the header has {wanted}: {hint}")));
+            return Err(Fault::new(format!("{}: {hint}", counts())));
         }
         for (number, column) in columns.each.iter().enumerate() {
             let field = self.fields.get(number).copied().unwrap_or_default();
@@ -100,6 +125,9 @@ impl Csv {
 
 impl Syntax for Csv {
     fn step(&mut self, input: Input<'_>, draft: &mut Draft) -> Step {
+        if input.bytes.is_empty() && input.is_last && self.has_skipped && self.columns.is_none() {
+            return Step::fatal(Fault::new("no row is left after the lines of `skip=`"), 0);
+        }
         if let Some(step) = self.pass_title(input) {
             return step;
         }
@@ -113,6 +141,12 @@ impl Syntax for Csv {
             }
             // Excel leaves empty rows and rows of separators behind.
             Split::Row(used) if self.fields.iter().all(|field| field.is_empty() && !field.is_quoted) => {
+                Step::Passed(used)
+            }
+            Split::Row(used)
+                if input.bytes[..used].trim_ascii().is_empty()
+                    && self.columns().is_none_or(|names| names.len() > 1) =>
+            {
                 Step::Passed(used)
             }
             Split::Row(used) if self.columns.is_none() => {

@@ -15,8 +15,7 @@ const PAIRWISE_NAMES_MAX: usize = 12;
 pub fn write_text(text: &[u8], json: &mut Vec<u8>) {
     json.reserve(text.len() + 2);
     json.push(b'"');
-    // Without an early exit, the compiler checks many bytes at once.
-    if text.iter().fold(false, |found, byte| found | needs_escape(*byte)) {
+    if has_escapes(text) {
         write_escaped(text, json);
     } else {
         json.extend_from_slice(text);
@@ -24,6 +23,17 @@ pub fn write_text(text: &[u8], json: &mut Vec<u8>) {
     json.push(b'"');
 }
 
+#[inline]
+fn has_escapes(text: &[u8]) -> bool {
+    // Without an early exit, the compiler checks a whole block at once. The last block overlaps the one before.
+    let in_block = |block: &[u8; 16]| block.iter().fold(false, |found, byte| found | needs_escape(*byte));
+    match text.last_chunk() {
+        Some(last) => text.as_chunks().0.iter().chain([last]).any(in_block),
+        None => text.iter().any(|byte| needs_escape(*byte)),
+    }
+}
+
+#[inline]
 fn needs_escape(byte: u8) -> bool {
     (byte < b' ') | (byte == b'"') | (byte == b'\\')
 }

@@ -43,7 +43,9 @@ impl LineProtocol {
     }
 
     fn write_point(&mut self, mut rest: &[u8], draft: &mut Draft) -> Result<(), Fault> {
-        std::str::from_utf8(rest).map_err(|error| not_utf8(error.valid_up_to()))?;
+        if !rest.is_ascii() {
+            std::str::from_utf8(rest).map_err(|error| not_utf8(error.valid_up_to()))?;
+        }
         let measurement = take_text(&mut rest, Part::Measurement, &mut self.unescaped);
         if measurement.is_empty() {
             return Err(Fault::new("the measurement is missing"));
@@ -140,8 +142,14 @@ impl Syntax for LineProtocol {
         if matches!(line.trim_ascii_start(), [] | [b'#', ..]) {
             return Step::Passed(used);
         }
-        let whole = if line.contains(&b'"') { line_end::with_quotes(input) } else { Some((line, used)) };
-        whole.map_or(Step::Short, |(line, used)| Step::row(self.write_point(line.trim_ascii_start(), draft), used))
+        let built = self.write_point(line.trim_ascii_start(), draft);
+        if built.is_err() && line.contains(&b'"') {
+            // The line may go on after a line feed within quotes.
+            let Some((line, used)) = line_end::with_quotes(input) else { return Step::Short };
+            draft.clear();
+            return Step::row(self.write_point(line.trim_ascii_start(), draft), used);
+        }
+        Step::row(built, used)
     }
 }
 
@@ -160,7 +168,8 @@ impl Part {
     #[inline]
     fn next_stop(self, bytes: &[u8]) -> Option<usize> {
         match self {
-            Self::Measurement | Self::TagValue => memchr::memchr3(b',', b' ', b'\\', bytes),
+            // These texts are short, so a plain loop is faster than a search.
+            Self::Measurement | Self::TagValue => bytes.iter().position(|byte| matches!(byte, b',' | b' ' | b'\\')),
             Self::Name => bytes.iter().position(|byte| matches!(byte, b'=' | b',' | b' ' | b'\\')),
             Self::Quoted => memchr::memchr2(b'"', b'\\', bytes),
         }

@@ -30,6 +30,7 @@ pub struct Message {
 
 impl Message {
     /// The size of the key, the value, and the header names and values. Size limits and admission count these bytes.
+    #[inline]
     pub fn payload_bytes(&self) -> usize {
         let headers: usize = self.headers.iter().map(|h| h.name.len() + h.value.len()).sum();
         self.key.as_ref().map_or(0, Bytes::len) + self.value.len() + headers

@@ -18,6 +18,8 @@ pub(super) struct Columns {
     /// The number of the key field.
     pub(super) key: Option<usize>,
     pub(super) delimiter: u8,
+    /// Whether neither the sender nor the header row has shown the separator.
+    pub(super) is_delimiter_assumed: bool,
     /// The decimal sign; `None` = it is not known.
     pub(super) decimal: Option<u8>,
 }
@@ -54,7 +56,8 @@ impl Columns {
         }
         let key = key_field.map(number_of).transpose()?;
         let decimal = options.decimal.or((delimiter != b';').then_some(b'.'));
-        Ok(Self { names, each, key, delimiter, decimal })
+        let is_delimiter_assumed = written.len() == 1 && options.delimiter.is_none() && options.columns.is_none();
+        Ok(Self { names, each, key, delimiter, is_delimiter_assumed, decimal })
     }
 }
 

@@ -105,6 +105,11 @@ fn quoted_field(bytes: &[u8], quote: usize) -> Option<Field> {
     }
 }
 
+/// Whether a text has one of the usual separators.
+pub(super) fn has_delimiter(text: &[u8]) -> bool {
+    text.iter().any(|byte| DELIMITERS.contains(byte))
+}
+
 /// The most frequent separator outside quotes in the first row. `None` if the row is not complete.
 pub(super) fn guess_delimiter(Input { bytes, is_last }: Input<'_>) -> Option<u8> {
     let (mut counts, mut at, mut is_field_start) = ([0_usize; DELIMITERS.len()], 0, true);

@@ -41,6 +41,6 @@ pub enum ColumnType {
     Detected,
     /// Text.
     Text,
-    /// A number, also in quotes. Any other field is a bad row.
+    /// A number, also in quotes or between blanks. Any other field is a bad row.
     Number,
 }

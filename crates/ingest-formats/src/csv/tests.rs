@@ -59,7 +59,7 @@ fn types_can_be_set_for_all_columns_and_for_single_ones() {
         options.default_type = ColumnType::Text;
         options.types = vec![("temp".to_owned(), ColumnType::Number)];
     });
-    let found = texts(&options, "zip,temp\n1.10,\"12E5\"\n,\ntrue,\n1,warm");
+    let found = texts(&options, "zip,temp\n1.10,\" 12E5\"\n  \ntrue,\n1,warm");
     let bad = "line 5, column `temp`: `warm` is not a number";
     assert_eq!(found, [r#"{"zip":"1.10","temp":12E5}"#, r#"{"zip":"true","temp":null}"#, bad]);
     assert_eq!(texts(&options, "zip\n1"), ["line 1, column `temp`: there is no such column, only `zip`"]);
@@ -108,6 +108,9 @@ fn titles_above_the_header_are_named_or_skipped() {
         texts(&plain(), body)[0].starts_with("line 3: the row has 2 fields, the header has 1: are there lines above")
     );
     assert_eq!(texts(&with(|options| options.skipped_lines = 2), body), [r#"{"a":1,"b":2}"#]);
+    assert_begin(&texts(&with(|options| options.skipped_lines = 5), body), &["line 5: no row is left"]);
+    assert_begin(&texts(&plain(), "Report\nid;temp"), &["line 2: the row has a separator, and the header has none"]);
+    assert_eq!(texts(&with(|options| options.delimiter = Some(b',')), "note\na;b"), [r#"{"note":"a;b"}"#]);
 }
 
 #[test]
@@ -122,7 +125,7 @@ fn with_columns_a_header_row_is_optional() {
 
 #[test]
 fn a_short_row_is_bad_unless_it_may_be_filled() {
-    assert_begin(&texts(&plain(), "a,b\n1\n2,3"), &["line 2: the row has 1 fields", r#"{"a":2"#]);
+    assert_begin(&texts(&plain(), "a,b\n1\n2,3"), &["line 2: the row has 1 field,", r#"{"a":2"#]);
     assert_eq!(texts(&with(|options| options.fills_short_rows = true), "a,b\n1"), [r#"{"a":1,"b":null}"#]);
 }
 

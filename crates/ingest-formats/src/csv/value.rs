@@ -24,6 +24,7 @@ pub(super) fn write(
     decimal: Option<u8>,
     json: &mut Vec<u8>,
 ) -> Result<(), Fault> {
+    let text = if kind == ColumnType::Number { text.trim_ascii() } else { text };
     match (kind, is_quoted) {
         (ColumnType::Number, _) | (_, false) if text.is_empty() => json.extend_from_slice(b"null"),
         (ColumnType::Number, _) if number(text, decimal).is_some() => write_number(text, json),

@@ -21,11 +21,14 @@ pub(super) fn write(value: &[u8], json: &mut Vec<u8>) -> Result<(), Fault> {
 }
 
 /// The integer with these digits and an optional minus.
-pub(super) fn integer<T: std::str::FromStr>(digits: &[u8]) -> Option<T> {
-    std::str::from_utf8(digits).ok().filter(|digits| !digits.starts_with('+'))?.parse().ok()
+pub(super) fn integer<T: TryFrom<i128>>(written: &[u8]) -> Option<T> {
+    let digits = Some(written.strip_prefix(b"-").unwrap_or(written)).filter(|digits| !digits.is_empty())?;
+    let add = |number: u64, byte: &u8| number.checked_mul(10)?.checked_add(char::from(*byte).to_digit(10)?.into());
+    let magnitude = i128::from(digits.iter().try_fold(0, add)?);
+    T::try_from(if digits.len() < written.len() { -magnitude } else { magnitude }).ok()
 }
 
-fn write_integer<T: std::str::FromStr + itoa::Integer>(digits: &[u8], json: &mut Vec<u8>) -> Option<()> {
+fn write_integer<T: TryFrom<i128> + itoa::Integer>(digits: &[u8], json: &mut Vec<u8>) -> Option<()> {
     json.extend_from_slice(itoa::Buffer::new().format(integer::<T>(digits)?).as_bytes());
     Some(())
 }

@@ -39,11 +39,16 @@ impl Parameters {
         Ok(Self(found))
     }
 
-    /// Takes the value of a request header for a parameter that the query does not have.
-    pub(super) fn default_to(&mut self, name: &'static str, headers: &HeaderMap, header: &str) {
-        if let Some(value) = headers.get(header).filter(|_| self.0.iter().all(|(other, _)| *other != name)) {
-            self.0.push((name, String::from_utf8_lossy(value.as_bytes()).into_owned()));
+    /// Takes a request header as the parameter `name`. If the query has it, too, both must agree.
+    pub(super) fn add_header(&mut self, name: &'static str, headers: &HeaderMap, header: &str) -> Result<(), Refusal> {
+        let Some(value) = headers.get(header).map(|value| String::from_utf8_lossy(value.as_bytes())) else {
+            return Ok(());
+        };
+        if self.text(name).is_some_and(|in_query| in_query != value) {
+            return Err(Refusal::bad_parameter(format!("the parameter `{name}` and the header `{header}` differ")));
         }
+        self.0.push((name, value.into_owned()));
+        Ok(())
     }
 
     pub(super) fn text(&mut self, name: &str) -> Option<String> {

@@ -30,8 +30,8 @@ pub(super) const KEYS: &[Key] = &[
     ),
     unset(
         "http.api",
-        Kind::OneOf(&["on", "off"]),
-        "Whether clients can publish and read over HTTP. Unset = `on` if `http.listen` is a loopback address, else `off`.",
+        Kind::Flag,
+        "Whether clients can publish and read over HTTP: `on` or `off`. Unset = `on` if `http.listen` is a loopback address, else `off`.",
     ),
     unset(
         "http.origins",

@@ -61,8 +61,8 @@ impl Plan {
             return Err(Refusal::bad_parameter("this version does not know `Idempotency-Key`: use `expected_offset`"));
         }
         let mut parameters = Parameters::parse(head.uri.query(), known)?;
-        parameters.default_to("key_field", &head.headers, "x-liftbridge-key-field");
-        parameters.default_to("ack", &head.headers, "x-liftbridge-ack-policy");
+        parameters.add_header("key_field", &head.headers, "X-Liftbridge-Key-Field")?;
+        parameters.add_header("ack", &head.headers, "X-Liftbridge-Ack-Policy")?;
         let media = MediaType::parse(header_text(&head.headers, "content-type"));
         let is_format_guessed = of_path.is_none() && media.says_nothing();
         let format =
@@ -81,7 +81,10 @@ impl Plan {
             ..Self::new(api, layout(format, &media, &mut parameters)?)
         };
         let options = &mut plan.options;
-        options.key_field = if format == Format::Raw { None } else { parameters.text("key_field") };
+        if format != Format::Raw {
+            let name = |name: &str| (!name.is_empty()).then(|| name.to_owned());
+            options.key_field = parameters.value("key_field", "the name of a field", name)?;
+        }
         if options.layout == Layout::Whole {
             let content_type = head.headers.get("content-type").filter(|_| !media.says_nothing());
             options.headers.extend(content_type.map(|value| header("Content-Type", value.as_bytes())));
@@ -263,6 +266,6 @@ fn unknown_format(fault: &str) -> Refusal {
     let names = Format::ALL.map(Format::name).join(", /");
     Refusal::new(
         Code::UnsupportedFormat,
-        format!("{fault}: send one of the types {types}, or end the path with /{names}"),
+        format!("{fault}: set `Content-Type` to one of {types}, or end the path with /{names}"),
     )
 }

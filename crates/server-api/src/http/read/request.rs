@@ -86,7 +86,7 @@ impl ReadRequest {
         if !header_text(&head.headers, "last-event-id").is_empty() {
             // A browser repeats its first URL when it connects again.
             parameters.text("last_event_id");
-            parameters.default_to("last_event_id", &head.headers, "last-event-id");
+            parameters.add_header("last_event_id", &head.headers, "Last-Event-ID")?;
         }
         let resumed = parameters.value("last_event_id", "the id of an event", Position::parse)?.map(Start::After);
         let usual =

@@ -10,6 +10,7 @@ mod crash;
 mod encryption;
 mod fixtures;
 mod group_commands;
+mod http;
 mod log_tools;
 mod nats;
 mod nats_endpoint;

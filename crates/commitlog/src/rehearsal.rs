@@ -11,6 +11,7 @@ use std::sync::Arc;
 use liftbridge_types::Offset;
 
 use crate::batch::{Batch, BatchError};
+use crate::commit_log::ZEROS_BYTES_MAX;
 use crate::encryption::{LogKeys, segment_key};
 use crate::error::{KeyFileError, LogError, OpenError};
 use crate::file_names;
@@ -29,6 +30,9 @@ const ATTEMPTS_MAX: usize = 10;
 
 /// An upper limit for the size of a checkpoint. A larger file is not a checkpoint and is not loaded.
 const CHECKPOINT_BYTES_MAX: u64 = 4096;
+
+/// The same for an index, which has an entry for every few KiB of at most 4 GiB.
+const INDEX_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// A log as opening it would leave it. All changes stay in memory, and the directory is not changed.
 #[derive(Debug)]
@@ -150,6 +154,10 @@ fn as_of_now(storage: &Arc<dyn Storage>) -> Result<OverlayDirectory, LogError> {
     loop {
         let before = checkpoint()?;
         let overlay = OverlayDirectory::new(Arc::clone(storage)).map_err(|error| LogError::new("list", ".", error))?;
+        if let Some(newest) = log_files(&overlay)?.pop() {
+            // Recovery reports a file that cannot be read.
+            drop(keep_end(&overlay, &newest));
+        }
         if checkpoint()? == before || attempts == ATTEMPTS_MAX {
             if let Some(content) = before {
                 small_file::replace(&overlay, file_names::CHECKPOINT, &content)?;
@@ -158,6 +166,16 @@ fn as_of_now(storage: &Arc<dyn Storage>) -> Result<OverlayDirectory, LogError> {
         }
         attempts += 1;
     }
+}
+
+/// Hides the batches that a server writes over the zeros of the newest file from now on, and the index that it writes
+/// for them.
+fn keep_end(overlay: &OverlayDirectory, newest: &LogFile) -> Result<(), LogError> {
+    let index = file_names::index(newest.base);
+    if let Some(content) = small_file::read(overlay, &index, INDEX_BYTES_MAX)? {
+        small_file::replace(overlay, &index, &content)?;
+    }
+    overlay.keep_last_zeros(&newest.name, ZEROS_BYTES_MAX).map_err(|error| LogError::new("read", &newest.name, error))
 }
 
 /// Decrypts a batch.
@@ -208,6 +226,22 @@ mod tests {
         let name = log_files(&**storage).unwrap().pop().unwrap().name;
         let file = storage.open(&name).unwrap();
         (name, file)
+    }
+
+    #[test]
+    fn batches_that_overwrite_zeros_after_the_listing_are_not_seen() {
+        let storage = MemoryVolume::new().directory("log");
+        let (mut log, _) = CommitLog::open(Arc::clone(&storage), LogOptions::default()).unwrap();
+        for _ in 0..10 {
+            append(&mut log, 1);
+            log.preallocate().and_then(|()| log.sync()).unwrap();
+        }
+        log.checkpoint(Offset::ZERO).unwrap();
+        let listed = as_of_now(&storage).unwrap();
+        append_synced(&mut log, 3);
+        log.checkpoint(Offset::ZERO).unwrap();
+        let rehearsal = Rehearsal::on(listed).unwrap();
+        assert_eq!((rehearsal.offsets().end, &rehearsal.report().damaged), (Offset::new(10), &vec![]));
     }
 
     /// Checks that the rehearsal finds the same as opening the log, and changes nothing.

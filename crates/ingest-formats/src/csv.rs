@@ -132,9 +132,14 @@ impl Syntax for Csv {
             return step;
         }
         let known = self.columns.as_ref().map(|columns| columns.delimiter).or(self.options.delimiter);
-        let Some(delimiter) = known.or_else(|| fields::guess_delimiter(input)) else { return Step::Short };
+        let Some(delimiter) =
+            known.or_else(|| fields::guess_delimiter(input, self.options.columns.as_ref().map(Vec::len)))
+        else {
+            return Step::Short;
+        };
         match fields::split(input, delimiter, &mut self.fields) {
             Split::Short { open_quote: Some(at) } if input.is_last => Step::fatal(unclosed_quote(), at),
+            Split::Unclosed(at) => Step::fatal(unclosed_quote(), at),
             Split::Short { .. } => Step::Short,
             Split::Bad { fault, at, used } => {
                 Step::Bad { fault, at, used, reach: if self.columns.is_some() { Reach::Row } else { Reach::Rest } }

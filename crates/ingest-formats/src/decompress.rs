@@ -14,6 +14,8 @@ use crate::WHOLE_BODY_BYTES_MAX;
 const PIECE_BYTES_MAX: usize = 64 * 1024;
 /// The largest window of zstd, as a power of two: 8 MiB, as in RFC 9659.
 const ZSTD_WINDOW_LOG_MAX: u32 = 23;
+/// Snappy copies at most 64 bytes for 3.
+const SNAPPY_RATIO_MAX: usize = 22;
 /// The start of Snappy's framed format.
 const SNAPPY_FRAMES: &[u8] = b"\xff\x06\0\0sNaPpY";
 
@@ -106,19 +108,35 @@ enum Decoder {
 }
 
 /// Decompresses one body. Take all pieces after each [`Decompressor::push`].
-pub struct Decompressor(Box<Decoder>);
+pub struct Decompressor {
+    decoder: Box<Decoder>,
+    encoding: ContentEncoding,
+    pushed_bytes: usize,
+    given_bytes: usize,
+}
 
 impl Decompressor {
     /// A decompressor before the first byte.
     pub fn new(encoding: ContentEncoding) -> Self {
-        Self(Box::new(match encoding {
+        let decoder = Box::new(match encoding {
             ContentEncoding::Identity => Decoder::Identity(Feed::default()),
             other => Decoder::Undecided(other, Feed::default(), Vec::new()),
-        }))
+        });
+        Self { decoder, encoding, pushed_bytes: 0, given_bytes: 0 }
+    }
+
+    /// How much memory it may need for the bytes so far, apart from a few small buffers.
+    pub fn memory_bytes(&self) -> usize {
+        match self.encoding {
+            ContentEncoding::Identity | ContentEncoding::Gzip | ContentEncoding::Deflate => 0,
+            ContentEncoding::Zstd => self.given_bytes.min(1 << ZSTD_WINDOW_LOG_MAX),
+            ContentEncoding::Snappy => self.pushed_bytes.saturating_mul(SNAPPY_RATIO_MAX).min(WHOLE_BODY_BYTES_MAX),
+        }
     }
 
     /// Adds the next bytes of the body.
     pub fn push(&mut self, piece: Bytes) {
+        self.pushed_bytes = self.pushed_bytes.saturating_add(piece.len());
         self.feed().pieces.extend((!piece.is_empty()).then_some(piece));
     }
 
@@ -132,14 +150,14 @@ impl Decompressor {
     /// # Errors
     /// See [`DecompressError`].
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, DecompressError> {
-        let decoder: &mut dyn Read = match &mut *self.0 {
+        let decoder: &mut dyn Read = match &mut *self.decoder {
             Decoder::Identity(feed) => {
                 let piece = feed.pieces.front().map(|piece| piece.slice(..piece.len().min(PIECE_BYTES_MAX)));
                 return Ok(piece.inspect(|piece| feed.consume(piece.len())));
             }
             Decoder::Undecided(encoding, feed, start) => {
                 let Some(decoder) = decide(*encoding, feed, start)? else { return Ok(None) };
-                *self.0 = decoder;
+                *self.decoder = decoder;
                 return self.next_piece();
             }
             Decoder::Gzip(decoder) => decoder,
@@ -154,6 +172,7 @@ impl Decompressor {
             Ok(0) => Err(DecompressError::Invalid("bytes follow the end".to_owned())),
             Ok(count) => {
                 piece.truncate(count);
+                self.given_bytes = self.given_bytes.saturating_add(count);
                 Ok(Some(piece.into()))
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
@@ -162,7 +181,7 @@ impl Decompressor {
     }
 
     fn feed(&mut self) -> &mut Feed {
-        match &mut *self.0 {
+        match &mut *self.decoder {
             Decoder::Identity(feed) | Decoder::Undecided(_, feed, _) | Decoder::SnappyFrames(_, feed) => feed,
             Decoder::Gzip(decoder) => decoder.get_mut(),
             Decoder::Zstd(decoder) => decoder.get_mut(),
@@ -215,10 +234,8 @@ fn is_zlib_header(first: u8, second: u8) -> bool {
 }
 
 fn snappy_block(block: &[u8]) -> Result<Vec<u8>, DecompressError> {
-    /// Snappy copies at most 64 bytes for 3.
-    const RATIO_MAX: usize = 22;
     let bytes = snap::raw::decompress_len(block).map_err(io::Error::from)?;
-    if bytes > block.len() * RATIO_MAX {
+    if bytes > block.len() * SNAPPY_RATIO_MAX {
         return Err(DecompressError::Invalid("its length is impossible".to_owned()));
     }
     if bytes > WHOLE_BODY_BYTES_MAX {

@@ -7,7 +7,7 @@ use serde::de::IgnoredAny;
 
 use crate::bad_row::{Fault, Reach};
 use crate::json_message::{JsonMessage, without_place};
-use crate::syntax::{Draft, Input, Step, Syntax, not_utf8};
+use crate::syntax::{Draft, Input, Step, Syntax, first_line, not_utf8};
 
 /// The options of JSON. With the defaults, each value is a message, and so is each element of an array at the top.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -122,14 +122,17 @@ impl Json {
         Ok(())
     }
 
-    /// The step for invalid JSON. Of values at the top, the next one is the next line that begins with `{`.
+    /// The step for invalid JSON. In NDJSON the next line has the next value. If the value may have more lines, its end
+    /// is not known, and going on could take its parts for rows.
     fn invalid(&self, input: Input<'_>, fault: Fault, at: usize) -> Step {
         if self.expected != Expected::Top {
             return Step::fatal(fault, at);
         }
-        match memchr::memmem::find(input.bytes, b"\n{") {
-            Some(line_end) => Step::Bad { fault, at: at.min(line_end), used: line_end + 1, reach: Reach::Row },
-            None if input.is_last => Step::Bad { fault, at, used: input.bytes.len(), reach: Reach::Row },
+        match first_line(input) {
+            Some((line, _)) if matches!(line.trim_ascii_end(), [.., b',' | b':' | b'{' | b'[']) => {
+                Step::fatal(fault, at)
+            }
+            Some((line, used)) => Step::Bad { fault, at: at.min(line.len()), used, reach: Reach::Row },
             None => Step::Short,
         }
     }

@@ -3,6 +3,7 @@
 //! It answers while the broker is still starting. So a slow start can be distinguished from a dead process.
 
 mod api;
+mod body_room;
 mod browsers;
 mod context;
 mod health;

@@ -42,9 +42,18 @@ impl Broker {
             created_at: agreed.created_at,
             subject: agreed.subject.clone(),
             partition_count: u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX),
-            is_readonly: stream.partitions.iter().all(|partition| partition.is_readonly()),
+            readonly_partitions: (0..)
+                .zip(&stream.partitions)
+                .filter(|(_, it)| it.is_readonly())
+                .map(|(number, _)| number)
+                .collect(),
             expects_offsets: stream.expects_offsets,
         })
+    }
+
+    /// Whether the stream of this outline still exists, as far as this server knows.
+    pub fn has_stream(&self, outline: &StreamOutline) -> bool {
+        self.agreed(outline.name.as_str()).is_some_and(|stream| stream.id == outline.id)
     }
 
     /// Reads a partition once, here or at its leader. It counts as a subscription there while it runs.

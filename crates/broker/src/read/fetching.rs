@@ -20,10 +20,17 @@ pub struct StreamOutline {
     pub subject: Subject,
     /// The number of its partitions.
     pub partition_count: u32,
-    /// Whether all of them refuse publishes.
-    pub is_readonly: bool,
+    /// Those of them that refuse publishes, ascending.
+    pub readonly_partitions: Vec<u32>,
     /// Whether publishers can name the offset that they expect.
     pub expects_offsets: bool,
+}
+
+impl StreamOutline {
+    /// Whether this partition refuses publishes.
+    pub fn is_readonly(&self, partition: u32) -> bool {
+        self.readonly_partitions.binary_search(&partition).is_ok()
+    }
 }
 
 /// One read of one partition. No state is left behind.

@@ -20,6 +20,8 @@ const SYNC_BYTES_MAX: u64 = 32 * 1024;
 const SYNCS_JUDGED_MIN: u64 = 8;
 /// For how many syncs zeros are written at once.
 const SYNCS_AHEAD: u64 = 32;
+/// The most zeros after the last batch.
+pub(crate) const ZEROS_BYTES_MAX: u64 = SYNC_BYTES_MAX * SYNCS_AHEAD + BLOCK_BYTES as u64;
 
 /// The zeros of the active segment.
 #[derive(Clone, Copy, Debug, Default)]

@@ -12,7 +12,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::storage::memory::{copy_at, file_position, write_at};
 use crate::storage::path::check_name;
-use crate::storage::{FileEntry, Storage, StorageFile};
+use crate::storage::{BLOCK_BYTES, FileEntry, Storage, StorageFile};
 
 /// A snapshot of a directory with changes on top.
 ///
@@ -50,6 +50,26 @@ impl OverlayDirectory {
             (name.clone(), Overlaid { name_below: Some(name), content: Arc::new(RwLock::new(content)) })
         });
         Ok(Self { files: Mutex::new(files.collect()), below })
+    }
+
+    /// Keeps the zeros at the end of a file as they are now, although another process may overwrite them. It looks at
+    /// the last `bytes_max` bytes, from the end: the writer goes forward, so all before its newest byte is final.
+    pub(crate) fn keep_last_zeros(&self, name: &str, bytes_max: u64) -> io::Result<()> {
+        let file = self.open(name)?;
+        let bytes = file.bytes()?;
+        let mut end = bytes;
+        while end > bytes.saturating_sub(bytes_max) {
+            let start = end.saturating_sub(BLOCK_BYTES as u64);
+            let mut block = vec![0; file_position(end - start)?];
+            file.read_at(&mut block, start)?;
+            let written = block.iter().rposition(|byte| *byte != 0);
+            end = start + written.map_or(0, |last| last as u64 + 1);
+            if written.is_some() {
+                break;
+            }
+        }
+        file.truncate(end)?;
+        file.truncate(bytes)
     }
 
     fn handle(

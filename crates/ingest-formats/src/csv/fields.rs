@@ -51,6 +51,8 @@ pub(super) enum Split {
         at: usize,
         used: usize,
     },
+    /// The quote at this position is never closed.
+    Unclosed(usize),
     /// There is no complete row. It may end within the quote that opens at this position.
     Short {
         open_quote: Option<usize>,
@@ -73,6 +75,10 @@ pub(super) fn split(Input { bytes, is_last }: Input<'_>, delimiter: u8, fields: 
         if !field.is_quoted {
             field.end = end;
         } else if end > after {
+            // The quote that seems to close the field opens one in a later row. The rows between must not be dropped.
+            if memchr::memchr2(b'\n', b'\r', &bytes[start..after]).is_some() {
+                return Split::Unclosed(start);
+            }
             bad.get_or_insert((start, "text follows a closing quote: double the quotes within a quoted field"));
         }
         if fields.len() < FIELDS_MAX {
@@ -110,8 +116,9 @@ pub(super) fn has_delimiter(text: &[u8]) -> bool {
     text.iter().any(|byte| DELIMITERS.contains(byte))
 }
 
-/// The most frequent separator outside quotes in the first row. `None` if the row is not complete.
-pub(super) fn guess_delimiter(Input { bytes, is_last }: Input<'_>) -> Option<u8> {
+/// The most frequent separator outside quotes in the first row, or the first one that gives it
+/// `field_count` fields. `None` if the row is not complete.
+pub(super) fn guess_delimiter(Input { bytes, is_last }: Input<'_>, field_count: Option<usize>) -> Option<u8> {
     let (mut counts, mut at, mut is_field_start) = ([0_usize; DELIMITERS.len()], 0, true);
     loop {
         let byte = match bytes.get(at) {
@@ -127,7 +134,12 @@ pub(super) fn guess_delimiter(Input { bytes, is_last }: Input<'_>) -> Option<u8>
         delimiter.inspect(|number| counts[*number] += 1);
         (at, is_field_start) = (at + 1, delimiter.is_some());
     }
-    DELIMITERS.into_iter().zip(counts).rev().max_by_key(|(_, count)| *count).map(|(delimiter, _)| delimiter)
+    DELIMITERS
+        .into_iter()
+        .zip(counts)
+        .rev()
+        .max_by_key(|(_, count)| (Some(count + 1) == field_count, *count))
+        .map(|(delimiter, _)| delimiter)
 }
 
 /// The first line, whatever quotes it has, and its length with its line end. `None` if it is not complete.

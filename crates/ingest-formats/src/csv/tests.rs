@@ -34,7 +34,7 @@ fn only_what_is_certainly_a_number_or_a_boolean_becomes_one() {
     for copied in ["0", "-5", "9007199254740991", "23.5", "24.0", "-0.25", "1e-05", "1.5E+20", "true", "false"] {
         assert_eq!(json_of(&plain(), ',', copied), copied);
     }
-    let texts = "007 01.5 +4930 .5 5. 1_000 NaN null TRUE 12E5 1e+999 9007199254740992 2024-01-15 12:30 - 1.2.3";
+    let texts = "007 01.5 +4930 .5 5. 1_000 NaN null TRUE 12E5 1e+309 9007199254740992 2024-01-15 12:30 - 1.2.3";
     for text in texts.split(' ').chain([" 5", "5 "]) {
         assert_eq!(json_of(&plain(), ',', text), format!("\"{text}\""));
     }
@@ -119,6 +119,7 @@ fn with_columns_a_header_row_is_optional() {
     for body in ["1,2", "a,b\n1,2"] {
         assert_eq!(texts(&named, body), [r#"{"a":1,"b":2}"#]);
     }
+    assert_eq!(texts(&named, "1,x|y|z"), [r#"{"a":1,"b":"x|y|z"}"#]);
     assert_begin(&texts(&plain(), "1,2\n3,4"), &["line 1: the first name is the number `1`"]);
     assert_eq!(texts(&with(|options| options.header = HeaderRow::First), "1,2\n3,4"), [r#"{"1":3,"2":4}"#]);
 }
@@ -133,6 +134,7 @@ fn a_short_row_is_bad_unless_it_may_be_filled() {
 fn wrong_quotes_name_their_line() {
     let found = texts(&plain(), "a,b\n\"x\ny\",\"z\"!\n1,2\n\"p\nq\",\"open\n3,4\n");
     assert_begin(&found, &["line 3: text follows a closing quote", r#"{"a":1"#, "line 6: a quote is not closed"]);
+    assert_begin(&texts(&plain(), "a,b\n1,\"x\n2,y\n3,\"z\"\n4,v"), &["line 2: a quote is not closed"]);
     let small = Options { message_bytes_max: 100, ..plain() };
     assert_begin(&texts(&small, format!("a\n\"{}", "1\n".repeat(40_000))), &["line 2: a quote is not closed within"]);
 }

@@ -69,9 +69,10 @@ fn number(text: &[u8], decimal: Option<u8>) -> Option<Number> {
         [b'e' | b'E', exponent @ ..] => (exponent, Number::Possible),
         _ => return None,
     };
-    // No program writes a longer exponent, and JSON parsers refuse it.
+    // JSON parsers refuse a number that is too large for a float.
+    let is_finite = || String::from_utf8_lossy(text).replace(',', ".").parse().is_ok_and(f64::is_finite);
     let (exponent, rest) = digits(exponent)?;
-    (rest.is_empty() && (exponent.len(), exponent) <= (3, b"324")).then_some(certainty)
+    (rest.is_empty() && (exponent.len() < 3 || is_finite())).then_some(certainty)
 }
 
 /// The digits at the start, at least one, and the rest.

@@ -36,10 +36,12 @@ fn items_are_the_elements_of_one_member() {
 }
 
 #[test]
-fn after_a_bad_line_the_next_object_is_read_but_not_in_an_array() {
-    let found = texts(&plain(), b"{\"a\":1\n{\"a\":2}\n{\n  \"a\": x\n}\n{\"a\":\"\xff\"}\n{\"a\":");
-    let (cut_off, invalid) = ("line 7: the body ends within", "line 4: invalid JSON: expected value");
-    assert_begin(&found, &["line 1: invalid JSON", r#"{"a":2}"#, invalid, "line 6: not UTF-8 at byte 7", cut_off]);
+fn after_a_bad_line_the_next_one_is_read_unless_it_may_belong_to_the_bad_value() {
+    let found = texts(&plain(), b"{\"a\":1\n {\"a\":2}\n{\"a\":x}\n5\n{\"a\":\"\xff\"}\n{\"a\":1");
+    let (cut_off, invalid) = ("line 6: the body ends within", "line 3: invalid JSON: expected value");
+    assert_begin(&found, &["line 1: invalid JSON", r#"{"a":2}"#, invalid, "5", "line 5: not UTF-8 at byte 7", cut_off]);
+    assert_begin(&texts(&plain(), "{\n  \"a\": x\n}\n{}"), &["line 2: invalid JSON"]);
+    assert_begin(&texts(&plain(), "{\"a\":\n".repeat(100)), &["line 100: the body ends within"]);
     assert_begin(&texts(&plain(), "[1,\nx,\n{}]"), &["1", "line 2: invalid JSON"]);
     assert_begin(&texts(&plain(), "[1,2"), &["1", "2", "line 1: the body ends within"]);
     assert_begin(&texts(&plain(), "[1,]"), &["1", "line 1: invalid JSON"]);

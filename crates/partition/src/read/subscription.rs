@@ -168,9 +168,10 @@ impl Subscription {
             let mut changed = pin!(self.partition.published_state().changed());
             changed.as_mut().enable();
             match self.range.step(&self.partition.published_state().seen()) {
-                Step::End(end) => return Err(end),
                 Step::Read(_) => return Ok(()),
-                Step::Wait => changed.await,
+                // A read-only partition can become writable again.
+                Step::Wait | Step::End(SubscriptionEnd::ReadonlyEnd) => changed.await,
+                Step::End(end) => return Err(end),
             }
         }
     }

@@ -8,7 +8,9 @@ use axum::http::{Method, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use futures_util::FutureExt as _;
 use liftbridge_ingest_formats::Format;
+use tokio_util::task::TaskTracker;
 
 use super::context::Api;
 use super::influx::{self, Version};
@@ -117,17 +119,29 @@ async fn answer(api: Arc<Api>, &(_, handler, known): &Route, request: Request) -
             Refusal::new(Code::MethodNotAllowed, format!("this path takes {allowed}; with `curl -T`, add `-X POST`"));
         return ([(header::ALLOW, allowed)], refusal).into_response();
     }
-    let (head, body) = request.into_parts();
-    // The futures are boxed, so that a reader that waits does not hold the memory of a publisher.
+    let ((head, body), tasks) = (request.into_parts(), api.lifetime.tasks.clone());
     match handler {
         Handler::Publish(_) if head.method == Method::HEAD => publish::check(&api, &head).await.into_response(),
-        Handler::Publish(format) => Box::pin(publish::publish(&api, format, known, &head, body)).await,
+        Handler::Publish(format) => {
+            to_its_end(&tasks, async move { publish::publish(&api, format, known, &head, body).await }).await
+        }
+        Handler::InfluxWrite(version) => {
+            to_its_end(&tasks, async move { influx::write(&api, version, known, &head, body).await }).await
+        }
         Handler::Read => Box::pin(read::read(api, known, head)).await,
-        Handler::InfluxWrite(version) => Box::pin(influx::write(&api, version, known, &head, body)).await,
         Handler::InfluxPing => influx::ping(),
         Handler::InfluxQuery => Box::pin(influx::query(&api, known, &head, body)).await,
         Handler::Description => ([(header::CONTENT_TYPE, "application/json")], DESCRIPTION).into_response(),
     }
+}
+
+/// Runs a publish as a task, which goes on if the client leaves. Otherwise a part of a whole body would be stored.
+fn to_its_end(
+    tasks: &TaskTracker,
+    publish: impl Future<Output = Response> + Send + 'static,
+) -> impl Future<Output = Response> {
+    let failed = |_| Refusal::unacknowledged("the request has failed, see the server's log").into_response();
+    tasks.spawn(publish).map(move |answer| answer.unwrap_or_else(failed))
 }
 
 #[cfg(test)]

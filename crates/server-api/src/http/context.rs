@@ -10,6 +10,7 @@ use liftbridge_broker::{Broker, StreamOutline};
 use percent_encoding::percent_decode_str;
 use tokio::sync::{Semaphore, SetOnce};
 
+use super::body_room::BodyRoom;
 use super::browsers::{Browsers, Origin};
 use super::refusal::Refusal;
 use crate::gate::{Gate, Governed};
@@ -45,10 +46,7 @@ pub(crate) struct Api {
     pub(super) lifetime: Lifetime,
     pub(super) browsers: Browsers,
     pub(super) message_bytes_max: usize,
-    /// The room for small bodies and for large ones, in KiB. A body that turns out to be large waits while it holds
-    /// room, so the two are apart.
-    pub(super) small_bodies: Semaphore,
-    pub(super) large_bodies: Semaphore,
+    pub(super) body_room: BodyRoom,
     pub(super) whole_reads: Arc<Semaphore>,
     turns: [AtomicU32; TURN_COUNTERS],
 }
@@ -61,13 +59,11 @@ impl Api {
         backend: Arc<SetOnce<Backend>>,
         lifetime: Lifetime,
     ) -> Self {
-        let half = || Semaphore::new((config.body_bytes_max / 2 / 1024).min(Semaphore::MAX_PERMITS));
         Self {
             backend,
             lifetime,
             message_bytes_max,
-            small_bodies: half(),
-            large_bodies: half(),
+            body_room: BodyRoom::new(config.body_bytes_max),
             browsers: Browsers::new(config.origins, is_on_loopback),
             whole_reads: Arc::new(Semaphore::new(WHOLE_READS_MAX)),
             turns: std::array::from_fn(|_| AtomicU32::new(0)),
@@ -84,10 +80,12 @@ impl Api {
         Ok(Caller { broker, gate, identity })
     }
 
-    /// The partition whose turn it is to get messages without a key.
+    /// The partition whose turn it is to get messages without a key. Read-only partitions have no turn.
     pub(super) fn next_partition(&self, stream: &StreamOutline) -> u32 {
         let counter = &self.turns[crc32fast::hash(stream.name.as_str().as_bytes()) as usize % TURN_COUNTERS];
-        counter.fetch_add(1, Ordering::Relaxed) % stream.partition_count
+        let writable = || (0..stream.partition_count).filter(|partition| !stream.is_readonly(*partition));
+        let count = (stream.partition_count as usize - stream.readonly_partitions.len()).max(1);
+        writable().nth(counter.fetch_add(1, Ordering::Relaxed) as usize % count).unwrap_or_default()
     }
 }
 
@@ -102,6 +100,11 @@ pub(super) struct Caller {
 impl Caller {
     pub(super) fn admit<T: Governed>(&self, request: T) -> Result<Authorized<T>, Refusal> {
         Ok(self.gate.admit(&self.identity, request)?)
+    }
+
+    /// Refuses to go on with a stream that was deleted. A new one of its name may have other partitions.
+    pub(super) fn check_exists(&self, stream: &StreamOutline) -> Result<(), Refusal> {
+        if self.broker.has_stream(stream) { Ok(()) } else { Err(Refusal::deleted()) }
     }
 
     /// The outline of a stream on which the client wants to do `action`.

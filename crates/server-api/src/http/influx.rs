@@ -90,7 +90,7 @@ pub(super) async fn query(api: &Api, known: Known, head: &Parts, body: Body) -> 
     let mut body = RequestBody::new(head, body, api.lifetime.stopping.clone());
     let created = async {
         let mut form = [head.uri.query().unwrap_or_default(), "&"].concat().into_bytes();
-        while form.len() < QUERY_BYTES_MAX
+        while form.len() + body.decompressor_bytes() < QUERY_BYTES_MAX
             && let Some(piece) = body.next_piece().await?
         {
             form.extend_from_slice(&piece);

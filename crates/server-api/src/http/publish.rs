@@ -7,15 +7,18 @@ mod body;
 mod held;
 mod plan;
 mod report;
+mod routing;
 mod storing;
+
+use std::pin::pin;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use liftbridge_auth::Action;
-use liftbridge_broker::StreamOutline;
-use liftbridge_ingest_formats::{BadRow, Format, Parser, Reach, Row};
+use liftbridge_ingest_formats::{Format, Parser, Reach};
 use liftbridge_types::AckPolicy;
 use metrics::counter;
 use tokio::task::coop::consume_budget;
@@ -28,11 +31,15 @@ pub(super) use body::RequestBody;
 use held::HeldBody;
 pub(super) use plan::{Plan, precision};
 pub(super) use report::Report;
+use routing::Routing;
+pub(super) use routing::partition_of_key;
 use storing::Storing;
-pub(super) use storing::{partition_of_key, publish_of};
+pub(super) use storing::publish_of;
 
 /// The most rows whose offsets an answer lists.
 const LISTED_OFFSETS_MAX: u64 = 100_000;
+/// If no more of a body comes for this long, the rows so far are published.
+const PAUSE_TIME: Duration = Duration::from_millis(20);
 
 /// Answers `HEAD`: whether the stream is there.
 pub(super) async fn check(api: &Api, head: &Parts) -> Result<(), Refusal> {
@@ -51,7 +58,9 @@ pub(super) async fn publish(api: &Api, format: Option<Format>, known: Known, hea
         }
     };
     match outcome.await {
-        Ok(_) if header_text(&head.headers, "prefer").contains("return=minimal") => {
+        Ok((_, report))
+            if report.refused.count == 0 && header_text(&head.headers, "prefer").contains("return=minimal") =>
+        {
             StatusCode::NO_CONTENT.into_response()
         }
         Ok((AckPolicy::None, report)) => json_line(StatusCode::ACCEPTED, &report),
@@ -82,13 +91,15 @@ pub(super) async fn ingest(
     let count_rows = |outcome, count| {
         counter!(HTTP_ROWS, "format" => plan.options.layout.format().name(), "outcome" => outcome).increment(count);
     };
-    if plan.lists_offsets || (held.is_whole && !plan.skips_bad_rows) {
-        let checked = check_rows(plan, &stream, &held).await;
+    let routing = Routing { stream: &stream, named: plan.partition, keyless: api.next_partition(&stream) };
+    let may_be_refused = !plan.skips_bad_rows || !stream.readonly_partitions.is_empty();
+    if plan.lists_offsets || (held.is_whole && may_be_refused) {
+        let checked = check_rows(plan, routing, &held).await;
         checked.inspect_err(|refusal| count_rows("bad", u64::from(refusal.code == Code::BadRow)))?;
     }
     let mut storing = Storing::new(api, &caller, &stream, plan);
     let mut parser = Parser::new(plan.options.clone());
-    let passed = pass_rows(&mut parser, &mut held, body, &mut storing).await;
+    let passed = pass_rows(&mut parser, routing, &mut held, body, &mut storing).await;
     let (mut report, failure) = storing.finish().await;
     report.columns = parser.columns().map(<[String]>::to_vec);
     count_rows("published", report.published);
@@ -96,13 +107,17 @@ pub(super) async fn ingest(
     count_rows("failed", report.failed);
     // A failure to store comes first: it concerns an earlier row, and the sender must not drop its data.
     match failure.or(passed.err()) {
+        Some(mut refusal) if refusal.code == Code::BadBody && report.published > 0 && body.is_compressed() => {
+            refusal.error += "; the checksum comes last, so the rows that were stored may be damaged, too";
+            Err(refusal.after(report.published))
+        }
         Some(refusal) => Err(refusal.after(report.published)),
         None => Ok(report),
     }
 }
 
 /// Parses a whole body, and publishes nothing.
-async fn check_rows(plan: &Plan, stream: &StreamOutline, held: &HeldBody<'_>) -> Result<(), Refusal> {
+async fn check_rows(plan: &Plan, routing: Routing<'_>, held: &HeldBody<'_>) -> Result<(), Refusal> {
     let too_many =
         || Refusal::new(Code::TooLarge, format!("`offsets=true` takes at most 16 MiB and {LISTED_OFFSETS_MAX} rows"));
     if !held.is_whole {
@@ -111,9 +126,12 @@ async fn check_rows(plan: &Plan, stream: &StreamOutline, held: &HeldBody<'_>) ->
     let (mut parser, mut count) = (Parser::new(plan.options.clone()), 0);
     for piece in held.pieces().map(Some).chain([None]) {
         feed(&mut parser, piece);
-        while let Some(row) = next_row(&mut parser, stream) {
+        while let Some(row) = routing.next_row(&mut parser) {
             match row {
-                Ok(_) => count += 1,
+                Ok((partition, _)) => {
+                    routing.check_writable(partition)?;
+                    count += 1;
+                }
                 Err(bad) if plan.skips_bad_rows && bad.reach == Reach::Row => {}
                 Err(bad) => return Err(bad.into()),
             }
@@ -126,17 +144,27 @@ async fn check_rows(plan: &Plan, stream: &StreamOutline, held: &HeldBody<'_>) ->
 /// Hands the rows of the held pieces to the broker, and then those of the rest of the body.
 async fn pass_rows(
     parser: &mut Parser,
+    routing: Routing<'_>,
     held: &mut HeldBody<'_>,
     body: &mut RequestBody,
     storing: &mut Storing<'_>,
 ) -> Result<(), Refusal> {
     loop {
-        let piece = match held.take_piece() {
+        let piece = match held.take_piece(body) {
             Some(piece) => Some(piece),
-            None => body.next_piece().await?,
+            None => {
+                let mut coming = pin!(body.next_piece());
+                match tokio::time::timeout(PAUSE_TIME, coming.as_mut()).await {
+                    Ok(piece) => piece?,
+                    Err(_) => {
+                        storing.hand_over().await;
+                        coming.await?
+                    }
+                }
+            }
         };
         feed(parser, piece.as_deref());
-        while let Some(row) = next_row(parser, storing.stream()) {
+        while let Some(row) = routing.next_row(parser) {
             storing.add(row).await?;
             consume_budget().await;
         }
@@ -152,11 +180,4 @@ fn feed(parser: &mut Parser, piece: Option<&[u8]>) {
         Some(piece) => parser.push(piece),
         None => parser.finish(),
     }
-}
-
-fn next_row(parser: &mut Parser, stream: &StreamOutline) -> Option<Result<Row, BadRow>> {
-    Some(parser.next_row()?.and_then(|row| match row.partition.filter(|named| *named >= stream.partition_count) {
-        Some(named) => Err(parser.refuse_last(Refusal::no_partition(named, stream.partition_count).error)),
-        None => Ok(row),
-    }))
 }

@@ -116,6 +116,10 @@ impl Refusal {
         refusal
     }
 
+    pub(super) fn deleted() -> Self {
+        Self::new(Code::NotFound, "the stream was deleted")
+    }
+
     pub(super) fn no_partition(partition: u32, count: u32) -> Self {
         Self::new(Code::NotFound, format!("there is no partition {partition}: the stream has {count}, from 0"))
     }

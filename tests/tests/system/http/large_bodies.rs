@@ -82,3 +82,36 @@ async fn a_body_that_is_cut_off_stores_nothing() {
     site.fill(0, 7..8).await;
     assert_eq!(site.stored_values().await, ["7"]);
 }
+
+/// A connection on which the head of a publish was sent.
+async fn begin_publish(site: &Site, rest: &str, bytes: usize) -> TcpStream {
+    let mut connection = TcpStream::connect(site.server.http_address()).await.unwrap();
+    let head = format!("POST {PUBLISH}{rest} HTTP/1.1\r\ncontent-length: {bytes}\r\nexpect: 100-continue\r\n\r\n");
+    connection.write_all(head.as_bytes()).await.unwrap();
+    let mut interim = [0; 25];
+    within("the server to read the body", connection.read_exact(&mut interim)).await.unwrap();
+    assert_eq!(&interim, b"HTTP/1.1 100 Continue\r\n\r\n");
+    connection
+}
+
+#[tokio::test]
+async fn slow_senders_take_no_room_for_what_they_have_not_sent() {
+    let site = Site::start(1).await;
+    let mut slow = Vec::new();
+    for _ in 0..12 {
+        slow.push(begin_publish(&site, "/json", CHECKED_BYTES).await);
+    }
+    assert_has(&site.publish("/json", body(100, 100)).send().await.json(200), json!({"published": 100}));
+}
+
+#[tokio::test]
+async fn a_body_that_has_arrived_is_published_although_its_sender_has_left() {
+    const COUNT: usize = 20_000;
+    let (site, lines) = (Site::start(1).await, "x\n".repeat(COUNT));
+    let mut connection = begin_publish(&site, "/raw?lines=true", lines.len()).await;
+    connection.write_all(lines.as_bytes()).await.unwrap();
+    assert_eq!(site.read("wait=60&limit=1").send().await.json(200)["messages"][0]["offset"], 0);
+    drop(connection);
+    let newest = async || site.read("from=latest").send().await.json(200)["messages"][0]["offset"].take();
+    within("the last row", async { while newest().await != COUNT - 1 {} }).await;
+}

@@ -98,3 +98,16 @@ async fn a_read_only_stream_refuses_with_a_403_until_it_is_writable() {
     site.fill(0, 2..3).await;
     assert_eq!(site.stored_values().await, ["0", "2"]);
 }
+
+#[tokio::test]
+async fn a_row_for_a_read_only_partition_refuses_the_whole_body_and_rows_without_a_key_avoid_it() {
+    let site = Site::start(2).await;
+    site.streams("set-readonly weather --partition 1").await;
+    let points: String = (0..20).map(|number| format!("m{number} f=1\n")).collect();
+    let refusal = site.publish("/lineprotocol?bad_rows=skip", points).send().await.refusal(403, "readonly");
+    assert_has(&refusal, json!({"published": 0, "stored": "no"}));
+    for value in ["1", "2"] {
+        site.publish("/json", value).send().await.json(200);
+    }
+    assert_eq!(site.stored_values().await, ["1", "2"]);
+}

@@ -105,3 +105,12 @@ async fn a_position_in_an_earlier_stream_gives_a_gap() {
     assert_eq!(socket.frame().await.unwrap()["gap"]["reason"], "new stream");
     assert_eq!(numbers(&socket.messages(1).await), [7]);
 }
+
+#[tokio::test]
+async fn a_socket_that_only_publishes_ends_with_its_stream() {
+    let site = Site::start(2).await;
+    let mut socket = open(&site, "credit=0").await;
+    site.recreate().await;
+    socket.send(json!({"publish": {"id": 1, "value": "x", "partition": 0}})).await;
+    assert_eq!(socket.rest().await.1, 4410);
+}

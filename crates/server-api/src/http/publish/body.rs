@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::body::{Body, BodyDataStream, HttpBody as _};
+use axum::body::{Body, BodyDataStream};
 use axum::http::request::Parts;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -29,8 +29,6 @@ pub(in crate::http) struct RequestBody {
     /// The refusal if the compression is not known.
     encoding: Result<ContentEncoding, Refusal>,
     decompressor: Decompressor,
-    /// Its length as it is sent, if the client has named it.
-    pub(super) sent_bytes: Option<u64>,
     /// Whether the client is sending. One that expects `100 Continue` begins when the server first reads.
     is_coming: bool,
     is_received: bool,
@@ -47,7 +45,6 @@ impl RequestBody {
             Refusal::new(Code::UnsupportedEncoding, error)
         });
         Self {
-            sent_bytes: body.size_hint().exact(),
             received: body.into_data_stream(),
             decompressor: Decompressor::new(encoding.clone().unwrap_or(ContentEncoding::Identity)),
             encoding,
@@ -59,17 +56,30 @@ impl RequestBody {
         }
     }
 
-    pub(super) fn encoding(&self) -> Result<ContentEncoding, Refusal> {
-        self.encoding.clone()
+    pub(super) fn check_encoding(&self) -> Result<(), Refusal> {
+        self.encoding.clone().map(drop)
     }
 
-    /// The next bytes, at most 64 KiB. `None` at the end.
+    pub(super) fn is_compressed(&self) -> bool {
+        self.encoding != Ok(ContentEncoding::Identity)
+    }
+
+    /// How much memory the decompressor may need by now.
+    pub(in crate::http) fn decompressor_bytes(&self) -> usize {
+        self.decompressor.memory_bytes()
+    }
+
+    /// The next bytes, at most 64 KiB. They are empty if the decompressor has only kept what arrived. `None` at the end.
     pub(in crate::http) async fn next_piece(&mut self) -> Result<Option<Bytes>, Refusal> {
+        let mut has_received = false;
         loop {
             consume_budget().await;
             let piece = self.decompressor.next_piece()?;
             if piece.is_some() || self.is_received {
                 return Ok(piece.inspect(|piece| self.decompressed_bytes.increment(piece.len() as u64)));
+            }
+            if std::mem::replace(&mut has_received, true) {
+                return Ok(Some(Bytes::new()));
             }
             self.is_coming = true;
             let received = self.stopping.run_until_cancelled(timeout(IDLE_TIME_MAX, self.received.next())).await;

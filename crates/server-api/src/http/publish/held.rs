@@ -4,15 +4,15 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use liftbridge_ingest_formats::{ContentEncoding, WHOLE_BODY_BYTES_MAX};
-use tokio::sync::SemaphorePermit;
+use liftbridge_ingest_formats::WHOLE_BODY_BYTES_MAX;
 
 use super::body::RequestBody;
+use crate::http::body_room::Share;
 use crate::http::context::Api;
 use crate::http::refusal::Refusal;
 
-/// The room that a body of unknown length gets at first. A longer body keeps this much while it is published.
-const SMALL_BYTES_MAX: usize = 1024 * 1024;
+/// The room that a longer body keeps for its rows while it is published.
+const PASSING_BYTES: usize = 1024 * 1024;
 /// Small pieces are joined up to this size.
 const PIECE_BYTES_MAX: usize = 64 * 1024;
 /// How long a request waits for room.
@@ -23,31 +23,24 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub(super) struct HeldBody<'a> {
     pieces: VecDeque<BytesMut>,
     pub(super) is_whole: bool,
-    room: SemaphorePermit<'a>,
+    room: Share<'a>,
 }
 
 impl<'a> HeldBody<'a> {
-    /// Waits for room, and reads until the body ends or has more than 16 MiB.
+    /// Reads until the body ends or has more than 16 MiB. It reads nothing while there is no room.
     pub(super) async fn read(api: &'a Api, body: &mut RequestBody) -> Result<Self, Refusal> {
-        let sent_bytes = body.sent_bytes.and_then(|bytes| usize::try_from(bytes).ok());
-        let mut room_bytes = match (body.encoding()?, sent_bytes) {
-            (ContentEncoding::Identity, Some(bytes)) => bytes.min(WHOLE_BODY_BYTES_MAX),
-            // The decompressor holds such a body itself, before it gives the first piece.
-            (ContentEncoding::Snappy, _) => WHOLE_BODY_BYTES_MAX,
-            _ => SMALL_BYTES_MAX,
-        };
-        let mut held = Self { pieces: VecDeque::new(), is_whole: false, room: wait_for_room(api, room_bytes).await? };
+        body.check_encoding()?;
+        let mut held = Self { pieces: VecDeque::new(), is_whole: false, room: api.body_room.share() };
         let mut bytes = 0;
         while bytes <= WHOLE_BODY_BYTES_MAX {
-            if bytes > room_bytes {
-                room_bytes = WHOLE_BODY_BYTES_MAX;
-                held.room = wait_for_room(api, room_bytes).await?;
-            }
+            let growing = tokio::time::timeout(PATIENCE, held.room.grow_to(1 + bytes + body.decompressor_bytes()));
+            let grown = api.lifetime.stopping.run_until_cancelled(growing).await.ok_or_else(Refusal::stopping)?;
+            grown.map_err(|_| Refusal::unavailable("the bodies of other requests fill `limits.http.bytes`"))?;
             let Some(piece) = body.next_piece().await? else { return Ok(Self { is_whole: true, ..held }) };
             bytes += piece.len();
             match held.pieces.back_mut().filter(|last| last.len() + piece.len() <= PIECE_BYTES_MAX) {
                 Some(last) => last.extend_from_slice(&piece),
-                None => held.pieces.push_back(BytesMut::from(&piece[..])),
+                None => held.pieces.extend((!piece.is_empty()).then(|| BytesMut::from(&piece[..]))),
             }
         }
         Ok(held)
@@ -57,21 +50,11 @@ impl<'a> HeldBody<'a> {
         self.pieces.iter().map(|piece| &piece[..])
     }
 
-    /// Takes the first piece out. `None` when all are taken.
-    pub(super) fn take_piece(&mut self) -> Option<Bytes> {
+    /// Takes the first piece out. `None` when all are taken: the rest comes from `body`.
+    pub(super) fn take_piece(&mut self, body: &RequestBody) -> Option<Bytes> {
         if self.pieces.is_empty() && !self.is_whole {
-            drop(self.room.split(self.room.num_permits().saturating_sub(SMALL_BYTES_MAX / 1024)));
+            self.room.shrink_to(PASSING_BYTES + body.decompressor_bytes());
         }
         self.pieces.pop_front().map(BytesMut::freeze)
     }
-}
-
-async fn wait_for_room(api: &Api, bytes: usize) -> Result<SemaphorePermit<'_>, Refusal> {
-    let bodies = if bytes <= SMALL_BYTES_MAX { &api.small_bodies } else { &api.large_bodies };
-    let waiting =
-        tokio::time::timeout(PATIENCE, bodies.acquire_many(bytes.div_ceil(1024).try_into().unwrap_or(u32::MAX)));
-    let room = api.lifetime.stopping.run_until_cancelled(waiting).await.ok_or_else(Refusal::stopping)?;
-    let full =
-        || Refusal::unavailable("the server holds as many bodies as `limits.http.bytes` allows: send this one again");
-    room.ok().and_then(Result::ok).ok_or_else(full)
 }

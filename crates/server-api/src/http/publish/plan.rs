@@ -113,7 +113,9 @@ impl Plan {
         }
         let (expects_offset, is_unacknowledged) = (self.expected_offset.is_some(), self.ack_policy == AckPolicy::None);
         let error = match () {
-            () if stream.is_readonly => return Err(Refusal::new(Code::Readonly, "the stream is read-only")),
+            () if stream.readonly_partitions.len() == stream.partition_count as usize => {
+                return Err(Refusal::new(Code::Readonly, "the stream is read-only"));
+            }
             () if expects_offset && !stream.expects_offsets => {
                 "`expected_offset` needs a stream with concurrency control"
             }

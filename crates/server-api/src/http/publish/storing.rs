@@ -7,7 +7,7 @@ use std::task::{Context, Waker};
 
 use bytes::Bytes;
 use liftbridge_broker::{Publish, PublishReply, Publisher, QueuedOutcome, ReplyQueue, StreamOutline, Waiting};
-use liftbridge_ingest_formats::{BadRow, Reach, Row};
+use liftbridge_ingest_formats::{BadRow, Reach};
 use liftbridge_types::{AckPolicy, Compression, Message};
 
 use super::plan::Plan;
@@ -30,8 +30,6 @@ pub(super) struct Storing<'a> {
     stream: &'a StreamOutline,
     name: Arc<str>,
     plan: &'a Plan,
-    /// The partition of rows without a key. It is one for the whole request, so that a file stays in order.
-    keyless_partition: u32,
     publisher: Publisher,
     replies: ReplyQueue,
     outcomes: VecDeque<QueuedOutcome>,
@@ -60,7 +58,6 @@ impl<'a> Storing<'a> {
             stream,
             name: stream.name.as_str().into(),
             plan,
-            keyless_partition: api.next_partition(stream),
             publisher: Publisher::new(caller.broker.answering_within(plan.timeout)),
             replies: ReplyQueue::new(),
             outcomes: VecDeque::new(),
@@ -73,22 +70,16 @@ impl<'a> Storing<'a> {
         }
     }
 
-    pub(super) fn stream(&self) -> &'a StreamOutline {
-        self.stream
-    }
-
     /// Takes the next row. Waits while the server has no room for more messages.
     ///
     /// # Errors
     /// When the request ends here.
-    pub(super) async fn add(&mut self, row: Result<Row, BadRow>) -> Result<(), Refusal> {
-        let Row { message, partition } = match row.inspect_err(|bad| self.report.refused.add(bad)) {
+    pub(super) async fn add(&mut self, row: Result<(u32, Message), BadRow>) -> Result<(), Refusal> {
+        let (partition, message) = match row.inspect_err(|bad| self.report.refused.add(bad)) {
             Ok(row) => row,
             Err(bad) if self.plan.skips_bad_rows && bad.reach == Reach::Row => return Ok(()),
             Err(bad) => return Err(bad.into()),
         };
-        let by_key = || partition_of_key(&message, self.stream).unwrap_or(self.keyless_partition);
-        let partition = self.plan.partition.or(partition).unwrap_or_else(by_key);
         self.gathered_bytes += message.payload_bytes();
         self.gathered.push((partition, self.row_count, message));
         self.row_count += 1;
@@ -116,7 +107,11 @@ impl<'a> Storing<'a> {
         (self.report, self.failure)
     }
 
-    async fn hand_over(&mut self) {
+    /// Hands the gathered rows to the broker.
+    pub(super) async fn hand_over(&mut self) {
+        if let Some(refusal) = self.caller.check_exists(self.stream).err().filter(|_| !self.gathered.is_empty()) {
+            self.fail(refusal);
+        }
         let mut gathered = std::mem::take(&mut self.gathered);
         if self.stream.partition_count > 1 {
             gathered.sort_by_key(|(partition, ..)| *partition);
@@ -196,12 +191,6 @@ async fn patiently(api: &Api, plan: &Plan, waiting: impl Future<Output = ()>) ->
         Some(Err(_)) => Err(Refusal::unacknowledged(&format!("no ack came within {} seconds", plan.timeout.as_secs()))),
         None => Err(Refusal::unacknowledged("the server has stopped")),
     }
-}
-
-/// The partition of a message with a key: its CRC-32 modulo the number of partitions, as in every client.
-pub(in crate::http) fn partition_of_key(message: &Message, stream: &StreamOutline) -> Option<u32> {
-    let count = stream.partition_count;
-    message.key.as_ref().map(|key| if count == 1 { 0 } else { crc32fast::hash(key) % count })
 }
 
 /// The request to store a message at any offset.

@@ -4,12 +4,13 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt as _, stream};
+use liftbridge_broker::StartPosition;
 use tokio::time::{sleep, timeout};
 
 use super::reader::Reader;
@@ -27,10 +28,17 @@ const OPENING_PAUSE: Duration = Duration::from_secs(1);
 /// Events are sent in pieces of about this size.
 const PIECE_BYTES_TARGET: usize = 64 * 1024;
 
-pub(super) async fn events(api: Arc<Api>, request: ReadRequest) -> Result<Response, Refusal> {
+pub(super) async fn events(api: Arc<Api>, mut request: ReadRequest) -> Result<Response, Refusal> {
+    let asked_at = StartPosition::Timestamp(SystemTime::now().into());
     let reader = match Reader::open(&api, &request).await {
         Ok(reader) => Some(reader),
-        Err(refusal) if refusal.code == Code::Unavailable => None,
+        Err(refusal) if refusal.code == Code::Unavailable => {
+            // The page must not miss what is published until the read begins.
+            if matches!(request.start, Start::At(StartPosition::NewOnly | StartPosition::Latest)) {
+                request.start = Start::At(asked_at);
+            }
+            None
+        }
         // The stream was deleted. This status stops a browser without an error.
         Err(refusal) if refusal.code == Code::NotFound && matches!(request.start, Start::After(_)) => {
             return Ok(StatusCode::NO_CONTENT.into_response());

@@ -132,6 +132,8 @@ impl Session<'_> {
 
     /// Handles a frame, and those that have arrived with it.
     fn on_frames(&mut self, first: Result<Message, Close>) -> Result<(), Close> {
+        let source = self.reader.source();
+        source.caller.check_exists(&source.stream).map_err(Close::interrupted)?;
         let mut handled = self.on_frame(first);
         for _ in 1..FRAMES_IN_A_ROW_MAX {
             let next = (handled.is_ok() && self.publishes.has_room()).then(|| self.link.receive().now_or_never());

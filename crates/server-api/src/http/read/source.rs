@@ -14,6 +14,8 @@ use crate::http::refusal::{Code, Refusal};
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 /// How long after a failure a partition is tried again.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// A partition can stay paused for days, so the pause grows up to this.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// How long one request to a leader waits for a message.
 const WAIT_TIME: Duration = Duration::from_secs(20);
 
@@ -34,7 +36,7 @@ impl Source {
         let known = PartitionId::new(partition).ok_or_else(|| Refusal::no_partition(partition, *partition_count))?;
         let fetch = self.caller.admit(Fetch { stream: name.clone(), stream_id: *id, partition: known, start, goal })?;
         self.caller.broker.fetch(fetch).await.map_err(|error| match error {
-            FetchError::NotFound => Refusal::new(Code::NotFound, "the stream was deleted"),
+            FetchError::NotFound => Refusal::deleted(),
             FetchError::Unavailable { reason } => {
                 Refusal::unavailable(format!("partition {partition} cannot be read: {reason}"))
             }
@@ -60,11 +62,15 @@ impl Source {
 
     /// Waits until the partition has something to report at `next`. Pauses and changes of leaders only delay that.
     pub(super) async fn wait_for_news(self: Arc<Self>, partition: u32, next: Offset) -> Result<(), Refusal> {
+        let mut pause = RETRY_PAUSE;
         loop {
             match self.fetch(partition, at(next), FetchGoal::Wait(WAIT_TIME)).await {
                 Ok(fetched) if fetched.start != next || fetched.high_watermark > next => return Ok(()),
-                Ok(_) => {}
-                Err(refusal) if refusal.code == Code::Unavailable => sleep(RETRY_PAUSE).await,
+                Ok(_) => pause = RETRY_PAUSE,
+                Err(refusal) if refusal.code == Code::Unavailable => {
+                    sleep(pause).await;
+                    pause = (2 * pause).min(RETRY_PAUSE_MAX);
+                }
                 Err(refusal) => return Err(refusal),
             }
         }

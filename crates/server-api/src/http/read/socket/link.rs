@@ -114,7 +114,9 @@ impl Link {
                 Err(Close { code: UNSUPPORTED_DATA, refusal: Some(refusal) })
             }
             Some(Ok(frame)) => Ok(frame),
-            Some(Err(error)) => Err(Close::refused(Refusal::new(Code::BadBody, error.to_string()))),
+            Some(Err(error)) => {
+                Err(Close::refused(Refusal::new(Code::BadBody, format!("a frame is invalid or too large: {error}"))))
+            }
         }
     }
 

@@ -1,0 +1,43 @@
+//! Chooses the partition of each row.
+
+use liftbridge_broker::StreamOutline;
+use liftbridge_ingest_formats::{BadRow, Parser, Row};
+use liftbridge_types::Message;
+
+use crate::http::refusal::{Code, Refusal};
+
+/// The partitions for the rows of one request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Routing<'a> {
+    pub(super) stream: &'a StreamOutline,
+    /// The partition that the request names for all its rows.
+    pub(super) named: Option<u32>,
+    /// The partition of rows without a key. It is one for the whole request, so that a file stays in order.
+    pub(super) keyless: u32,
+}
+
+impl Routing<'_> {
+    /// The parser's next row with its partition.
+    pub(super) fn next_row(&self, parser: &mut Parser) -> Option<Result<(u32, Message), BadRow>> {
+        Some(parser.next_row()?.and_then(|Row { message, partition }| {
+            let partition = self.named.or(partition).or_else(|| partition_of_key(&message, self.stream));
+            match (partition.unwrap_or(self.keyless), self.stream.partition_count) {
+                (partition, count) if partition < count => Ok((partition, message)),
+                (partition, count) => Err(parser.refuse_last(Refusal::no_partition(partition, count).error)),
+            }
+        }))
+    }
+
+    pub(super) fn check_writable(&self, partition: u32) -> Result<(), Refusal> {
+        match self.stream.is_readonly(partition) {
+            true => Err(Refusal::new(Code::Readonly, format!("partition {partition} is read-only"))),
+            false => Ok(()),
+        }
+    }
+}
+
+/// The partition of a message with a key: its CRC-32 modulo the number of partitions, as in every client.
+pub(in crate::http) fn partition_of_key(message: &Message, stream: &StreamOutline) -> Option<u32> {
+    let count = stream.partition_count;
+    message.key.as_ref().map(|key| if count == 1 { 0 } else { crc32fast::hash(key) % count })
+}

@@ -118,6 +118,10 @@ impl Peer for Receiver {
         not_served()
     }
 
+    async fn fetch(&self, _: Request<v1::FetchRequest>) -> Result<Response<v1::FetchAnswer>, Status> {
+        not_served()
+    }
+
     async fn tell_unread(&self, _: Request<v1::UnreadPartitions>) -> Result<Response<v1::UnreadAnswer>, Status> {
         not_served()
     }

@@ -9,8 +9,8 @@ const FLOAT_DIGITS_SAFE: usize = 300;
 pub(super) fn write(value: &[u8], json: &mut Vec<u8>) -> Result<(), Fault> {
     let is_written = match value {
         [] => return Err(Fault::new("the field has no value")),
-        b"t" | b"T" | b"true" | b"True" | b"TRUE" => Some(json.extend_from_slice(b"true")),
-        b"f" | b"F" | b"false" | b"False" | b"FALSE" => Some(json.extend_from_slice(b"false")),
+        b"t" | b"T" | b"true" | b"True" | b"TRUE" => write_word(b"true", json),
+        b"f" | b"F" | b"false" | b"False" | b"FALSE" => write_word(b"false", json),
         [digits @ .., b'i'] => write_integer::<i64>(digits, json),
         [digits @ .., b'u'] => write_integer::<u64>(digits, json),
         _ => write_float(value, json),
@@ -29,7 +29,11 @@ pub(super) fn integer<T: TryFrom<i128>>(written: &[u8]) -> Option<T> {
 }
 
 fn write_integer<T: TryFrom<i128> + itoa::Integer>(digits: &[u8], json: &mut Vec<u8>) -> Option<()> {
-    json.extend_from_slice(itoa::Buffer::new().format(integer::<T>(digits)?).as_bytes());
+    write_word(itoa::Buffer::new().format(integer::<T>(digits)?).as_bytes(), json)
+}
+
+fn write_word(word: &[u8], json: &mut Vec<u8>) -> Option<()> {
+    json.extend_from_slice(word);
     Some(())
 }
 

@@ -85,7 +85,7 @@ async fn a_body_that_is_cut_off_stores_nothing() {
 
 /// A connection on which the head of a publish was sent.
 async fn begin_publish(site: &Site, rest: &str, bytes: usize) -> TcpStream {
-    let mut connection = TcpStream::connect(site.server.http_address()).await.unwrap();
+    let mut connection = TcpStream::connect(site.server.http).await.unwrap();
     let head = format!("POST {PUBLISH}{rest} HTTP/1.1\r\ncontent-length: {bytes}\r\nexpect: 100-continue\r\n\r\n");
     connection.write_all(head.as_bytes()).await.unwrap();
     let mut interim = [0; 25];

@@ -69,7 +69,7 @@ impl RequestBody {
         self.decompressor.memory_bytes()
     }
 
-    /// The next bytes, at most 64 KiB. They are empty if the decompressor has only kept what arrived. `None` at the end.
+    /// The next bytes, at most 64 KiB. Empty if the decompressor has only kept what arrived. `None` at the end.
     pub(in crate::http) async fn next_piece(&mut self) -> Result<Option<Bytes>, Refusal> {
         let mut has_received = false;
         loop {

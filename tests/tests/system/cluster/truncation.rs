@@ -4,7 +4,7 @@ use liftbridge_tests::admin::{Ran, admin};
 use liftbridge_tests::api::{Client, connect, publish_values, read_committed, stream, values, wire};
 use liftbridge_tests::cluster::Cluster;
 use liftbridge_tests::damage::{files, partition_directories};
-use liftbridge_tests::server::{Options, Server};
+use liftbridge_tests::server::{Options, Server, within};
 
 const STREAM: &str = "shortened";
 
@@ -53,8 +53,20 @@ async fn truncated_messages_stay_gone_from_every_replica_even_if_it_was_down_or_
     assert_eq!(read(&mut connect(cluster.member(&elected).running()).await).await.0, 12);
     cluster.member(&leader).restart().await;
     cluster.restart_all().await;
-    let leader = cluster.until("a full set", "node-0", STREAM, |partition| partition.isr.len() == 3).await.leader;
-    assert_eq!(read(&mut connect(cluster.member(&leader).running()).await).await.0, 12);
+    cluster.until("a full set", "node-0", STREAM, |partition| partition.isr.len() == 3).await;
+    // The first leader gets the partition back at any moment now. Over HTTP, every server finds the leader.
+    let server = cluster.members[0].running();
+    let first_page = async {
+        loop {
+            if let (200, page) = server.http_get(&format!("/v1/streams/{STREAM}/messages?limit=1")).await
+                && page.contains("offset")
+            {
+                return page;
+            }
+        }
+    };
+    let page = within("a message", first_page).await;
+    assert!(page.contains(r#""offset":12,"#), "{page}");
     for member in &cluster.members {
         let directory = partition_directories(&member.running().data);
         let oldest = directory.iter().flat_map(|partition| files(partition, "log")).min().expect("there are files");

@@ -112,6 +112,6 @@ async fn a_body_that_has_arrived_is_published_although_its_sender_has_left() {
     connection.write_all(lines.as_bytes()).await.unwrap();
     assert_eq!(site.read("wait=60&limit=1").send().await.json(200)["messages"][0]["offset"], 0);
     drop(connection);
-    let newest = async || site.read("from=latest").send().await.json(200)["messages"][0]["offset"].take();
+    let newest = async || site.read("from=latest").send().await.json(200)["messages"][0]["offset"].clone();
     within("the last row", async { while newest().await != COUNT - 1 {} }).await;
 }

@@ -157,7 +157,7 @@ async fn pass_rows(
                 match tokio::time::timeout(PAUSE_TIME, coming.as_mut()).await {
                     Ok(piece) => piece?,
                     Err(_) => {
-                        storing.hand_over().await;
+                        storing.pass_on().await;
                         coming.await?
                     }
                 }

@@ -1,9 +1,12 @@
 //! Bodies around 16 MiB, up to which the server checks all rows before it stores one.
 
+use std::time::Duration;
+
 use liftbridge_tests::server::within;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use super::client::post;
 use super::publishing::gzip;
@@ -112,6 +115,30 @@ async fn a_body_that_has_arrived_is_published_although_its_sender_has_left() {
     connection.write_all(lines.as_bytes()).await.unwrap();
     assert_eq!(site.read("wait=60&limit=1").send().await.json(200)["messages"][0]["offset"], 0);
     drop(connection);
-    let newest = async || site.read("from=latest").send().await.json(200)["messages"][0]["offset"].clone();
-    within("the last row", async { while newest().await != COUNT - 1 {} }).await;
+    within("the last row", async { while newest_offset(&site).await != Some(COUNT as u64 - 1) {} }).await;
+}
+
+#[tokio::test]
+async fn a_long_body_that_comes_slowly_is_stored_as_it_comes_and_ends_at_a_refused_row() {
+    const PAUSE: Duration = Duration::from_millis(100);
+    let site = Site::start(1).await;
+    let mut connection = begin_publish(&site, "/json", 4 * CHECKED_BYTES).await;
+    connection.write_all(body(CHECKED_ROWS + 8, usize::MAX).as_bytes()).await.unwrap();
+    within("the rows before a pause", async { while newest_offset(&site).await <= Some(CHECKED_ROWS as u64) {} }).await;
+
+    site.streams("set-readonly weather").await;
+    let mut start = [0; 12];
+    within("a refusal", async {
+        while timeout(PAUSE, connection.peek(&mut start)).await.is_err() {
+            // The server may have closed the connection after its answer.
+            drop(connection.write_all(body(1, usize::MAX).as_bytes()).await);
+        }
+    })
+    .await;
+    connection.read_exact(&mut start).await.unwrap();
+    assert_eq!(&start, b"HTTP/1.1 403");
+}
+
+async fn newest_offset(site: &Site) -> Option<u64> {
+    site.read("from=latest").send().await.json(200)["messages"][0]["offset"].as_u64()
 }

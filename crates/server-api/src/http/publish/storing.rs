@@ -83,14 +83,16 @@ impl<'a> Storing<'a> {
         self.gathered_bytes += message.payload_bytes();
         self.gathered.push((partition, self.row_count, message));
         self.row_count += 1;
-        // With expected offsets, each row waits for the one before. If another client took the offset of one row, the
-        // next row would still get its own, and the stream would lack a row in the middle.
-        let is_one_by_one = self.plan.expected_offset.is_some();
-        if is_one_by_one || self.gathered.len() >= GATHERED_ROWS_MAX || self.gathered_bytes >= GATHERED_BYTES_MAX {
-            self.hand_over().await;
-            self.wait_for_outcomes(if is_one_by_one { 0 } else { WINDOW_ROWS }).await;
+        if self.window() == 0 || self.gathered.len() >= GATHERED_ROWS_MAX || self.gathered_bytes >= GATHERED_BYTES_MAX {
+            self.pass_on().await;
         }
         self.failure.clone().map_or(Ok(()), Err)
+    }
+
+    /// Hands the gathered rows over, and takes outcomes until there is room for more rows.
+    pub(super) async fn pass_on(&mut self) {
+        self.hand_over().await;
+        self.wait_for_outcomes(self.window()).await;
     }
 
     /// Hands the last rows over and waits for all outcomes. Also gives the reason if a good row was not acknowledged.
@@ -107,9 +109,19 @@ impl<'a> Storing<'a> {
         (self.report, self.failure)
     }
 
+    /// How many rows may be without an outcome when the next one is taken.
+    const fn window(&self) -> usize {
+        // With expected offsets, each row waits for the one before. If another client took the offset of one row, the
+        // next row would still get its own, and the stream would lack a row in the middle.
+        if self.plan.expected_offset.is_some() { 0 } else { WINDOW_ROWS }
+    }
+
     /// Hands the gathered rows to the broker.
-    pub(super) async fn hand_over(&mut self) {
-        if let Some(refusal) = self.caller.check_exists(self.stream).err().filter(|_| !self.gathered.is_empty()) {
+    async fn hand_over(&mut self) {
+        if self.gathered.is_empty() {
+            return;
+        }
+        if let Err(refusal) = self.caller.check_exists(self.stream) {
             self.fail(refusal);
         }
         let mut gathered = std::mem::take(&mut self.gathered);

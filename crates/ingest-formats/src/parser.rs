@@ -14,7 +14,7 @@ use crate::msgpack::{Columns, Rows};
 use crate::options::{Layout, Options};
 use crate::plain::{Lines, Whole};
 use crate::syntax::{Draft, Input, Step, Syntax};
-use crate::text_decoder::{TextDecoder, why_no_text};
+use crate::text_decoder::{SIGNATURE_BYTES, TextDecoder, why_no_text};
 
 /// The header of each message that names the format in which it was sent.
 pub const FORMAT_HEADER: &str = "X-Liftbridge-Format";
@@ -23,8 +23,6 @@ pub const TIMESTAMP_HEADER: &str = "X-Liftbridge-Timestamp";
 
 /// Messages share blocks of memory of up to this size.
 const BLOCK_BYTES_MAX: usize = 64 * 1024;
-/// How many bytes at the start of a body show whether it is text.
-const SIGNATURE_BYTES: usize = 4;
 
 /// One row as a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -174,9 +172,8 @@ impl Parser {
         if self.has_failed || (rest.len() < self.wanted && !self.is_finished) {
             return None;
         }
-        if let Some(reason) =
-            why_no_text(rest).filter(|_| self.decoder.is_some() && self.dropped + self.read as u64 == 0)
-        {
+        let is_start_of_text = self.decoder.is_some() && self.dropped + self.read as u64 == 0;
+        if is_start_of_text && let Some(reason) = why_no_text(rest) {
             return Some(Step::fatal(Fault::new(reason), 0));
         }
         let bytes_max = self.syntax.input_bytes_max(self.message_bytes_max);

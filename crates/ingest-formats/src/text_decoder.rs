@@ -3,8 +3,8 @@
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
-/// How many bytes at the start decide the character set.
-const START_BYTES: usize = 4;
+/// How many bytes at the start show whether a body is text, and its character set.
+pub(crate) const SIGNATURE_BYTES: usize = 4;
 /// A byte that never occurs in UTF-8.
 const INVALID: u8 = 0xff;
 const UTF_32_MARK: &[u8] = b"\xff\xfe\0\0";
@@ -42,9 +42,9 @@ impl TextDecoder {
             Self::Utf8 => text.extend_from_slice(piece),
             Self::Other(decoder) => convert(decoder, piece, is_last, text),
             Self::Starting { named, start } => {
-                let (first, rest) = piece.split_at(piece.len().min(START_BYTES - start.len()));
+                let (first, rest) = piece.split_at(piece.len().min(SIGNATURE_BYTES - start.len()));
                 start.extend_from_slice(first);
-                if start.len() < START_BYTES && !is_last {
+                if start.len() < SIGNATURE_BYTES && !is_last {
                     return;
                 }
                 let start = std::mem::take(start);

@@ -4,7 +4,7 @@ use rmp::Marker;
 
 use crate::bad_row::Fault;
 use crate::syntax::{Input, Step};
-use crate::text_decoder::why_no_text;
+use crate::text_decoder::{SIGNATURE_BYTES, why_no_text};
 
 /// A value, or the start of an array or a map.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -56,7 +56,6 @@ impl Stop {
 
 /// The step for a body that is compressed or another kind of file. No row begins like these.
 pub(super) fn refuse_other_file(input: Input<'_>) -> Option<Step> {
-    const SIGNATURE_BYTES: usize = 4;
     if input.bytes.len() < SIGNATURE_BYTES && !input.is_last {
         return Some(Step::Short);
     }

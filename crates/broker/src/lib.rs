@@ -51,7 +51,7 @@ pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, ChangeKeys, Copies, Delivery, EventTimes, GoOn, LeaseChange, MetadataUnavailable,
     NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, Publish, PublishError, PublishOutcome, PublishReply,
     QueuedOutcome, Refusals, ReplyQueue, ServerShortage, StartPosition, StopPosition, StreamMetrics, SubscribeError,
-    SubscriptionEnd, SyncRules, record_bytes,
+    SubscriptionEnd, SyncRules, record_bytes, record_copy, record_memory_bytes,
 };
 pub use peers::{
     Join, JoinAnswer, NoPeers, PartitionExtent, PeerAnswer, PeerCall, PeerError, PeerInbox, Peers, PositionCorrection,

@@ -53,7 +53,7 @@ pub use links::{NoLinks, PartitionLinks, PartitionMessage};
 pub use metrics::{Metrics, as_gauge};
 pub use partition::Partition;
 pub use partition_spec::PartitionSpec;
-pub use read::{Subscription, record_bytes};
+pub use read::{Subscription, record_bytes, record_copy, record_memory_bytes};
 pub use replica::{LeaseChange, MetadataChange, MetadataRequest};
 pub use requests::{
     Acked, BatchDelivery, Copies, Delivery, EventTimes, PartitionRoute, Publish, StartPosition, StopPosition,

@@ -9,7 +9,7 @@ mod tail_budget;
 
 #[cfg(test)]
 pub(crate) use delivery::READ_BYTES_MODEST;
-pub use delivery::record_bytes;
+pub use delivery::{record_bytes, record_copy, record_memory_bytes};
 pub(crate) use read_budget::ReadBudget;
 pub use subscription::Subscription;
 pub(crate) use tail_budget::{TailBudget, TailShare};

@@ -334,13 +334,13 @@ fn copy_some(span: &Range<Offset>, reverse: bool, batches: &[Batch]) -> Result<C
             if !span.contains(&record.offset) {
                 continue;
             }
-            let record_bytes = memory_bytes(&record);
+            let record_bytes = record_memory_bytes(&record);
             if !copies.is_empty() && bytes + record_bytes > READ_BYTES_MODEST {
                 break 'full;
             }
             bytes += record_bytes;
             pass_to(&mut passed, reverse, record.offset, record.offset.next());
-            copies.push(copy(&record));
+            copies.push(record_copy(&record));
         }
         pass_to(&mut passed, reverse, batch.header().base_offset, batch.header().end_offset());
     }
@@ -357,7 +357,7 @@ fn pass_to(passed: &mut Range<Offset>, reverse: bool, lowest: Offset, end: Offse
 }
 
 /// A copy of the record with memory of its own.
-fn copy(record: &Record) -> Record {
+pub fn record_copy(record: &Record) -> Record {
     let own = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
     let headers = record.headers.iter().map(|header| Header { name: own(&header.name), value: own(&header.value) });
     Record {
@@ -370,7 +370,7 @@ fn copy(record: &Record) -> Record {
 }
 
 /// The memory that a copy of a record takes.
-fn memory_bytes(record: &Record) -> usize {
+pub fn record_memory_bytes(record: &Record) -> usize {
     record_bytes(record) + size_of::<Record>() + record.headers.len() * size_of::<Header>()
 }
 

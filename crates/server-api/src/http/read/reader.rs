@@ -6,13 +6,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use liftbridge_auth::Action;
-use liftbridge_broker::{FetchGoal, Fetched, Record, StartPosition, record_bytes};
-use liftbridge_types::{Header, Offset};
+use liftbridge_broker::{FetchGoal, Fetched, StartPosition, record_copy, record_memory_bytes};
+use liftbridge_types::Offset;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
@@ -238,18 +237,14 @@ async fn start_of(source: &Source, partition: u32, start: &Start, deadline: Inst
 
 /// Keeps copies of the first few records. A record shares the memory of all that was read with it.
 fn keep_few(fetched: &mut Fetched) {
-    let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
     let (mut few, mut bytes) = (Vec::new(), 0);
-    for Record { offset, time, key, value, headers } in &fetched.records {
+    for record in &fetched.records {
         if bytes >= MODEST_BYTES {
-            fetched.next = *offset;
+            fetched.next = record.offset;
             break;
         }
-        let headers =
-            headers.iter().map(|header| Header { name: copy(&header.name), value: copy(&header.value) }).collect();
-        let record = Record { offset: *offset, time: *time, key: key.as_ref().map(copy), value: copy(value), headers };
-        bytes += record_bytes(&record) + size_of::<Record>();
-        few.push(record);
+        bytes += record_memory_bytes(record);
+        few.push(record_copy(record));
     }
     fetched.records = few;
 }

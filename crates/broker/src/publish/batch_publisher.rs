@@ -44,12 +44,8 @@ impl Broker {
     /// When there is no such partition.
     pub async fn append_batches(&self, request: Authorized<AppendBatches>) -> Result<BatchPublisher, PublishError> {
         let AppendBatches { stream, partition, ack_policy } = request.into_request();
-        let mut target = self.asked_target(&stream, partition);
-        if matches!(target, Err(PublishError::StreamNotFound { .. })) {
-            self.node.replicas.hear_of_stream(&stream).await;
-            target = self.asked_target(&stream, partition);
-        }
-        Ok(BatchPublisher { broker: self.clone(), target: target?, ack_policy, order: BatchOrder::default() })
+        let target = self.awaited_target(&stream, partition).await?;
+        Ok(BatchPublisher { broker: self.clone(), target, ack_policy, order: BatchOrder::default() })
     }
 }
 

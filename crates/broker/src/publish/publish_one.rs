@@ -42,10 +42,7 @@ impl Broker {
     /// inbox.
     pub async fn publish_with_acks(&self, request: Authorized<Publish>, reply: PublishReply, inbox: Option<AckInbox>) {
         let request = request.into_request();
-        if matches!(self.asked_target(&request.stream, request.partition), Err(PublishError::StreamNotFound { .. })) {
-            self.node.replicas.hear_of_stream(&request.stream).await;
-        }
-        let target = match self.asked_target(&request.stream, request.partition) {
+        let target = match self.awaited_target(&request.stream, request.partition).await {
             Ok(target) => target,
             Err(refusal) => return reply.answer(Err(refusal)),
         };
@@ -198,6 +195,16 @@ impl Broker {
         } else {
             Err(self.node.member.no_leader_error())
         }
+    }
+
+    /// Like [`asked_target`](Self::asked_target), but waits a moment for a stream that is not known here yet.
+    pub(crate) async fn awaited_target(&self, stream: &str, partition: i32) -> Result<Target, PublishError> {
+        match self.asked_target(stream, partition) {
+            Err(PublishError::StreamNotFound { .. }) => {}
+            found => return found,
+        }
+        self.node.replicas.hear_of_stream(stream).await;
+        self.asked_target(stream, partition)
     }
 
     /// The partition that a request names, whatever its state.

@@ -27,10 +27,7 @@ impl Broker {
     /// # Errors
     /// When there is no such stream, or this server cannot know that yet.
     pub async fn outline(&self, _request: &Authorized<()>, name: &str) -> Result<StreamOutline, FetchError> {
-        if matches!(self.asked_target(name, 0), Err(PublishError::StreamNotFound { .. })) {
-            self.node.replicas.hear_of_stream(name).await;
-        }
-        let stream = match self.asked_target(name, 0) {
+        let stream = match self.awaited_target(name, 0).await {
             Ok(target) => target.stream,
             Err(PublishError::NoStream | PublishError::StreamNotFound { .. }) => return Err(FetchError::NotFound),
             Err(refusal) => return Err(FetchError::unavailable(&refusal)),

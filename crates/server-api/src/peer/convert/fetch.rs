@@ -5,9 +5,10 @@ use std::time::Duration;
 use liftbridge_broker::{Fetch, FetchError, FetchGoal, Fetched, Record, StartPosition};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::fetch_request::{Goal, Start};
-use liftbridge_types::{Header, Offset, PartitionId, StreamId, StreamName, Timestamp};
+use liftbridge_types::{Offset, PartitionId, StreamId, StreamName, Timestamp};
 
 use super::Malformed;
+use super::publish::{headers, wire_headers};
 
 /// The wire form of a read.
 pub(crate) fn wire_fetch(fetch: &Fetch) -> v1::FetchRequest {
@@ -62,7 +63,7 @@ pub(crate) fn wire_fetch_answer(answer: Result<Fetched, FetchError>) -> v1::Fetc
         time: time.as_nanos(),
         key,
         value,
-        headers: headers.into_iter().map(|Header { name, value }| v1::ForwardedHeader { name, value }).collect(),
+        headers: wire_headers(headers),
     };
     let (start, next, high_watermark) = (start.get(), next.get(), high_watermark.get());
     v1::FetchAnswer {
@@ -78,12 +79,12 @@ pub(crate) fn wire_fetch_answer(answer: Result<Fetched, FetchError>) -> v1::Fetc
 /// The leader's answer to a read.
 pub(crate) fn fetch_answer(wire: v1::FetchAnswer) -> Result<Fetched, FetchError> {
     wire.refusal.map_or(Ok(()), |reason| Err(FetchError::Unavailable { reason }))?;
-    let record = |v1::FetchedRecord { offset, time, key, value, headers }| Record {
+    let record = |v1::FetchedRecord { offset, time, key, value, headers: wire }| Record {
         offset: Offset::new(offset),
         time: Timestamp::from_nanos(time),
         key,
         value,
-        headers: headers.into_iter().map(|v1::ForwardedHeader { name, value }| Header { name, value }).collect(),
+        headers: headers(wire),
     };
     Ok(Fetched {
         start: Offset::new(wire.start),
@@ -96,6 +97,8 @@ pub(crate) fn fetch_answer(wire: v1::FetchAnswer) -> Result<Fetched, FetchError>
 
 #[cfg(test)]
 mod tests {
+    use liftbridge_types::Header;
+
     use super::*;
 
     #[test]

@@ -13,6 +13,16 @@ use liftbridge_types::{
     AckPolicy, Compression, Header, InvalidTimeToLive, Message, Offset, PartitionId, StreamName, Subject, Timestamp,
 };
 
+/// Reads the headers of a message or a record.
+pub(super) fn headers(wire: Vec<v1::ForwardedHeader>) -> Vec<Header> {
+    wire.into_iter().map(|v1::ForwardedHeader { name, value }| Header { name, value }).collect()
+}
+
+/// The wire form of headers.
+pub(super) fn wire_headers(headers: Vec<Header>) -> Vec<v1::ForwardedHeader> {
+    headers.into_iter().map(|Header { name, value }| v1::ForwardedHeader { name, value }).collect()
+}
+
 /// Reads a message that another server forwards for its client.
 pub(crate) fn publish(wire: v1::ForwardedPublish) -> Publish {
     let ack_policy = match wire.ack_policy() {
@@ -20,10 +30,8 @@ pub(crate) fn publish(wire: v1::ForwardedPublish) -> Publish {
         v1::ForwardedAckPolicy::All => AckPolicy::All,
         v1::ForwardedAckPolicy::None => AckPolicy::None,
     };
-    let header = |header: v1::ForwardedHeader| Header { name: header.name, value: header.value };
-    let headers = wire.headers.into_iter().map(header).collect();
     Publish {
-        message: Message { key: wire.key, value: wire.value, headers },
+        message: Message { key: wire.key, value: wire.value, headers: headers(wire.headers) },
         // An invalid subject is treated like a missing one, because the message itself is valid.
         arrived_on: wire.arrived_on.and_then(|text| Subject::new(&text).ok()).filter(|subject| !subject.has_wildcard()),
         reply_subject: wire.reply_subject,
@@ -44,7 +52,6 @@ pub(crate) fn forwarded(publish: Publish, correlation: u64) -> v1::ForwardedPubl
         AckPolicy::All => v1::ForwardedAckPolicy::All,
         AckPolicy::None => v1::ForwardedAckPolicy::None,
     };
-    let header = |header: Header| v1::ForwardedHeader { name: header.name, value: header.value };
     v1::ForwardedPublish {
         correlation,
         stream: stream.to_string(),
@@ -52,7 +59,7 @@ pub(crate) fn forwarded(publish: Publish, correlation: u64) -> v1::ForwardedPubl
         ack_policy: ack_policy.into(),
         expected_offset,
         key: message.key,
-        headers: message.headers.into_iter().map(header).collect(),
+        headers: wire_headers(message.headers),
         arrived_on: arrived_on.map(|subject| subject.as_str().to_owned()),
         reply_subject,
         compression: if compression == Compression::NONE { String::new() } else { compression.to_string() },

@@ -21,7 +21,7 @@ pub use ack::{PendingAck, Stored};
 pub(crate) use append_call::{AppendCall, IDLE_TIME_MAX, Unanswered};
 pub use options::StreamProducerBuilder;
 pub use record::Record;
-pub(crate) use record::{HEADERS_MAX, SERVERS_HEADERS};
+pub(crate) use record::SERVERS_HEADERS;
 
 use crate::client::Client;
 use crate::error::PublishError;

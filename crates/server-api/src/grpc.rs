@@ -36,4 +36,3 @@ pub(crate) use deadline::deadline;
 pub(crate) use refuse::REFUSED_TIME;
 pub(crate) use serve::GrpcServer;
 pub(crate) use service::ApiService;
-pub(crate) use subscribe::{REPLY_HEADER, SUBJECT_HEADER};

@@ -31,7 +31,7 @@ pub use duration_text::{
 };
 pub use go_duration::parse as parse_go_duration;
 pub use host_port::{HostPort, InvalidAddress, WrittenAddress, bracketed, is_loopback, is_wildcard, parse_host};
-pub use message::{HEADER_COUNT_MAX, Header, MESSAGE_BYTES_LIMIT, Message};
+pub use message::{HEADER_COUNT_MAX, Header, MESSAGE_BYTES_LIMIT, Message, REPLY_HEADER, SUBJECT_HEADER};
 pub use names::{
     BrokerId, ConsumerId, GroupId, InvalidName, NAME_BYTES_MAX, PartitionId, StreamId, StreamName, cursor_of_group,
     group_of_cursor,

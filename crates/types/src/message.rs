@@ -8,6 +8,14 @@ pub const MESSAGE_BYTES_LIMIT: usize = 64 * 1024 * 1024;
 /// The most headers that a publisher may give a message.
 pub const HEADER_COUNT_MAX: usize = 4094;
 
+/// The header with the subject on which a message was published. Publishers cannot set it. It is stored only if it
+/// differs from the partition's subject.
+pub const SUBJECT_HEADER: &[u8] = b"subject";
+
+/// The header with the subject on which the publisher wants replies. Publishers cannot set it. It is stored only if
+/// there is such a subject.
+pub const REPLY_HEADER: &[u8] = b"reply";
+
 /// A header: a name and a value that travel with a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {

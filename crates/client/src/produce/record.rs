@@ -2,14 +2,12 @@
 
 use std::borrow::Cow;
 
-use liftbridge_types::{Header, PartitionId, time_to_live};
+use liftbridge_types::{HEADER_COUNT_MAX, Header, PartitionId, REPLY_HEADER, SUBJECT_HEADER, time_to_live};
 
 use crate::error::PublishError;
 
-/// The most headers of a message that servers accept in a batch.
-pub(crate) const HEADERS_MAX: usize = liftbridge_types::HEADER_COUNT_MAX;
 /// The headers that servers add when they deliver a message.
-pub(crate) const SERVERS_HEADERS: &[&[u8]] = &[b"subject", b"reply"];
+pub(crate) const SERVERS_HEADERS: &[&[u8]] = &[SUBJECT_HEADER, REPLY_HEADER];
 
 /// A message for a [`StreamProducer`](crate::StreamProducer). Without a choice of partition, messages with the same key
 /// go to the same partition, and messages without a key to all partitions in turn.
@@ -56,8 +54,11 @@ impl<'a> Record<'a> {
             return Ok(Cow::Borrowed(&[]));
         }
         let refused = |message| PublishError::BadRequest { message };
-        if self.headers.len() > HEADERS_MAX {
-            return Err(refused(format!("message has {} headers, and the limit is {HEADERS_MAX}", self.headers.len())));
+        if self.headers.len() > HEADER_COUNT_MAX {
+            return Err(refused(format!(
+                "message has {} headers, and the limit is {HEADER_COUNT_MAX}",
+                self.headers.len()
+            )));
         }
         if self.headers.iter().any(|header| str::from_utf8(&header.name).is_err()) {
             return Err(refused("message has a header whose name is not UTF-8".to_owned()));

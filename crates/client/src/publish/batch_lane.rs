@@ -11,14 +11,14 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use liftbridge_commitlog::BatchBuilder;
 use liftbridge_proto::api as wire;
-use liftbridge_types::{Header, PartitionId, Timestamp};
+use liftbridge_types::{HEADER_COUNT_MAX, Header, PartitionId, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::{Address, Router};
 use crate::error::{CallError, PublishError};
-use crate::produce::{AppendCall, HEADERS_MAX, IDLE_TIME_MAX, SERVERS_HEADERS, Stored, Unanswered};
+use crate::produce::{AppendCall, IDLE_TIME_MAX, SERVERS_HEADERS, Stored, Unanswered};
 use crate::publish::publish_stream::Unsent;
 use crate::publish::{Ack, AckFuture, may_be_stored};
 
@@ -87,7 +87,7 @@ struct Queue {
 pub(crate) fn suits_batches(request: &wire::PublishRequest) -> bool {
     request.ack_policy() != wire::AckPolicy::None
         && request.expected_offset < 0
-        && request.headers.len() <= HEADERS_MAX
+        && request.headers.len() <= HEADER_COUNT_MAX
         && bytes_in_batch(request) <= MESSAGE_BYTES_MAX
 }
 

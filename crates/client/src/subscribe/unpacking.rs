@@ -5,17 +5,12 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use liftbridge_commitlog::{Record, Records};
-use liftbridge_types::{Header, PartitionId};
+use liftbridge_types::{Header, PartitionId, REPLY_HEADER, SUBJECT_HEADER};
 
 use crate::error::SubscribeError;
 use crate::subscribe::batch_call::{BatchCall, malformed};
 use crate::subscribe::reading::Interruption;
 use crate::subscribe::{ReceivedMessage, Subscribe};
-
-/// The header with the subject on which a message was published. It is stored only if it is not the partition's.
-const SUBJECT_HEADER: &str = "subject";
-/// The header with the subject on which the publisher wants replies. It is stored only if there is one.
-const REPLY_HEADER: &str = "reply";
 
 /// The messages of a `Read` call.
 #[derive(Debug)]
@@ -57,15 +52,15 @@ impl Unpacking {
         let (mut subject, mut reply) = (self.partition_subject.clone(), Bytes::new());
         // Of several headers with one name, the last one counts.
         for Header { name, value } in stored {
-            match str::from_utf8(&name) {
-                Ok(SUBJECT_HEADER) => subject = value,
-                Ok(REPLY_HEADER) => reply = value,
-                Ok(_) | Err(_) => drop(headers.insert(text(&name), value)),
+            match &name[..] {
+                SUBJECT_HEADER => subject = value,
+                REPLY_HEADER => reply = value,
+                _ => drop(headers.insert(text(&name), value)),
             }
         }
         let (subject_text, reply_subject) = (text(&subject), text(&reply));
-        headers.insert(SUBJECT_HEADER.to_owned(), subject);
-        headers.insert(REPLY_HEADER.to_owned(), reply);
+        headers.insert(text(SUBJECT_HEADER), subject);
+        headers.insert(text(REPLY_HEADER), reply);
         ReceivedMessage {
             stream: self.stream.clone(),
             partition: self.partition,

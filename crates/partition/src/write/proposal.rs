@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use liftbridge_commitlog::{BatchBuilder, EncodedBatchRules, RECORD_HEADERS_MAX};
-use liftbridge_types::{AckPolicy, HEADER_COUNT_MAX, Header, Message, time_to_live};
+use liftbridge_types::{AckPolicy, HEADER_COUNT_MAX, Header, Message, REPLY_HEADER, SUBJECT_HEADER, time_to_live};
 
 use crate::errors::PublishError;
 use crate::requests::Publish;
@@ -11,10 +11,6 @@ use crate::write::admission::AdmissionPermit;
 use crate::write::publish_batch::{PublishBatch, Records};
 use crate::write::publish_reply::PublishReply;
 
-/// The header with the subject that a message arrived on. Publishers cannot set it.
-const SUBJECT_HEADER: &[u8] = b"subject";
-/// The header with the subject on which a message's sender expects replies. Publishers cannot set it.
-const REPLY_HEADER: &[u8] = b"reply";
 // The server adds up to two headers to those of a publisher.
 const _: () = assert!(HEADER_COUNT_MAX + 2 == RECORD_HEADERS_MAX);
 /// Most bytes of messages that share a proposal. A larger message has a proposal of its own.

@@ -22,7 +22,6 @@ use super::{ApiService, convert, status};
 use crate::gate::identity_of;
 pub(super) use codec::RequestDecoder;
 pub(super) use message::{Delivered, Envelope};
-pub(crate) use message::{REPLY_HEADER, SUBJECT_HEADER};
 pub(super) use route::SubscribeRoute;
 
 impl ApiService {

@@ -3,11 +3,11 @@
 
 use liftbridge_broker::{PartitionRoute, Record};
 use liftbridge_proto::flatbuffers::{Decode, Encode, EncodeList, Field, Malformed, Table};
-use liftbridge_types::{Header, Message};
+use liftbridge_types::{Header, Message, REPLY_HEADER, SUBJECT_HEADER};
 
 use crate::grpc::convert;
 use crate::grpc::publish_async::{Answer, CorrelationId, PublishMessage, by_name};
-use crate::grpc::subscribe::{Delivered, REPLY_HEADER, SUBJECT_HEADER};
+use crate::grpc::subscribe::Delivered;
 
 /// A `PublishRequest`.
 impl Decode for PublishMessage {

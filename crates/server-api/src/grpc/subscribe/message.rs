@@ -9,14 +9,10 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 use liftbridge_broker::{PartitionRoute, Record};
+use liftbridge_types::{REPLY_HEADER, SUBJECT_HEADER};
 
 use crate::grpc::convert;
 use crate::grpc::wire_fields::{DELIMITED, Field, put_tagged};
-
-/// The header with the subject on which a message was published.
-pub(crate) const SUBJECT_HEADER: &[u8] = b"subject";
-/// The header with the subject on which the publisher wants replies.
-pub(crate) const REPLY_HEADER: &[u8] = b"reply";
 
 const OFFSET: u8 = 1 << 3;
 const KEY: u8 = 2 << 3 | DELIMITED;

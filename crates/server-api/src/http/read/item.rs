@@ -8,10 +8,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use liftbridge_broker::Record;
 use liftbridge_ingest_formats::write_json_text;
-use liftbridge_types::{Offset, PartitionId, Subject, TimeText};
+use liftbridge_types::{Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, Subject, TimeText};
 use serde::de::IgnoredAny;
-
-use crate::grpc::{REPLY_HEADER, SUBJECT_HEADER};
 
 /// A message, or the news that some are missing.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use liftbridge_client::{AckPolicy, Offset, PartitionId, Start, Stop, Timestamp};
 pub(crate) use liftbridge_types::parse_size as size;
-use liftbridge_types::{InvalidDuration, InvalidSize, InvalidTime, WrittenTime, parse_duration, parse_time};
+use liftbridge_types::{InvalidDuration, InvalidSize, InvalidTime, TimeText, WrittenTime, parse_duration, parse_time};
 
 use crate::output::printable;
 
@@ -154,13 +154,10 @@ pub(crate) fn now() -> Timestamp {
 
 /// A time in RFC 3339, to the nanosecond. For times before 1970, the plain number of nanoseconds.
 pub(crate) fn time_text(time: Timestamp) -> String {
-    match u64::try_from(time.as_nanos()) {
-        Ok(nanos) => {
-            let time: SystemTime = UNIX_EPOCH + Duration::from_nanos(nanos);
-            humantime::format_rfc3339_nanos(time).to_string()
-        }
-        Err(_) => time.to_string(),
+    if time < Timestamp::EPOCH {
+        return time.to_string();
     }
+    String::from_utf8_lossy(TimeText::from(time).as_bytes()).into_owned()
 }
 
 #[cfg(test)]

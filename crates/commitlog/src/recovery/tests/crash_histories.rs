@@ -26,6 +26,14 @@ fn run(seed: u64, steps: &[(u8, u8)]) {
     for (serial, (action, amount)) in steps.iter().enumerate() {
         match action % 16 {
             0..=6 => append_modelled(&mut log, &mut model, serial, *amount),
+            7..=9 if amount % 12 == 0 => {
+                // Enough small syncs for zeros ahead of the appends.
+                for _ in 0..10 {
+                    append_modelled(&mut log, &mut model, serial, 0);
+                    model.durable_end =
+                        log.preallocate().and_then(|()| log.sync()).map_or(model.durable_end, Offset::get);
+                }
+            }
             7..=9 => {
                 if let Ok(end) = log.preallocate().and_then(|()| log.sync()) {
                     model.durable_end = end.get();
@@ -41,14 +49,6 @@ fn run(seed: u64, steps: &[(u8, u8)]) {
             13 => clean_modelled(&mut log, &mut model),
             14 if amount % 3 == 0 => copy_modelled(&mut log, &mut model, *amount),
             14 => volume.fail_operation(u64::from(*amount % 12), std::io::ErrorKind::Other),
-            _ if amount % 4 == 0 => {
-                // Enough small syncs for zeros ahead of the appends.
-                for _ in 0..10 {
-                    append_modelled(&mut log, &mut model, serial, 0);
-                    model.durable_end =
-                        log.preallocate().and_then(|()| log.sync()).map_or(model.durable_end, Offset::get);
-                }
-            }
             _ => {
                 drop(log);
                 volume.crash();

@@ -28,7 +28,7 @@ fn has_escapes(text: &[u8]) -> bool {
     // Without an early exit, the compiler checks a whole block at once. The last block overlaps the one before.
     let in_block = |block: &[u8; 16]| block.iter().fold(false, |found, byte| found | needs_escape(*byte));
     match text.last_chunk() {
-        Some(last) => text.as_chunks().0.iter().chain([last]).any(in_block),
+        Some(last) => in_block(last) || text.as_chunks().0.iter().any(in_block),
         None => text.iter().any(|byte| needs_escape(*byte)),
     }
 }

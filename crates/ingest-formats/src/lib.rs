@@ -27,6 +27,7 @@ mod json;
 mod json_message;
 mod json_text;
 mod key_field;
+mod known_names;
 mod line_protocol;
 mod msgpack;
 mod options;

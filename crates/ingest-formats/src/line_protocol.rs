@@ -8,14 +8,13 @@ mod precision;
 #[cfg(test)]
 mod tests;
 
-use std::ops::Range;
-
 use liftbridge_types::{TimeText, Timestamp};
 
 pub use precision::Precision;
 
 use crate::bad_row::{Fault, shown};
-use crate::json_text::{check_names, separate, write_text};
+use crate::json_text::{separate, write_text};
+use crate::known_names::KnownNames;
 use crate::syntax::{Draft, Input, Step, Syntax, first_line, not_utf8};
 
 /// The options of line protocol.
@@ -33,13 +32,14 @@ pub(crate) struct LineProtocol {
     is_keyed_by_measurement: bool,
     /// A text without its escapes.
     unescaped: Vec<u8>,
-    /// The places of the names of the tags, or of the fields, in the value.
-    names: Vec<Range<usize>>,
+    tags: KnownNames,
+    fields: KnownNames,
 }
 
 impl LineProtocol {
     pub(crate) fn new(options: LineProtocolOptions, is_keyed_by_measurement: bool) -> Self {
-        Self { options, is_keyed_by_measurement, unescaped: Vec::new(), names: Vec::new() }
+        let (tags, fields) = Default::default();
+        Self { options, is_keyed_by_measurement, unescaped: Vec::new(), tags, fields }
     }
 
     fn write_point(&mut self, mut rest: &[u8], draft: &mut Draft) -> Result<(), Fault> {
@@ -75,47 +75,29 @@ impl LineProtocol {
     }
 
     fn write_tags(&mut self, rest: &mut &[u8], json: &mut Vec<u8>) -> Result<(), Fault> {
-        self.names.clear();
+        self.tags.begin();
         while take(rest, b',') {
-            let name = self.write_name(rest, "tag", json)?;
+            write_name(rest, "tag", &mut self.tags, &mut self.unescaped, json)?;
             match take_text(rest, Part::TagValue, &mut self.unescaped) {
-                [] => return Err(Fault::new("the tag has no value").in_column(&json[name])),
+                [] => return Err(Fault::new("the tag has no value").in_column(&json[self.tags.last()])),
                 value => write_text(value, json),
             }
         }
-        check_names(json, &mut self.names)
+        self.tags.end(json)
     }
 
     fn write_fields(&mut self, rest: &mut &[u8], json: &mut Vec<u8>) -> Result<(), Fault> {
         if rest.is_empty() {
             return Err(Fault::new("the line has no fields"));
         }
-        self.names.clear();
+        self.fields.begin();
         loop {
-            let name = self.write_name(rest, "field", json)?;
-            self.write_field_value(rest, json).map_err(|fault| fault.in_column(&json[name]))?;
+            write_name(rest, "field", &mut self.fields, &mut self.unescaped, json)?;
+            self.write_field_value(rest, json).map_err(|fault| fault.in_column(&json[self.fields.last()]))?;
             if !take(rest, b',') {
-                return check_names(json, &mut self.names);
+                return self.fields.end(json);
             }
         }
-    }
-
-    /// Writes the name of a tag or field and takes its `=`. Returns the place of the name in `json`.
-    fn write_name(&mut self, rest: &mut &[u8], kind: &str, json: &mut Vec<u8>) -> Result<Range<usize>, Fault> {
-        let name = take_text(rest, Part::Name, &mut self.unescaped);
-        if name.is_empty() {
-            return Err(Fault::new(format!("a {kind} has no name")));
-        }
-        if !take(rest, b'=') {
-            return Err(Fault::new(format!("the {kind} has no value")).in_column(name));
-        }
-        separate(json);
-        let start = json.len() + 1;
-        write_text(name, json);
-        let place = start..json.len() - 1;
-        json.push(b':');
-        self.names.push(place.clone());
-        Ok(place)
     }
 
     fn write_field_value(&mut self, rest: &mut &[u8], json: &mut Vec<u8>) -> Result<(), Fault> {
@@ -153,6 +135,35 @@ impl Syntax for LineProtocol {
     }
 }
 
+/// Writes the name of a tag or field and takes its `=`.
+#[inline(always)]
+fn write_name(
+    rest: &mut &[u8],
+    kind: &str,
+    names: &mut KnownNames,
+    unescaped: &mut Vec<u8>,
+    json: &mut Vec<u8>,
+) -> Result<(), Fault> {
+    let written = *rest;
+    if let Some(length) = names.write_expected(written, json) {
+        *rest = &written[length..];
+        return Ok(());
+    }
+    let name = take_text(rest, Part::Name, unescaped);
+    if name.is_empty() {
+        return Err(Fault::new(format!("a {kind} has no name")));
+    }
+    if !take(rest, b'=') {
+        return Err(Fault::new(format!("the {kind} has no value")).in_column(name));
+    }
+    separate(json);
+    let start = json.len() + 1;
+    write_text(name, json);
+    json.push(b':');
+    names.add(Some(&written[..written.len() - rest.len()]), json, start..json.len() - 2);
+    Ok(())
+}
+
 /// A kind of text in a line.
 #[derive(Clone, Copy)]
 enum Part {
@@ -187,7 +198,7 @@ impl Part {
 }
 
 /// Takes a text from the start of `rest`. `unescaped` holds it if it has a backslash.
-#[inline]
+#[inline(always)]
 fn take_text<'a, 'line: 'a>(rest: &mut &'line [u8], part: Part, unescaped: &'a mut Vec<u8>) -> &'a [u8] {
     unescaped.clear();
     loop {

@@ -23,8 +23,12 @@ pub(super) fn write(value: &[u8], json: &mut Vec<u8>) -> Result<(), Fault> {
 /// The integer with these digits and an optional minus.
 pub(super) fn integer<T: TryFrom<i128>>(written: &[u8]) -> Option<T> {
     let digits = Some(written.strip_prefix(b"-").unwrap_or(written)).filter(|digits| !digits.is_empty())?;
-    let add = |number: u64, byte: &u8| number.checked_mul(10)?.checked_add(char::from(*byte).to_digit(10)?.into());
-    let magnitude = i128::from(digits.iter().try_fold(0, add)?);
+    let digit = |byte: &u8| Some(u64::from(byte.wrapping_sub(b'0'))).filter(|digit| *digit < 10);
+    // Timestamps have up to 19 digits, and these cannot overflow.
+    let (first, further) = digits.split_at(digits.len().min(19));
+    let number = first.iter().try_fold(0, |number, byte| Some(number * 10 + digit(byte)?))?;
+    let add = |number: u64, byte: &u8| number.checked_mul(10)?.checked_add(digit(byte)?);
+    let magnitude = i128::from(further.iter().try_fold(number, add)?);
     T::try_from(if digits.len() < written.len() { -magnitude } else { magnitude }).ok()
 }
 

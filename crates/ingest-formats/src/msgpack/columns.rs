@@ -2,9 +2,7 @@
 //!
 //! A row needs the start of every column, so the body is held whole. Its rows are built one by one.
 
-use std::ops::Range;
-
-use super::to_json::JsonWriter;
+use super::to_json::{JsonWriter, Names};
 use super::token::{Reader, Stop, Token, refuse_other_file};
 use crate::WHOLE_BODY_BYTES_MAX;
 use crate::bad_row::{Fault, Reach, shown};
@@ -26,7 +24,7 @@ pub(crate) struct Columns {
     members: Vec<Member>,
     rows_left: u32,
     rows_bytes: usize,
-    names: Vec<Range<usize>>,
+    names: Names,
 }
 
 /// The positions of a name and of its value in the next row.

@@ -1,8 +1,6 @@
 //! MessagePack with a map for each row: maps one after the other, arrays of maps, and the events of Fluent Bit.
 
-use std::ops::Range;
-
-use super::to_json::{JsonWriter, timestamp};
+use super::to_json::{JsonWriter, Names, timestamp};
 use super::token::{Reader, Stop, Token, refuse_other_file};
 use crate::bad_row::Fault;
 use crate::syntax::{Draft, Input, Step, Syntax};
@@ -17,7 +15,7 @@ pub(crate) struct Rows {
     has_begun: bool,
     /// How many rows of an array at the top are still to come.
     elements_left: u32,
-    names: Vec<Range<usize>>,
+    names: Names,
 }
 
 impl Rows {

@@ -7,42 +7,74 @@ use liftbridge_types::TimeText;
 use super::token::{Reader, Stop, Token};
 use crate::bad_row::Fault;
 use crate::json_text::{check_names, separate, write_base64, write_text};
+use crate::known_names::KnownNames;
 
 /// The deepest nesting of a value. Many JSON parsers stop at 128.
 const DEPTH_MAX: u32 = 100;
 /// The extension type of timestamps.
 const TIMESTAMP: i8 = -1;
 
+/// The memory of the writer from one row to the next.
+#[derive(Debug, Default)]
+pub(super) struct Names {
+    of_row: KnownNames,
+    /// The places of the names in all objects that are open within the row.
+    nested: Vec<Range<usize>>,
+}
+
 /// Writes one row.
 pub(super) struct JsonWriter<'a> {
     json: &'a mut Vec<u8>,
-    /// The places of the names in all objects that are open.
-    names: &'a mut Vec<Range<usize>>,
+    names: &'a mut Names,
 }
 
 impl<'a> JsonWriter<'a> {
-    /// Begins the object of a row. `names` is memory for the writer.
-    pub(super) fn begin_row(json: &'a mut Vec<u8>, names: &'a mut Vec<Range<usize>>) -> Self {
-        names.clear();
+    /// Begins the object of a row.
+    pub(super) fn begin_row(json: &'a mut Vec<u8>, names: &'a mut Names) -> Self {
+        names.of_row.begin();
+        names.nested.clear();
         json.push(b'{');
         Self { json, names }
     }
 
-    pub(super) fn end_row(mut self) -> Result<(), Stop> {
-        self.end_object(0)
+    pub(super) fn end_row(self) -> Result<(), Stop> {
+        self.names.of_row.end(self.json)?;
+        self.json.push(b'}');
+        Ok(())
     }
 
     /// Adds the next `count` pairs to the row.
     pub(super) fn members(&mut self, count: u32, reader: &mut Reader<'_>) -> Result<(), Stop> {
-        (0..count).try_for_each(|_| self.member(reader.token()?, reader))
+        for _ in 0..count {
+            let start = *reader;
+            if let Some(length) = self.names.of_row.write_expected(&start.bytes[start.at..], self.json) {
+                reader.at += length;
+                let value = reader.token()?;
+                if bytes_of(value).is_none() {
+                    self.value(1, value, reader).map_err(|stop| self.in_column(stop, self.names.of_row.last()))?;
+                    continue;
+                }
+                // Bytes get another name.
+                self.names.of_row.take_back(self.json);
+                *reader = start;
+            }
+            let name = reader.token()?;
+            let (written, value) = (&start.bytes[start.at..reader.at], reader.peek()?);
+            let place = self.member_at(1, name, reader)?;
+            self.names.of_row.add(bytes_of(value).is_none().then_some(written), &self.json[..place.end + 2], place);
+        }
+        Ok(())
     }
 
     /// Adds the next value to the row, with this name.
     pub(super) fn member(&mut self, name: Token<'_>, reader: &mut Reader<'_>) -> Result<(), Stop> {
-        self.member_at(1, name, reader)
+        let place = self.member_at(1, name, reader)?;
+        self.names.of_row.add(None, &self.json[..place.end + 2], place);
+        Ok(())
     }
 
-    fn member_at(&mut self, depth: u32, name: Token<'_>, reader: &mut Reader<'_>) -> Result<(), Stop> {
+    /// Returns the place of the name in the JSON.
+    fn member_at(&mut self, depth: u32, name: Token<'_>, reader: &mut Reader<'_>) -> Result<Range<usize>, Stop> {
         separate(self.json);
         let start = self.json.len() + 1;
         self.name(name)?;
@@ -53,16 +85,19 @@ impl<'a> JsonWriter<'a> {
             self.json.extend_from_slice(b"_base64\"");
         }
         let place = start..self.json.len() - 1;
-        self.names.push(place.clone());
         self.json.push(b':');
         match bytes {
             Some(bytes) => write_base64(bytes, self.json),
-            None => self.value(depth, value, reader).map_err(|stop| match stop {
-                Stop::Bad(fault) => fault.in_column(&self.json[place]).into(),
-                other => other,
-            })?,
+            None => self.value(depth, value, reader).map_err(|stop| self.in_column(stop, place.clone()))?,
         }
-        Ok(())
+        Ok(place)
+    }
+
+    fn in_column(&self, stop: Stop, name: Range<usize>) -> Stop {
+        match stop {
+            Stop::Bad(fault) => fault.in_column(&self.json[name]).into(),
+            other => other,
+        }
     }
 
     fn name(&mut self, name: Token<'_>) -> Result<(), Fault> {
@@ -78,6 +113,7 @@ impl<'a> JsonWriter<'a> {
     }
 
     /// Writes a value that is not [bytes](bytes_of). `depth` counts the arrays and objects around it.
+    #[inline]
     fn value(&mut self, depth: u32, token: Token<'_>, reader: &mut Reader<'_>) -> Result<(), Stop> {
         let json = &mut *self.json;
         match token {
@@ -92,18 +128,29 @@ impl<'a> JsonWriter<'a> {
             Token::Array(_) | Token::Map(_) if depth >= DEPTH_MAX => {
                 return Err(Fault::new(format!("the value has more than {DEPTH_MAX} levels")).into());
             }
-            Token::Array(count) => {
-                json.push(b'[');
-                (0..count).try_for_each(|_| self.element(depth + 1, reader))?;
-                self.json.push(b']');
-            }
-            Token::Map(count) => {
-                let outer_names = self.names.len();
-                json.push(b'{');
-                (0..count).try_for_each(|_| self.member_at(depth + 1, reader.token()?, reader))?;
-                self.end_object(outer_names)?;
-            }
+            Token::Array(count) => self.array(depth + 1, count, reader)?,
+            Token::Map(count) => self.object(depth + 1, count, reader)?,
         }
+        Ok(())
+    }
+
+    fn array(&mut self, depth: u32, count: u32, reader: &mut Reader<'_>) -> Result<(), Stop> {
+        self.json.push(b'[');
+        (0..count).try_for_each(|_| self.element(depth, reader))?;
+        self.json.push(b']');
+        Ok(())
+    }
+
+    fn object(&mut self, depth: u32, count: u32, reader: &mut Reader<'_>) -> Result<(), Stop> {
+        let outer_names = self.names.nested.len();
+        self.json.push(b'{');
+        for _ in 0..count {
+            let place = self.member_at(depth, reader.token()?, reader)?;
+            self.names.nested.push(place);
+        }
+        check_names(self.json, &mut self.names.nested[outer_names..])?;
+        self.names.nested.truncate(outer_names);
+        self.json.push(b'}');
         Ok(())
     }
 
@@ -113,13 +160,6 @@ impl<'a> JsonWriter<'a> {
         let Some(bytes) = bytes_of(token) else { return self.value(depth, token, reader) };
         self.json.extend_from_slice(br#"{"base64":"#);
         write_base64(bytes, self.json);
-        self.json.push(b'}');
-        Ok(())
-    }
-
-    fn end_object(&mut self, outer_names: usize) -> Result<(), Stop> {
-        check_names(self.json, &mut self.names[outer_names..])?;
-        self.names.truncate(outer_names);
         self.json.push(b'}');
         Ok(())
     }

@@ -42,9 +42,9 @@ fn a_seed_is_one_run_and_another_seed_another() {
     assert_ne!(first.fingerprint, run(2).fingerprint);
 }
 
-/// The same for clusters. The bugs were a snapshot that was there for one start only, and a server that was never heard
-/// again.
-const CLUSTERS_ONCE_BROKEN: &[(u64, u64)] = &[(3_000_504, 293), (3_000_259, 600)];
+/// The same for clusters. The bugs were a snapshot that was there for one start only, a server that was never heard
+/// again, and a failed sync that a restart forgot.
+const CLUSTERS_ONCE_BROKEN: &[(u64, u64)] = &[(3_000_504, 293), (3_000_259, 600), (14_000_540, 505)];
 
 #[test]
 fn cluster_seeds_that_once_broke_a_rule_break_none_now() {

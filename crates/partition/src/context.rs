@@ -84,6 +84,18 @@ impl PartitionContext {
         (self.stream_id, self.route.partition)
     }
 
+    /// Notes that its log may have lost records that this replica has confirmed. The only replica of a partition
+    /// goes on with what it has, so it needs no note.
+    pub(crate) fn doubt_log(&self) {
+        if self.published_state.is_replicated()
+            && let Err(error) = self.server.known_logs.doubted().add(self.log_key())
+        {
+            tracing::error!(stream = %self.route.stream, partition = %self.route.partition, %error,
+                "could not note that acknowledged messages may be missing here: trying again. If the disk stays \
+                 unwritable, restart the machine and not only the server");
+        }
+    }
+
     /// The keys that encrypt its log. The name of the directory identifies stream and partition for good.
     pub(crate) fn log_keys(&self) -> LogKeys {
         LogKeys { ring: self.server.keys.clone(), place: self.directory.as_str().into() }

@@ -1,6 +1,7 @@
 //! Small files in the data directory besides the logs, and the resources that a server runs out of.
 
 pub mod clean_stop;
+mod doubted_logs;
 mod known_logs;
 pub mod one_line_file;
 mod place;
@@ -8,6 +9,7 @@ mod shortages;
 
 pub use clean_stop::Missing;
 pub(crate) use clean_stop::UnsyncedStreams;
+pub use doubted_logs::DoubtedLogs;
 pub use known_logs::{KnownLogs, LogKey};
 pub use one_line_file::Line;
 pub use place::place_of;

@@ -1,6 +1,7 @@
 //! The threads and the timer that run the partitions of a server. The broker has the list of partitions, and
 //! `server_resources` has what they share.
 
+use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::clock::Clock;
-use crate::files::{FREE_INODES_MIN, KnownLogs, ServerShortage};
+use crate::files::{FREE_INODES_MIN, KnownLogs, ServerShortage, clean_stop};
 use crate::host_config::HostConfig;
 use crate::housekeeping::{CompactionPass, ScrubPass};
 use crate::metrics::{Metrics, as_gauge};
@@ -220,6 +221,16 @@ impl PartitionHost {
         if finish {
             self.server.syncers.settle_journal();
         }
+    }
+
+    /// Records that this run has closed all logs. Call it after [`stop`](Self::stop) with `finish`.
+    ///
+    /// # Errors
+    /// When the volume cannot be written. The next start then treats the stop as a crash.
+    pub fn record_clean_stop(&self) -> io::Result<()> {
+        // A power cut can take a note that is not on the medium. Then only the file `running` keeps the doubt.
+        self.server.known_logs.doubted().make_durable()?;
+        clean_stop::end(&*self.server.volume)
     }
 
     /// Whether work beside the partitions' turns, such as compaction, may go on.

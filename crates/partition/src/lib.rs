@@ -44,7 +44,7 @@ mod write;
 
 pub use clock::{Clock, SystemClock};
 pub use errors::{AckRefusal, GoOn, MetadataUnavailable, NoMajority, PublishError, SubscribeError, SubscriptionEnd};
-pub use files::{KnownLogs, Line, LogKey, Missing, ServerShortage, clean_stop, one_line_file, place_of};
+pub use files::{DoubtedLogs, KnownLogs, Line, LogKey, Missing, ServerShortage, clean_stop, one_line_file, place_of};
 pub use handle::{Completion, Handover};
 pub use host::{PartitionHost, SharedFiles};
 pub use host_config::{HostConfig, SyncRules};

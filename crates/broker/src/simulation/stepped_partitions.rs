@@ -349,7 +349,7 @@ impl SteppedPartitions {
         }
         self.work();
         self.host.stop(true);
-        if let Err(error) = clean_stop::end(&*self.volume) {
+        if let Err(error) = self.host.record_clean_stop() {
             tracing::warn!(%error, "could not record the clean shutdown: the next start treats it as a crash");
         }
     }

@@ -16,7 +16,8 @@ pub(crate) struct LostLogs {
     /// The logs that need no further check: they were checked, or their stream was deleted.
     looked_at: BTreeSet<LogKey>,
     logs: BTreeSet<LogKey>,
-    /// The logs in `logs` that still exist, but may lack what was not synced when the machine stopped.
+    /// The logs in `logs` that still exist, but may lack what was not synced when the machine stopped or a sync
+    /// failed.
     shortened: BTreeSet<LogKey>,
 }
 
@@ -58,12 +59,17 @@ impl LostLogs {
                 Err(error) if error.shortage().is_some() => return Err(error),
                 found => found.unwrap_or(true),
             };
+            let has_failed_sync = known_logs.doubted().has(key);
+            if has_failed_sync {
+                tracing::warn!(%stream, partition = %key.1,
+                    "a sync of this partition failed before the restart: its newest messages may be missing here");
+            }
             if !is_here {
                 let from = if others == 0 { "what it held is lost" } else { "what it held must come from the others" };
                 tracing::error!(%stream, partition = %key.1, directory,
                     "the files of a partition are gone, or a crash came before the first was made: {from}");
                 gone.insert(key);
-            } else if is_doubtful {
+            } else if is_doubtful || has_failed_sync {
                 gone.insert(key);
                 self.shortened.insert(key);
             }
@@ -110,8 +116,11 @@ impl LostLogs {
     }
 
     /// The cluster has committed that these logs have lost records. From now on, those that are gone count as never
-    /// begun.
+    /// begun, and no log is in doubt.
     pub(crate) fn settle(&self, known_logs: &KnownLogs) {
+        // A log in doubt that was not reported is deleted, or only other brokers keep it.
+        let doubted = known_logs.doubted();
+        doubted.all().into_iter().for_each(|log| doubted.forget(log));
         let gone = self.logs.difference(&self.shortened).copied().collect();
         if let Err(error) = known_logs.forget(&gone) {
             tracing::warn!(%error, "could not clear the record of lost logs; the next start reports them again");

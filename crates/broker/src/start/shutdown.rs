@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::thread::Builder;
 use std::time::Duration;
 
-use liftbridge_partition::{Completion, clean_stop};
+use liftbridge_partition::Completion;
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
@@ -60,7 +60,7 @@ async fn finish(node: &Arc<Node>) {
         node.replicas.host.stop(true);
         // Before this broker has registered, the cluster does not know what an earlier run may have lost. Then the
         // volume must not be marked as cleanly stopped.
-        if let Some(Err(error)) = node.member.has_opened().then(|| clean_stop::end(&*node.replicas.volume)) {
+        if let Some(Err(error)) = node.member.has_opened().then(|| node.replicas.host.record_clean_stop()) {
             tracing::warn!(%error, "could not record the clean shutdown: the next start treats it as a crash");
         }
     })

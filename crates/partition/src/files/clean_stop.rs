@@ -11,11 +11,13 @@
 //! Each boot has its own memory. If the file names another boot than the present one, the server first notes there
 //! that the boot is unknown, before it writes anything else. From then on no start finds its own boot in the file.
 //! That includes the first boot, to which a volume may come back from another machine. Only a clean stop ends that.
+//!
+//! A failed sync can lose records within one boot. `doubted_logs` notes that.
 
 use std::io;
 use std::sync::Arc;
 
-use liftbridge_commitlog::{SyncPolicy, Volume};
+use liftbridge_commitlog::{Storage, StorageFile, SyncPolicy, Volume};
 use liftbridge_types::StreamSettings;
 use parking_lot::Mutex;
 
@@ -93,15 +95,20 @@ fn note(volume: &dyn Volume, boot: Option<&str>, more: &str) -> io::Result<()> {
     one_line_file::create(volume, FILE, &format!("{}{more}", boot.unwrap_or(UNKNOWN_BOOT)))
 }
 
-/// Empties the file if the disk is full. An empty file counts as the worst case, and unlike a new file it takes no
-/// room.
+/// Empties the file if the disk is full.
 fn blank_if_full(volume: &dyn Volume, error: io::Error) -> io::Result<()> {
     if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
         return Err(error);
     }
-    let file = volume.directory("").open(FILE)?;
+    blank(&*volume.directory(""))?.sync()
+}
+
+/// Empties the file, and returns it for a sync. An empty file counts as the worst case, and unlike a new file it
+/// takes no room.
+pub(super) fn blank(root: &dyn Storage) -> io::Result<Arc<dyn StorageFile>> {
+    let file = root.open(FILE)?;
     file.truncate(0)?;
-    file.sync()
+    Ok(file)
 }
 
 /// Whether the file notes that this server writes streams without a sync before every acknowledgement.
@@ -141,7 +148,7 @@ impl UnsyncedStreams {
 }
 
 /// Ends a run of the server in which everything was closed.
-pub fn end(volume: &dyn Volume) -> io::Result<()> {
+pub(crate) fn end(volume: &dyn Volume) -> io::Result<()> {
     match one_line_file::read(volume, FILE)? {
         Line::Missing => Ok(()),
         Line::Whole(_) | Line::Damaged => one_line_file::remove(volume, FILE),

@@ -20,6 +20,7 @@ use liftbridge_commitlog::{CommitLog, DirectoryLockError, FileEntry, LogLock, St
 use liftbridge_types::{PartitionId, StreamId};
 use parking_lot::Mutex;
 
+use crate::files::doubted_logs::DoubtedLogs;
 use crate::files::one_line_file;
 
 const FILE: &str = "begun-logs";
@@ -35,6 +36,7 @@ pub struct KnownLogs {
     /// How far the file is on the medium. A caller that comes during another one's sync waits here. Its own note
     /// may then be synced already.
     synced: Mutex<u64>,
+    doubted: DoubtedLogs,
 }
 
 #[derive(Debug, Default)]
@@ -60,7 +62,13 @@ impl KnownLogs {
             Err(error) if error.kind() == io::ErrorKind::NotFound => List::default(),
             Err(error) => return Err(error),
         };
-        Ok(Self { root, list: Mutex::new(list), synced: Mutex::new(0) })
+        let doubted = DoubtedLogs::open(Arc::clone(&root))?;
+        Ok(Self { root, list: Mutex::new(list), synced: Mutex::new(0), doubted })
+    }
+
+    /// The logs that may have lost records in a failed sync.
+    pub fn doubted(&self) -> &DoubtedLogs {
+        &self.doubted
     }
 
     /// Every log that was begun.

@@ -50,13 +50,14 @@ impl<'a> LogMaintenance<'a> {
         self.plan_cleaning();
     }
 
-    /// Writes a checkpoint if it is time, which bounds what the next open has to scan after a crash. If this fails,
-    /// that open only takes longer. A serious fault also shows at the next append.
+    /// Writes a checkpoint if it is time, which bounds what the next open has to scan after a crash. If this fails
+    /// after the sync, that open only takes longer. A serious fault also shows at the next append.
     fn maybe_checkpoint(&mut self) {
         if let Err(error) = self.replica.open.log.maybe_checkpoint(self.replica.role.high_watermark()) {
             let route = self.partition.route();
             tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
                 "could not write a checkpoint: trying again with the next append");
+            self.replica.open.sync_or_doubt();
         }
     }
 

@@ -146,6 +146,7 @@ impl Turn<'_> {
         self.core.schedule.tick_at = None;
         self.maybe_open_again(&Until::Resources);
         self.hand_on_again();
+        self.note_doubt_again();
         if let State::Open(replica) = &mut self.core.state {
             let elapsed = self.context.server.clock.elapsed();
             replica.step_leader(Event::Tick { elapsed });

@@ -242,13 +242,14 @@ impl Replica {
         }
     }
 
-    /// Closes the files so that the next open has nothing to recover. If this fails, the next open only takes
-    /// longer.
+    /// Closes the files so that the next open has nothing to recover. If this fails after the sync, the next open
+    /// only takes longer.
     pub(crate) fn close_cleanly(&mut self) {
         if let Err(error) = self.open.log.park(self.role.high_watermark()) {
             let route = &self.open.context.route;
             tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
                 "could not close the log cleanly: it will be recovered when it is opened again");
+            self.open.sync_or_doubt();
         }
     }
 

@@ -117,6 +117,7 @@ impl Turn<'_> {
         }
         self.core.state = State::Paused;
         self.context.published_state.show_closed(RunState::Paused, false);
+        self.note_doubt_again();
     }
 
     /// Any state becomes deleted: ends the subscriptions and removes the files. Files that cannot be removed now go
@@ -129,6 +130,7 @@ impl Turn<'_> {
         // Files are closed before they are removed.
         self.core.state = State::Deleted;
         self.context.traffic.end();
+        self.context.server.known_logs.doubted().forget(self.context.log_key());
         self.context.published_state.show_closed(RunState::Deleted, false);
         self.context.published_state.show_damage(&Damage::default());
         if let Err(error) = self.context.server.volume.remove_directory(&self.context.directory) {
@@ -170,6 +172,9 @@ impl Turn<'_> {
 
     /// Applies new stream settings. Stored records stay as they are until the next cleaning.
     pub(crate) fn apply_settings(&mut self, settings: StreamSettings) {
+        // Records that are committed from now on may follow records that were never synced. Sync those first, and
+        // under the old policy: it says whether a failure loses confirmed records.
+        self.sync_written();
         self.core.metadata.settings = settings;
         self.context.published_state.show_compacted(self.core.metadata.settings.compact_enabled);
         let options = self.context.server.log_options(&self.core.metadata.settings);
@@ -178,8 +183,6 @@ impl Turn<'_> {
             replica.open.log.set_options(options);
             replica.step_leader(assigned);
         }
-        // Records that are committed from now on may follow records that were never synced. Sync those first.
-        self.sync_written();
         self.begin_idling();
         self.plan_cleaning();
     }

@@ -7,6 +7,7 @@
 //! - The master key is missing: tried again when the keys were read again.
 //! - The log has committed records that its leader lacks: it keeps them, and is opened again when another broker
 //!   leads.
+//! - The log may have lost records that this replica has confirmed: when the server restarts, whatever the cause.
 
 use crate::errors::PublishError;
 use crate::replica::TROUBLE_RETRY;
@@ -80,9 +81,20 @@ impl Turn<'_> {
         if let State::Open(mut replica) = before {
             replica.resign(&PublishError::WentOffline { reason });
             replica.hand_on();
-            self.plan_hand_on();
+            self.plan_retry();
+            // This comes last, because a failing disk can take long.
+            replica.open.sync_or_doubt();
         } else {
             self.hand_on_again();
+            self.note_doubt_again();
+        }
+    }
+
+    /// Notes a doubt about the log, if the disk has refused the note so far. Tries again until that works.
+    pub(crate) fn note_doubt_again(&mut self) {
+        let noted = self.context.server.known_logs.doubted().note_again(self.context.log_key());
+        if noted.is_err() && self.core.schedule.tick_at.is_none() {
+            self.plan_retry();
         }
     }
 
@@ -93,11 +105,11 @@ impl Turn<'_> {
         let is_broken = matches!(&self.core.state, State::Offline { until, .. } if *until != Until::Resources);
         if is_broken && self.core.metadata.is_led_by(&self.context.broker_id) && self.core.schedule.tick_at.is_none() {
             self.context.request_another_leader(&self.core.metadata.assignment, true);
-            self.plan_hand_on();
+            self.plan_retry();
         }
     }
 
-    fn plan_hand_on(&mut self) {
+    fn plan_retry(&mut self) {
         if self.core.metadata.is_replicated() {
             self.core.schedule.tick_at = Some(self.context.server.clock.elapsed().saturating_add(TROUBLE_RETRY));
             self.partition.remind(TROUBLE_RETRY, Duty::Tick);

@@ -73,6 +73,14 @@ impl OpenLog {
         synced
     }
 
+    /// Syncs the records that were confirmed without a sync, after a failure. If that is not possible, they may be
+    /// lost, and the log is in doubt.
+    pub(crate) fn sync_or_doubt(&mut self) {
+        if self.log.durable_end() < stable_end(&self.log) && self.log.sync().is_err() {
+            self.context.doubt_log();
+        }
+    }
+
     /// Notes how long a sync took.
     pub(crate) fn note_sync_time(&mut self, took: Duration) {
         self.sync_time = took;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use liftbridge_commitlog::{AppendError, CommitLog, Damage, LogEnds, OpenError, RecoveryReport};
+use liftbridge_commitlog::{AppendError, CommitLog, Damage, LogEnds, OpenError, RecoveryReport, SyncPolicy};
 use liftbridge_replication::Role;
 
 use crate::context::PartitionContext;
@@ -22,7 +22,7 @@ pub(crate) enum NotOpened {
     Passing(String),
     /// Its master key is missing, or the server has a different one.
     Locked(String),
-    /// The log itself is damaged, or has a format that this version cannot read.
+    /// The log itself is damaged, or is in doubt, or has a format that this version cannot read.
     Failed(String),
 }
 
@@ -74,11 +74,23 @@ impl LogOpening<'_> {
     /// Opens the log and brings everything in it to the medium.
     fn recover(&self) -> Result<(CommitLog, RecoveryReport), NotOpened> {
         let (context, server) = (self.context, &self.context.server);
+        // The cluster may still count on the lost records, and could elect this replica. Only a registration ends
+        // that for certain.
+        if self.metadata.is_replicated() && server.known_logs.doubted().has(context.log_key()) {
+            return Err(NotOpened::Failed(context.in_place(&"a failed sync may have lost acknowledged messages")));
+        }
         let storage = server.known_logs.watched(context.log_key(), context.storage());
         let options = server.log_options(&self.metadata.settings);
         let opened = CommitLog::open_with_keys(storage, options, Some(context.log_keys()));
         if let Err(OpenError::Storage(error)) = &opened {
             server.note_shortage(error);
+            // A process that was killed has left its confirmed records to this sync.
+            if self.metadata.settings.sync != SyncPolicy::Commit
+                && error.operation == "sync"
+                && CommitLog::is_shown_by(&error.file)
+            {
+                context.doubt_log();
+            }
         }
         let (mut log, mut report) = opened.map_err(|error| match &error {
             OpenError::Storage(storage) if storage.shortage().is_some() => {

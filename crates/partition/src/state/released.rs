@@ -38,6 +38,7 @@ impl Turn<'_> {
             replica.open.log.mark_deleted();
         }
         self.core.found_end = None;
+        self.context.server.known_logs.doubted().forget(self.context.log_key());
         // Files are closed before they are removed.
         self.core.state = State::Released;
         self.context.published_state.show_leading(None);

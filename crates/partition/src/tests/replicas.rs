@@ -3,6 +3,7 @@
 mod catching_up;
 mod compacting;
 mod disks;
+mod failed_syncs;
 mod leadership;
 mod rot;
 mod trimming;

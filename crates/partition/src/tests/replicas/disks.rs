@@ -116,8 +116,8 @@ async fn a_leader_that_is_offline_asks_until_another_one_leads() {
     publish(&replicas, 0, &["a"]).await;
     check_same(&replicas, 2, 1).await;
     let failing = Arc::clone(&faulty[0]);
-    // The first five operations read which logs were begun, and open the journal.
-    replicas.restart(0, true, move |_| failing.fail_operation(5, std::io::ErrorKind::Other)).await;
+    // The first six operations read which logs were begun or are in doubt, and open the journal.
+    replicas.restart(0, true, move |_| failing.fail_operation(6, std::io::ErrorKind::Other)).await;
     assert!(matches!(replicas.partition(0).status().state, RunState::Offline { .. }));
     replicas.agree(|agreed| agreed.leader = Some(broker(0)), &[0, 1]).await;
     let change = MetadataChange::MoveLeader { epoch: replicas.agreed.epoch, to: broker(1), leaves: true };
@@ -138,8 +138,8 @@ async fn a_leader_without_descriptors_hands_on_and_comes_back_when_it_has_some()
     publish(&replicas, 0, &["a"]).await;
     check_same(&replicas, 2, 1).await;
     let disk = Arc::clone(&disks[0]);
-    // The first five operations read which logs were begun, and open the journal.
-    replicas.restart(0, true, move |_| disk.exhaust_files(Some(5))).await;
+    // The first six operations read which logs were begun or are in doubt, and open the journal.
+    replicas.restart(0, true, move |_| disk.exhaust_files(Some(6))).await;
     replicas.agree(|agreed| agreed.leader = Some(broker(0)), &[0, 1]).await;
     replicas.requests_of(0);
     replicas.advance(Duration::from_secs(1)).await;

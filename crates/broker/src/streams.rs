@@ -1,6 +1,7 @@
 //! The streams of the cluster as this broker knows them, and the location of their partitions.
 
 mod activity;
+mod audit;
 mod change_streams;
 mod local_replicas;
 mod local_streams;
@@ -11,6 +12,7 @@ mod resume_flag;
 mod subjects;
 
 pub(crate) use activity::publish_activity;
+pub use audit::AuditStreamError;
 pub(crate) use change_streams::check_minimum;
 pub(crate) use local_replicas::{LocalReplicas, assignment, replica_assignment, route};
 pub(crate) use local_streams::{Entering, LocalPartition, LocalStream, LocalStreams, Purpose, ReplicaAssignment};

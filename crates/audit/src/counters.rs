@@ -1,0 +1,120 @@
+//! Counts of allowed publishes and reads, by identity, door, call and resource.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use liftbridge_auth::{Kind, Resource, Source};
+use parking_lot::RwLock;
+
+use crate::config::Class;
+use crate::event::{Actor, Event, short_name};
+use crate::queue::Entry;
+
+/// How many combinations have a count of their own. All further ones share one.
+pub(crate) const COMBINATIONS_MAX: usize = 65_536;
+
+/// Counts the requests of one combination. It stays valid for as long as a call keeps it.
+#[derive(Clone, Debug, Default)]
+pub struct Counter(Arc<AtomicU64>);
+
+impl Counter {
+    /// Counts messages or requests.
+    #[inline]
+    pub fn add(&self, count: u64) {
+        self.0.fetch_add(count, Ordering::Relaxed);
+    }
+
+    fn take(&self) -> u64 {
+        self.0.swap(0, Ordering::Relaxed)
+    }
+}
+
+/// The source and name of the client, the door, the call, and the kind and name of the resource.
+type Key<Text> = (Source, Text, &'static str, &'static str, Kind, Text);
+
+#[derive(Debug)]
+struct Combination {
+    key: Key<Box<str>>,
+    fields: String,
+    counter: Counter,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    /// By the hash of the key, so that a lookup needs no owned key.
+    by_hash: HashMap<u64, Vec<Combination>>,
+    count: usize,
+}
+
+impl Table {
+    fn find(&self, hash: u64, key: Key<&str>) -> Option<Counter> {
+        let is_it = |Combination { key: known, .. }: &&Combination| {
+            (known.0, &*known.1, known.2, known.3, known.4, &*known.5) == key
+        };
+        self.by_hash.get(&hash)?.iter().find(is_it).map(|known| known.counter.clone())
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Counters {
+    hasher: RandomState,
+    table: RwLock<Table>,
+    overflow: Counter,
+}
+
+impl Counters {
+    /// The count for everything that has none of its own.
+    pub(crate) fn overflow(&self) -> Counter {
+        self.overflow.clone()
+    }
+
+    pub(crate) fn of(&self, actor: &Actor, call: &'static str, on: Resource<'_>) -> Counter {
+        let (user, name) = (short_name(&actor.identity.name), short_name(on.name));
+        let key = (actor.identity.source, user, actor.door, call, on.kind, name);
+        let hash = self.hasher.hash_one(key);
+        if let Some(counter) = self.table.read().find(hash, key) {
+            return counter;
+        }
+        let mut table = self.table.write();
+        if let Some(counter) = table.find(hash, key) {
+            return counter;
+        }
+        if table.count >= COMBINATIONS_MAX {
+            return self.overflow();
+        }
+        let event = Event { actor: Some(actor), on: Some(on), ..Event::new(Class::Data, call) };
+        let (key, counter) = ((key.0, user.into(), key.2, call, on.kind, name.into()), Counter::default());
+        let combination = Combination { key, fields: event.fields_without_tls(None), counter: counter.clone() };
+        table.by_hash.entry(hash).or_insert_with(|| Vec::with_capacity(1)).push(combination);
+        table.count += 1;
+        counter
+    }
+
+    /// The records for the counts since the last time. Forgets the combinations that no call keeps.
+    pub(crate) fn take(&self) -> Vec<Entry> {
+        let mut entries = Vec::new();
+        let mut table = self.table.write();
+        table.by_hash.retain(|_, combinations| {
+            combinations.retain_mut(|Combination { fields, counter, .. }| {
+                // This comes before the count is taken: a call may add once more and then drop its counter.
+                let is_kept = Arc::get_mut(&mut counter.0).is_none();
+                match counter.take() {
+                    0 => {}
+                    count => entries.push(Entry::new(fields.clone(), count)),
+                }
+                is_kept
+            });
+            !combinations.is_empty()
+        });
+        table.count = table.by_hash.values().map(Vec::len).sum();
+        let count = self.overflow.take();
+        if count > 0 {
+            let reason = format!("more than {COMBINATIONS_MAX} combinations of user, call and resource");
+            let event = Event { reason: Some(&reason), ..Event::new(Class::Data, "Other") };
+            entries.push(Entry::new(event.fields(), count));
+        }
+        entries
+    }
+}

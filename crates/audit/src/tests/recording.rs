@@ -1,0 +1,183 @@
+//! What the handle records, and what it does when it cannot.
+
+use std::time::{Duration, Instant};
+
+use liftbridge_auth::{Identity, Resource, Source};
+use proptest::prelude::*;
+use tempfile::tempdir;
+
+use super::*;
+use crate::chain::Head;
+use crate::counters::COMBINATIONS_MAX;
+use crate::event::{LINE_BYTES_MAX, push_name};
+use crate::queue::QUEUE_BYTES_MAX;
+use crate::writer::Writer;
+use crate::{Actor, AuditConfig, AuditLog, Class, Enabled, Event, to_ocsf};
+
+fn actor(name: &str, port: u16) -> Actor {
+    let (identity, from) = (Identity::new(Source::Certificate, name), Some(([10, 0, 0, 7], port).into()));
+    Actor { identity, from, door: "grpc", tls: true }
+}
+
+fn start(directory: &Path) -> AuditLog {
+    AuditLog::start(AuditConfig { enabled: Enabled::On, ..AuditConfig::new(directory) }, "a")
+}
+
+/// A log whose writer the test drives, with its own times.
+fn stepped(config: AuditConfig) -> (AuditLog, Writer) {
+    let log = AuditLog::start(config, "a");
+    log.0.queue.lock().has_writer = true;
+    log.set_guarded(true);
+    (log.clone(), Writer::new(log.0))
+}
+
+fn after_minutes(minutes: u64) -> Instant {
+    Instant::now() + Duration::from_mins(minutes)
+}
+
+fn counts(directory: &Path, class: Class) -> Vec<u64> {
+    records(directory).iter().filter(|record| record.class == class.name()).map(|record| record.count).collect()
+}
+
+#[tokio::test]
+async fn an_event_is_one_line_with_all_its_fields() {
+    let directory = tempdir().unwrap();
+    let (log, ada) = (start(directory.path()), actor("ada", 51344));
+    let (on, rule) = (Some(Resource::stream("orders")), Some("deny ada all orders"));
+    log.record(&Event { actor: Some(&ada), on, rule, outcome: "denied", ..Event::new(Class::Denied, "Subscribe") });
+    log.synced().await;
+    let (line, record) = (lines(directory.path()).remove(1), records(directory.path()).remove(1));
+    let expected = r#"Z","server":"a","class":"denied","call":"Subscribe","outcome":"denied","user":"ada","by":"certificate","from":"10.0.0.7:51344","door":"grpc","on":"stream:orders","rule":"deny ada all orders","tls":true,"count":1}"#;
+    assert!(line.starts_with(r#"{"seq":2,"prev":""#) && line.ends_with(expected), "{line}");
+    let event = to_ocsf(&record);
+    assert_eq!((&event["type_uid"], &event["status_id"]), (&600_302.into(), &2.into()));
+    assert_eq!((&event["src_endpoint"]["port"], &event["resources"][0]["name"]), (&51344.into(), &"orders".into()));
+    assert!(event["time"].as_u64().unwrap() > 1_700_000_000_000 && !event.to_string().contains("null"));
+}
+
+#[tokio::test]
+async fn auto_records_only_while_the_server_is_guarded() {
+    let parent = tempdir().unwrap();
+    let directory = parent.path().join("audit");
+    let log = AuditLog::start(AuditConfig::new(&directory), "a");
+    let counter = log.counter(&actor("ada", 1), "Publish", Resource::stream("orders"));
+    let act = || (counter.add(5), log.record(&Event::new(Class::Change, "CreateStream")));
+    act();
+    log.synced().await;
+    assert!(!directory.exists() && !log.0.queue.lock().has_writer);
+    for is_guarded in [true, false] {
+        log.set_guarded(is_guarded);
+        act();
+    }
+    log.stop().await;
+    assert_eq!(calls(&directory), ["Start", "CreateStream", "Publish", "Stop"]);
+    assert_eq!(counts(&directory, Class::Data), [5]);
+}
+
+#[tokio::test]
+async fn the_chain_and_the_backlog_continue_after_a_restart() {
+    let directory = tempdir().unwrap();
+    let mut copied = Vec::new();
+    for is_confirmed in [false, true, true] {
+        let log = start(directory.path());
+        log.stop().await;
+        let mut backlog = log.backlog();
+        copied.push(backlog.next().await.unwrap().len());
+        if is_confirmed {
+            backlog.confirm().await;
+        }
+    }
+    assert_eq!(copied, [2, 4, 2]);
+    assert_eq!(verify(directory.path(), &[]).unwrap().last_seq, 6);
+    paths(directory.path()).iter().for_each(|path| fs::remove_file(path).unwrap());
+    start(directory.path()).stop().await;
+    assert_eq!(records(directory.path())[0].seq, 7);
+}
+
+#[test]
+fn equal_denials_are_merged_after_the_tenth_of_a_minute() {
+    let directory = tempdir().unwrap();
+    let (log, mut writer) = stepped(AuditConfig::new(directory.path()));
+    let deny = |port| log.record(&Event { actor: Some(&actor("ada", port)), ..Event::new(Class::Denied, "Publish") });
+    (0..1000).for_each(deny);
+    writer.step(after_minutes(1));
+    deny(1);
+    writer.step(after_minutes(1));
+    assert_eq!(counts(directory.path(), Class::Denied), [&[1; 10][..], &[990, 1]].concat());
+}
+
+#[test]
+fn a_kept_counter_gives_one_record_a_minute_and_an_exact_sum() {
+    let directory = tempdir().unwrap();
+    let (log, mut writer) = stepped(AuditConfig::new(directory.path()));
+    let counter = |port| log.counter(&actor("ada", port), "Publish", Resource::stream("orders"));
+    let kept = counter(1);
+    for minute in 1..=2 {
+        (0..500_000).for_each(|_| kept.add(1));
+        counter(2).add(3);
+        writer.step(after_minutes(minute));
+    }
+    writer.step(after_minutes(3));
+    assert_eq!(counts(directory.path(), Class::Data), [500_003; 2]);
+}
+
+#[test]
+fn combinations_beyond_the_limit_share_one_count() {
+    let (log, ada) = (AuditLog::start(AuditConfig::new("unused"), "a"), actor("ada", 1));
+    (0..COMBINATIONS_MAX + 7).for_each(|name| log.counter(&ada, "Publish", Resource::stream(&name.to_string())).add(1));
+    let entries = log.0.take_counts();
+    assert_eq!((entries.len(), entries.last().unwrap().count), (COMBINATIONS_MAX + 1, 7));
+    log.counter(&ada, "Publish", Resource::stream("new")).add(1);
+    assert!(log.0.take_counts()[0].fields.contains("stream:new"));
+}
+
+#[test]
+fn a_sink_that_fails_is_trouble_until_the_gap_is_recorded() {
+    let parent = tempdir().unwrap();
+    let directory = parent.path().join("audit");
+    fs::write(&directory, "a file is in the way").unwrap();
+    let (log, mut writer) = stepped(AuditConfig { refuses_on_failure: true, ..AuditConfig::new(&directory) });
+    log.record(&Event::new(Class::Change, "CreateStream"));
+    writer.step(Instant::now());
+    log.counter(&actor("ada", 1), "Publish", Resource::stream("orders")).add(9);
+    writer.step(after_minutes(1));
+    assert!(log.refusal().unwrap().contains("(2 so far): cannot create"));
+    fs::remove_file(&directory).unwrap();
+    (0..2).for_each(|_| assert!(writer.step(after_minutes(1))));
+    assert_eq!((log.trouble(), calls(&directory)), (None, vec!["Gap".to_owned(), "Publish".to_owned()]));
+    assert_eq!((verify(&directory, &[]).unwrap().lost_count, counts(&directory, Class::Data)), (2, vec![9]));
+}
+
+#[test]
+fn a_full_queue_loses_records_and_counts_each() {
+    let directory = tempdir().unwrap();
+    let (log, mut writer) = stepped(AuditConfig::new(directory.path()));
+    let (text, count) = ("x".repeat(2000), QUEUE_BYTES_MAX / 2000 + 1);
+    (0..count).for_each(|_| log.record(&Event { after: Some(&text), ..Event::new(Class::Change, "AlterStream") }));
+    assert!(log.trouble().unwrap().contains("queue") && log.refusal().is_none());
+    writer.step(Instant::now());
+    let lost_count = verify(directory.path(), &[]).unwrap().lost_count;
+    assert_eq!(
+        (counts(directory.path(), Class::Change).len() as u64 + lost_count, log.trouble()),
+        (count as u64, None)
+    );
+}
+
+proptest! {
+    #[test]
+    fn any_texts_give_one_short_line_without_control_characters(piece in "(?s).{1,4}|[\\x00-\\x1f\"\\\\]{1,3}") {
+        let (text, word) = (piece.repeat(3000), "w".repeat(100).leak());
+        let (actor, some) = (Actor { door: word, ..actor(&text, 65535) }, Some(text.as_str()));
+        let event = Event {
+            class: Class::Change, call: word, actor: Some(&actor), on: Some(Resource::subject(&text)), outcome: word,
+            reason: some, rule: some, before: some, after: some, token_id: some,
+        };
+        let (mut line, mut server) = (String::new(), String::new());
+        push_name(&mut server, "server", "", &text);
+        Head { seq: u64::MAX / 4, ..Head::empty() }.link(&mut line, &server, &Entry::new(event.fields(), u64::MAX));
+        // An IPv6 address is up to 44 bytes longer.
+        prop_assert!(line.len() + 44 <= LINE_BYTES_MAX && line.matches(char::is_control).count() == 1);
+        let user = Record::parse(line.as_bytes()).unwrap().user.unwrap();
+        prop_assert!(user.len() <= 203 && text.starts_with(user.strip_suffix('…').unwrap()));
+    }
+}

@@ -1,0 +1,185 @@
+//! The stream `__audit`, to which every server copies its audit records.
+//!
+//! Earlier versions let a client create a stream with this name. The servers never write to such a stream. They
+//! know their own by [`ReplicaCount::UpTo`], which no request of a client has ever been able to ask for.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::{CreateStream, ReplicaCount};
+use liftbridge_partition::{Publish, PublishError, PublishReply};
+use liftbridge_types::{AckPolicy, Compression, Message, SettingOverrides, StreamName, Subject};
+use thiserror::Error;
+
+use crate::broker::Broker;
+use crate::cluster::ClusterMember;
+use crate::publish::Publisher;
+use crate::streams::own_streams::make_own_stream;
+use crate::streams::reserved::{AUDIT, is_reserved};
+
+/// How many replicas the stream has. In a smaller cluster, every broker has one.
+const REPLICAS: u32 = 3;
+const RETENTION: Duration = Duration::from_hours(30 * 24);
+/// Clients without a login can cause records. They must not be able to fill the disks.
+const RETENTION_BYTES: u64 = 4 << 30;
+/// How long the stream's creation and the acknowledgements may take together.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Why audit records are not known to be in `__audit`. The caller can try again.
+#[derive(Debug, Error)]
+pub enum AuditStreamError {
+    /// A user's stream has the name.
+    #[error("a user has created the stream `__audit`; delete it, or set `audit.stream: false`")]
+    Taken,
+    /// The cluster has not created the stream.
+    #[error("the stream `__audit` cannot be created yet: {0}")]
+    NotCreated(String),
+    /// A record was refused.
+    #[error(transparent)]
+    NotPublished(#[from] PublishError),
+    /// No answer came in time.
+    #[error("the records were not acknowledged within {PATIENCE:?}")]
+    Late,
+}
+
+impl ClusterMember {
+    /// See [`Broker::is_servers_stream`].
+    pub(crate) fn owns(&self, name: &str) -> bool {
+        is_reserved(name) && (name != AUDIT || self.is_audit_stream_own() != Some(false))
+    }
+
+    /// `None` if there is no such stream.
+    fn is_audit_stream_own(&self) -> Option<bool> {
+        self.metadata.state().streams().get(AUDIT).map(|stream| matches!(stream.replicas, ReplicaCount::UpTo(_)))
+    }
+}
+
+impl Broker {
+    /// Whether the servers' own `__audit` exists. A user's stream of that name does not count.
+    pub fn has_audit_stream(&self) -> bool {
+        self.node.member.is_audit_stream_own() == Some(true)
+    }
+
+    /// Whether a stream belongs to the servers, or will when they create it.
+    pub fn is_servers_stream(&self, name: &str) -> bool {
+        self.node.member.owns(name)
+    }
+
+    /// Creates `__audit` if needed, and publishes each line as a message with the policy `ALL`.
+    ///
+    /// # Errors
+    /// See [`AuditStreamError`]. Some of the lines may be stored even so.
+    pub async fn publish_audit(&self, lines: &[Vec<u8>]) -> Result<(), AuditStreamError> {
+        let publishing = async {
+            let made = make_own_stream(&self.node, self.audit_stream()).await;
+            made.map_err(|error| AuditStreamError::NotCreated(error.to_string()))?;
+            match self.node.member.is_audit_stream_own() {
+                Some(true) => Ok(self.publish_lines(lines).await?),
+                Some(false) => Err(AuditStreamError::Taken),
+                None => Err(AuditStreamError::NotCreated("this server has not heard of it".to_owned())),
+            }
+        };
+        tokio::time::timeout(PATIENCE, publishing).await.unwrap_or(Err(AuditStreamError::Late))
+    }
+
+    async fn publish_lines(&self, lines: &[Vec<u8>]) -> Result<(), PublishError> {
+        let (mut publisher, mut outcomes, stream) = (Publisher::new(self.clone()), Vec::new(), Arc::<str>::from(AUDIT));
+        for line in lines {
+            let (reply, outcome) = PublishReply::one();
+            outcomes.push(outcome);
+            let request = Publish {
+                stream: Arc::clone(&stream),
+                partition: 0,
+                message: Message { value: Bytes::copy_from_slice(line), ..Message::default() },
+                arrived_on: None,
+                reply_subject: Bytes::new(),
+                compression: Compression::NONE,
+                ack_policy: AckPolicy::All,
+                expected_offset: -1,
+            };
+            if let Some(waiting) = publisher.publish(Authorized::internal(request), reply) {
+                waiting.await;
+            }
+        }
+        if let Some(waiting) = publisher.hand_over() {
+            waiting.await;
+        }
+        for outcome in outcomes {
+            match outcome.await.unwrap_or(Err(PublishError::Closed)) {
+                // This record can never be published, and would block all later ones.
+                Err(error @ PublishError::TooLarge { .. }) => tracing::error!(%error, "`__audit` misses a record"),
+                outcome => drop(outcome?),
+            }
+        }
+        Ok(())
+    }
+
+    fn audit_stream(&self) -> CreateStream {
+        CreateStream {
+            name: StreamName::new(AUDIT).expect("it is a legal name"),
+            // The servers' streams do not listen on their subjects.
+            subject: Subject::new(AUDIT).expect("it is a legal subject"),
+            group: None,
+            partitions: 1,
+            replicas: ReplicaCount::UpTo(REPLICAS),
+            overrides: SettingOverrides {
+                retention_max_age: Some(RETENTION),
+                retention_max_bytes: Some(RETENTION_BYTES),
+                retention_max_messages: Some(0),
+                compact_enabled: Some(false),
+                auto_pause_time: Some(Duration::ZERO),
+                optimistic_concurrency_control: Some(false),
+                ..SettingOverrides::default()
+            },
+            at: self.node.replicas.clock.now(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_commitlog::MemoryVolume;
+    use liftbridge_types::{BrokerId, PartitionId};
+
+    use super::*;
+    use crate::config::BrokerConfig;
+    use crate::errors::ChangeStreamError;
+    use crate::requests::{DeleteStream, Shutdown};
+
+    async fn start() -> Broker {
+        Broker::start(BrokerConfig::new(Arc::new(MemoryVolume::new()), BrokerId::new("a").unwrap())).await.unwrap()
+    }
+
+    async fn next_offset(broker: &Broker) -> u64 {
+        let publishing = broker.publish_own(AUDIT, PartitionId::default(), Message::default(), AckPolicy::All);
+        publishing.await.unwrap().offset.get()
+    }
+
+    async fn delete(broker: &Broker) -> Result<(), ChangeStreamError> {
+        broker.delete_stream(Authorized::internal(DeleteStream { name: AUDIT.to_owned() })).await
+    }
+
+    #[tokio::test]
+    async fn the_first_lines_create_the_stream_and_no_client_deletes_it() {
+        let broker = start().await;
+        assert!(!broker.has_audit_stream() && broker.is_servers_stream(AUDIT));
+        broker.publish_audit(&[b"one".to_vec(), b"two".to_vec()]).await.unwrap();
+        assert!(broker.has_audit_stream());
+        assert_eq!(next_offset(&broker).await, 2);
+        assert_eq!(delete(&broker).await, Err(ChangeStreamError::Reserved));
+        broker.shutdown(Shutdown::Fast).await;
+    }
+
+    #[tokio::test]
+    async fn a_users_stream_of_an_earlier_version_is_not_taken_over() {
+        let broker = start().await;
+        let users = CreateStream { replicas: ReplicaCount::Exactly(1), ..broker.audit_stream() };
+        make_own_stream(&broker.node, users).await.unwrap();
+        assert!(matches!(broker.publish_audit(&[b"one".to_vec()]).await, Err(AuditStreamError::Taken)));
+        assert!(!broker.has_audit_stream() && !broker.is_servers_stream(AUDIT));
+        assert_eq!(next_offset(&broker).await, 0);
+        broker.shutdown(Shutdown::Fast).await;
+    }
+}

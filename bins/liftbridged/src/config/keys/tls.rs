@@ -1,9 +1,7 @@
 //! The settings of TLS for clients.
 
-use super::declaration::{later, unset, works};
+use super::declaration::{unset, works};
 use crate::config::key::{Key, Kind};
-
-const AUTHORIZATION: &str = "authorization";
 
 pub(super) const KEYS: &[Key] = &[
     unset(
@@ -25,13 +23,12 @@ pub(super) const KEYS: &[Key] = &[
         "Authorities that sign the certificates of clients, or those certificates themselves, PEM; without it those \
          the system trusts.",
     ),
-    later(
+    works(
         "tls.client.authz.enabled",
         Kind::Flag,
-        Some("false"),
-        AUTHORIZATION,
-        "Check what clients do against a policy.",
+        "false",
+        "Decide what clients may do by the Casbin files of the Go server alone, see [Policy files](policy-files.md).",
     ),
-    later("tls.client.authz.model", Kind::Path, None, AUTHORIZATION, "The policy's model."),
-    later("tls.client.authz.policy", Kind::Path, None, AUTHORIZATION, "The policy."),
+    unset("tls.client.authz.model", Kind::Path, "Casbin's model. Read again on SIGHUP."),
+    unset("tls.client.authz.policy", Kind::Path, "The rules for that model, CSV. Read again on SIGHUP."),
 ];

@@ -103,23 +103,7 @@ fn a_setting_given_twice_is_refused() {
 }
 
 #[test]
-fn a_setting_of_a_feature_to_come_is_refused_by_name_with_the_feature() {
-    for (text, key, feature) in [
-        ("tls.client.authz.enabled: true", "tls.client.authz.enabled", "authorization"),
-        ("tls.client.authz.policy: p.csv", "tls.client.authz.policy", "authorization"),
-    ] {
-        check_refused(
-            text,
-            &format!(
-                "`{key}` in `lift.yaml` asks for {feature}, which this version of the server does not have; remove it \
-                 to start without"
-            ),
-        );
-    }
-}
-
-#[test]
-fn a_feature_to_come_that_is_switched_off_is_taken() {
+fn features_that_are_switched_off_are_taken() {
     let off = "nats: {embedded: no, servers: []}\nactivity.stream.enabled: false\n\
                streams: {compact.enabled: false, encryption: false, auto.pause.time: 0}\n\
                tls.client.authz.enabled: false\ntelemetry.enabled: true\nclustering.raft.bootstrap.seed: true\n";
@@ -152,8 +136,8 @@ fn the_environment_works_without_a_file_in_its_documented_form() {
     let settings = collect(&[("LIFTBRIDGE_LOGGING_LEVEL", "debug"), ("LIFTBRIDGE_DATA_DIR", "")], Vec::new()).unwrap();
     assert_eq!(settings.text("logging.level").as_deref(), Some("debug"));
     assert_eq!(settings.text("data.dir"), None);
-    let refused = collect(&[("LIFTBRIDGE_TLS_CLIENT_AUTHZ_ENABLED", "true")], Vec::new()).unwrap_err().to_string();
-    assert!(refused.starts_with("`LIFTBRIDGE_TLS_CLIENT_AUTHZ_ENABLED` in the environment asks for"), "{refused}");
+    let refused = collect(&[("LIFTBRIDGE_TLS_CLIENT_AUTHZ_ENABLED", "maybe")], Vec::new()).unwrap_err().to_string();
+    assert!(refused.starts_with("`LIFTBRIDGE_TLS_CLIENT_AUTHZ_ENABLED` in the environment is `maybe`"), "{refused}");
 }
 
 #[test]
@@ -186,10 +170,4 @@ fn a_flag_without_a_value_is_refused() {
         let refused = collect(&[], vec![("--data-dir", "data.dir", Raw::Text(nothing.to_owned()))]).unwrap_err();
         assert_eq!(refused.to_string(), "`--data-dir` is given without a value; leave it out to have the default");
     }
-}
-
-#[test]
-fn a_flag_of_a_feature_to_come_is_refused_by_its_own_name() {
-    let refused = collect(&[], vec![("--flag", "tls.client.authz.enabled", Raw::Text("true".to_owned()))]).unwrap_err();
-    assert!(refused.to_string().starts_with("`--flag` asks for authorization"), "{refused}");
 }

@@ -1,0 +1,27 @@
+//! Decides by the Casbin model and policy files of the Go server.
+//!
+//! The crate `casbin` evaluates the rules. It reads files differently from Go's Casbin, and it panics on some of them.
+//! So this crate reads and checks both files itself, and gives `casbin` only what it evaluates as Go does.
+//!
+//! | room | job |
+//! |---|---|
+//! | `source` | reads a file, and makes the errors that name its lines |
+//! | `model`, `matcher` | the model file, and its expression |
+//! | `lines` | the policy file |
+//! | `patterns` | `keyMatch`, `regexMatch` and their relatives |
+//! | `cache` | recent decisions |
+//! | `policy_file` | joins them |
+
+mod cache;
+mod lines;
+mod matcher;
+mod model;
+mod patterns;
+mod policy_file;
+mod source;
+
+pub use policy_file::{PolicyFile, PolicyPaths};
+pub use source::PolicyFileError;
+
+#[cfg(test)]
+mod tests;

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use liftbridge_auth::{Authorized, Authorizer};
+use liftbridge_auth::Authorized;
 use liftbridge_broker::{Broker, Publish, PublishReply, Publisher, Shutdown};
+use liftbridge_gate::{Arrival, Door, Gate, Transport};
 use liftbridge_nats::{AttachedServers, Intake as _, Network, Published, Sender, SubjectIntake};
 use liftbridge_types::{AckPolicy, Compression, Message};
 use tokio::runtime::Runtime;
@@ -49,14 +50,15 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
 
 async fn by_subject(broker: Broker, time: Duration) -> Result<f64, Failure> {
     let attached_servers = Arc::new(AttachedServers::new(&broker, Arc::new(NullNetwork), "bench", None));
-    let mut intake =
-        SubjectIntake::new(broker.clone(), Arc::new(NullNetwork), Authorizer::allow_all(), attached_servers);
-    let sender = Sender::default();
+    let mut intake = SubjectIntake::new(broker.clone(), Arc::new(NullNetwork), attached_servers);
+    let arrival = Arrival { door: Door::Nats, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) };
+    let caller = Gate::in_front_of(&broker).visit(arrival).caller(None, None).await?;
+    let mut sender = Sender::new(&caller, Arc::default());
     let (start, mut count) = (Instant::now(), 0);
     while start.elapsed() < time {
         for _ in 0..BURST {
             let published = Published { subject: STREAM, reply: None, headers: None, payload: VALUE };
-            if let Ok(Some(waiting)) = intake.take(&sender, published) {
+            if let Ok(Some(waiting)) = intake.take(&mut sender, published) {
                 waiting.await;
             }
         }

@@ -41,6 +41,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use liftbridge_gate::Gate;
 use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -85,6 +86,7 @@ pub struct EndpointError {
 #[derive(Debug)]
 pub struct Endpoint {
     config: EndpointConfig,
+    gate: Gate,
     address: SocketAddr,
     /// `None` = clients are being served already.
     listener: Option<TcpListener>,
@@ -96,11 +98,11 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// Begins to listen on the address. Clients wait in the system's queue until [`Endpoint::serve`]. Call this before
-    /// the broker starts, because links to other servers come up from then on.
+    /// the broker starts, because links to other servers come up from then on. All clients pass `gate`.
     ///
     /// # Errors
     /// When the endpoint cannot listen on the address.
-    pub async fn bind(config: EndpointConfig) -> Result<Self, EndpointError> {
+    pub async fn bind(config: EndpointConfig, gate: Gate) -> Result<Self, EndpointError> {
         let failed = |error| EndpointError { address: config.address.clone(), error };
         let listener = TcpListener::bind(&config.address).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
@@ -108,7 +110,7 @@ impl Endpoint {
         let terms = Info::new(&config, address, ConnectUrls::new(own_url.clone()));
         let terms = Arc::new(CurrentTerms::new(&config, terms));
         let dispatch = Dispatch {
-            router: Arc::new(Router::default()),
+            router: Arc::new(Router::new(gate.clone())),
             neighbours: Arc::new(Neighbours::new(config.frames.clone(), own_url)),
             traffic: Arc::new(Traffic::new()),
         };
@@ -128,7 +130,7 @@ impl Endpoint {
             readers: TaskTracker::new(),
             receive_budget: config.limits.receive_budget(),
         });
-        Ok(Self { config, address, listener: Some(listener), dispatch, terms, rules, tasks })
+        Ok(Self { config, gate, address, listener: Some(listener), dispatch, terms, rules, tasks })
     }
 
     /// The address that the endpoint listens on.
@@ -154,6 +156,7 @@ impl Endpoint {
             terms: Arc::clone(&self.terms),
             limits,
             session: Arc::new(SessionConfig {
+                gate: self.gate.clone(),
                 limits,
                 unanswered_pings_max: self.config.unanswered_pings_max,
                 subscription_budget: Arc::new(SharedBudget::new(limits.subscription_bytes_of_all_max)),

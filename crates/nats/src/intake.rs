@@ -1,12 +1,10 @@
 //! The interface through which the messages of NATS clients get into streams.
 
 use std::pin::Pin;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use liftbridge_auth::Identity;
 
-use crate::endpoint::Permissions;
+use crate::sender::Sender;
 
 /// One message from a NATS client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,19 +19,10 @@ pub struct Published<'a> {
     pub payload: Bytes,
 }
 
-/// The publisher of a message.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sender {
-    /// Its identity for access policies.
-    pub identity: Identity,
-    /// What it may do at the endpoint.
-    pub permissions: Arc<Permissions>,
-}
-
 /// The sender lacks this permission, so its message was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Forbidden {
-    /// To publish on a subject that streams store.
+    /// To publish on the subject.
     Publish,
     /// To have an acknowledgement sent to this subject.
     Answer(String),
@@ -48,11 +37,12 @@ pub trait Intake: Send {
     /// Whether a partition stores messages on `subject`. Then requests on this subject count as having a responder.
     fn reaches(&mut self, subject: &str) -> bool;
 
-    /// Takes a message. If this returns a future, the caller must await it before it calls any other method.
+    /// Takes a message, and has the gate decide on it. If this returns a future, the caller must await it before it
+    /// calls any other method.
     ///
     /// # Errors
     /// When the sender lacks a permission that the message needs.
-    fn take(&mut self, sender: &Sender, message: Published<'_>) -> Result<Option<Waiting>, Forbidden>;
+    fn take(&mut self, sender: &mut Sender, message: Published<'_>) -> Result<Option<Waiting>, Forbidden>;
 
     /// Hands over the messages that were taken. Call this when no more messages are at hand, before waiting for
     /// more.

@@ -21,6 +21,7 @@ mod log_throttle;
 mod network;
 mod own_messages;
 mod questions;
+mod sender;
 mod subject_intake;
 #[cfg(test)]
 mod testing;
@@ -37,7 +38,8 @@ pub use endpoint::{
     AdvertisedAddress, Authorization, Endpoint, EndpointConfig, EndpointError, EndpointLimits, EndpointSecret,
     EndpointTls, EndpointUser, HandshakeFirst, IntakeOfClient, Permissions, SubjectRules,
 };
-pub use intake::{Forbidden, Intake, Published, Sender, Waiting};
+pub use intake::{Forbidden, Intake, Published, Waiting};
 pub use network::Network;
+pub use sender::Sender;
 pub use subject_intake::SubjectIntake;
 pub use tunnels::Tunnels;

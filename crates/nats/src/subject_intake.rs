@@ -4,37 +4,31 @@
 use std::fmt;
 use std::sync::Arc;
 
-use liftbridge_auth::{Action, Authorizer};
 use liftbridge_broker::{Broker, SubjectMessage, SubjectPublisher};
 
 use crate::acks::{Acks, Recipient};
 use crate::arrival::{self, Arrival};
 use crate::attached_servers::AttachedServers;
 use crate::headers;
-use crate::intake::{Forbidden, Intake, Published, Sender, Waiting};
+use crate::intake::{Forbidden, Intake, Published, Waiting};
 use crate::network::Network;
 use crate::own_messages;
+use crate::sender::Sender;
 
 /// Stores the messages of one connection in each partition on their subject, whichever server leads it. Of a
 /// load-balance group one partition gets each message. Paused and read-only partitions get none.
 pub struct SubjectIntake {
     publisher: SubjectPublisher,
     acks: Acks,
-    authorizer: Authorizer,
     attached_servers: Arc<AttachedServers>,
 }
 
 impl SubjectIntake {
     /// The intake of one connection. Acknowledgements go out through `network`. `attached_servers` is the same for
     /// all connections.
-    pub fn new(
-        broker: Broker,
-        network: Arc<dyn Network>,
-        authorizer: Authorizer,
-        attached_servers: Arc<AttachedServers>,
-    ) -> Self {
+    pub fn new(broker: Broker, network: Arc<dyn Network>, attached_servers: Arc<AttachedServers>) -> Self {
         let (publisher, acks) = (SubjectPublisher::new(broker), Acks::for_any_leader(network));
-        Self { publisher, acks, authorizer, attached_servers }
+        Self { publisher, acks, attached_servers }
     }
 }
 
@@ -42,24 +36,12 @@ impl SubjectIntake {
     #[inline]
     fn store(
         &mut self,
-        sender: &Sender,
+        sender: &mut Sender,
         message: SubjectMessage<'_>,
         recipient: Option<Recipient>,
     ) -> Result<Option<Waiting>, Forbidden> {
-        let allowed =
-            self.authorizer.authorize(&sender.identity, Action::PublishToSubject, message, |message| message.subject);
-        match allowed {
-            Ok(message) => {
-                let acks = &self.acks;
-                Ok(boxed(self.publisher.publish(message, |route| acks.reply(recipient.as_ref(), route))))
-            }
-            Err(denied) => {
-                if let Some(recipient) = recipient {
-                    self.acks.refuse(&recipient, &denied);
-                }
-                Err(Forbidden::Publish)
-            }
-        }
+        let (message, acks) = (sender.admit_to_streams(message)?, &self.acks);
+        Ok(boxed(self.publisher.publish(message, |route| acks.reply(recipient.as_ref(), route))))
     }
 }
 
@@ -68,17 +50,16 @@ impl Intake for SubjectIntake {
         self.attached_servers.ask_on(subject) || self.publisher.reaches(subject)
     }
 
-    fn take(&mut self, sender: &Sender, published: Published<'_>) -> Result<Option<Waiting>, Forbidden> {
+    fn take(&mut self, sender: &mut Sender, published: Published<'_>) -> Result<Option<Waiting>, Forbidden> {
         if self.attached_servers.ask_on(published.subject) {
-            if let Some(reply) = published.reply.filter(|reply| !sender.permissions.allow_answers_on(reply)) {
-                return Err(Forbidden::Answer(reply.to_owned()));
-            }
+            published.reply.map_or(Ok(()), |reply| sender.check_answer(published.subject, reply))?;
+            sender.admit_unstored(published.subject)?;
             self.attached_servers.answer(&published);
             return Ok(None);
         }
         let Published { subject, reply, headers, mut payload } = published;
         if self.attached_servers.have_stored(subject, headers.as_ref()) {
-            return Ok(None);
+            return sender.admit_unstored(subject).map(|()| None);
         }
         if headers.is_none() {
             match arrival::bare(subject, reply, payload) {
@@ -90,13 +71,11 @@ impl Intake for SubjectIntake {
         own_messages::remove_mark(&mut headers);
         let read = arrival::read(subject, reply, headers, payload);
         let recipient = read.as_ref().map_or_else(|(_, recipient)| Some(recipient), |read| read.recipient.as_ref());
-        if let Some(inbox) = recipient.map(Recipient::inbox).filter(|inbox| !sender.permissions.allow_answers_on(inbox))
-        {
-            return Err(Forbidden::Answer(inbox.to_owned()));
-        }
+        recipient.map_or(Ok(()), |recipient| sender.check_answer(subject, recipient.inbox()))?;
         let Arrival { message, recipient } = match read {
             Ok(arrival) => arrival,
             Err((error, recipient)) => {
+                sender.admit_unstored(subject)?;
                 if self.publisher.reaches(subject) {
                     self.acks.refuse(&recipient, &error);
                 }

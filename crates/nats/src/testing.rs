@@ -1,15 +1,19 @@
-//! Helpers for tests: a network that remembers what was published, and a broker in memory.
+//! Helpers for tests: a network that remembers what was published, a broker in memory, and its gate.
 
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use liftbridge_auth::Authorized;
+use futures_util::FutureExt as _;
+use liftbridge_auth::{AccessChange, Authorized, Rule};
 use liftbridge_broker::{Broker, BrokerConfig, CreateStream, ReplicationFactor};
 use liftbridge_commitlog::MemoryVolume;
+use liftbridge_gate::{Arrival, Door, Gate, Transport, Visitor};
 use liftbridge_types::{BrokerId, SettingOverrides, StreamName, Subject};
 use parking_lot::Mutex;
 
 use crate::network::Network;
+use crate::{Permissions, Sender};
 
 /// Published messages with their subjects, in their order.
 #[derive(Debug, Default)]
@@ -48,4 +52,37 @@ pub(crate) async fn broker_with_orders(admission_bytes_max: usize) -> Broker {
     };
     broker.create_stream(Authorized::internal(request)).await.unwrap();
     broker
+}
+
+/// A gate without users or rules, which all tests share. Its broker has its own runtime, so a test needs none.
+pub(crate) fn open_gate() -> Gate {
+    static OPEN: LazyLock<(Gate, tokio::runtime::Runtime)> = LazyLock::new(|| {
+        let start = || {
+            let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+            (runtime.block_on(async { Gate::in_front_of(&broker_with_orders(1024 * 1024).await) }), runtime)
+        };
+        // The calling thread may already be in a runtime.
+        std::thread::spawn(start).join().unwrap()
+    });
+    OPEN.0.clone()
+}
+
+/// A connection from this machine.
+pub(crate) fn visitor(gate: &Gate) -> Visitor {
+    gate.visit(Arrival { door: Door::Nats, transport: Transport::Plain(SocketAddr::from(([127, 0, 0, 1], 1))) })
+}
+
+/// An anonymous client with these permissions at the endpoint.
+pub(crate) fn sender(gate: &Gate, permissions: Permissions) -> Sender {
+    Sender::new(&visitor(gate).caller(None, None).now_or_never().unwrap().unwrap(), Arc::new(permissions))
+}
+
+/// A rule that allows an action on a subject.
+pub(crate) fn allowing(target: &str, action: &str, subject: &str) -> Rule {
+    format!("allow {target} {action} subject:{subject}").parse().unwrap()
+}
+
+/// Changes the rules, users or quotas. The broker's gate decides by them when this returns.
+pub(crate) async fn change(broker: &Broker, change: AccessChange) {
+    broker.change_access(Authorized::internal(change)).await.unwrap();
 }

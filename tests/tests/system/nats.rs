@@ -2,6 +2,7 @@
 //!
 //! The cases in `cases` know only an address that serves NATS: that of a NATS server or of the embedded endpoint.
 
+mod access;
 mod admission;
 mod cases;
 mod discovery;

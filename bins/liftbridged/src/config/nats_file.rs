@@ -163,6 +163,14 @@ impl NatsFile {
     }
 
     fn set_authorization(&mut self, authorization: &Setting<'_>) -> Result<()> {
+        if let Ok(word) = authorization.text() {
+            self.authorization = Authorization::Cluster;
+            return if word == "cluster" {
+                Ok(())
+            } else {
+                Err(authorization.invalid("`cluster`, or a block in `{ }`"))
+            };
+        }
         let line = authorization.entry.line;
         let (mut user, mut token, mut users, mut unsaid) = (User::default(), None, BTreeMap::new(), None);
         let mut add = |(name, user): (String, WholeUser), line| match users.entry(name) {

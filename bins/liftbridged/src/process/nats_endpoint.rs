@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_auth::Authorizer;
 use liftbridge_broker::{Broker, PeerFrames};
+use liftbridge_gate::Gate;
 use liftbridge_nats::{
     AdvertisedAddress, AttachedServers, Endpoint, EndpointConfig, EndpointLimits, EndpointTls, Intake, NatsAudience,
     SubjectIntake,
@@ -42,6 +42,7 @@ impl NatsEndpoint {
         server_tls: Option<Arc<Tls>>,
         connections_max: usize,
         peers: Option<&PeerListener>,
+        gate: Gate,
     ) -> Result<Option<Self>, StartError> {
         let Some(embedded) = &config.embedded_nats else { return Ok(None) };
         let file = embedded.file.as_deref().map(read).transpose()?.unwrap_or_default();
@@ -55,7 +56,7 @@ impl NatsEndpoint {
             advertised(&file, [&listen.host, &config.addresses.advertised_host], peers.advertised_host())
         });
         let unsaid = EndpointConfig::new(bindable(&listen));
-        let endpoint = Endpoint::bind(EndpointConfig {
+        let endpoint = EndpointConfig {
             limits: EndpointLimits { connections_max: file.limits.connections_max.min(connections_max), ..file.limits },
             server_name: file.server_name,
             authorization: file.authorization,
@@ -67,8 +68,8 @@ impl NatsEndpoint {
             frames: peers.map(|peers| -> Arc<dyn PeerFrames> { peers.tunnels.clone() }),
             advertised,
             ..unsaid
-        });
-        Ok(Some(Self { endpoint: endpoint.await?, file: started_with, server_tls }))
+        };
+        Ok(Some(Self { endpoint: Endpoint::bind(endpoint, gate).await?, file: started_with, server_tls }))
     }
 
     /// Starts to accept clients. Streams then receive the messages that NATS clients publish, and NATS clients
@@ -81,7 +82,7 @@ impl NatsEndpoint {
         let (id, cluster_id, broker) = (broker.id().clone(), broker.cluster_id(), broker.clone());
         let intake = move || -> Box<dyn Intake> {
             let (broker, network) = (broker.clone(), Arc::clone(&network));
-            Box::new(SubjectIntake::new(broker, network, Authorizer::allow_all(), Arc::clone(&attached_servers)))
+            Box::new(SubjectIntake::new(broker, network, Arc::clone(&attached_servers)))
         };
         self.endpoint.serve(id.as_str(), &cluster_id, Arc::new(intake));
     }

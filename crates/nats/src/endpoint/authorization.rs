@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use liftbridge_auth::Identity;
 use ring::hmac;
 
 use crate::endpoint::permissions::Permissions;
-use crate::intake::Sender;
 
 /// The prefix of every digest input. Digests never leave this process.
 const PURPOSE: &[u8] = b"liftbridge nats secret";
@@ -47,9 +45,11 @@ impl Eq for EndpointSecret {}
 /// Which clients may connect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Authorization {
-    /// All clients.
+    /// All clients. The gate checks the credentials of those that send any.
     #[default]
     Open,
+    /// Clients that the gate knows by a name.
+    Cluster,
     /// Clients that know this token.
     Token(EndpointSecret),
     /// These users, by name.
@@ -75,6 +75,14 @@ pub(crate) struct Shown {
     token: Option<EndpointSecret>,
 }
 
+/// What the endpoint's configuration makes of a client.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Admission {
+    /// Its name among the endpoint's own users.
+    pub(crate) user: Option<Box<str>>,
+    pub(crate) permissions: Arc<Permissions>,
+}
+
 impl Shown {
     /// A missing password counts as an empty one.
     pub(crate) fn new(user: Option<&str>, password: Option<&str>, token: Option<&str>) -> Self {
@@ -89,11 +97,15 @@ impl Authorization {
         *self != Self::Open
     }
 
-    /// The sender that a client is admitted as; `None` = it is not admitted. The client has shown `shown`, and
-    /// `certified` is its identity by its certificate.
-    pub(crate) fn admit(&self, shown: &Shown, certified: &Identity) -> Option<Sender> {
+    /// Whether the gate checks passwords and tokens. Otherwise the endpoint has its own.
+    pub(crate) fn is_left_to_gate(&self) -> bool {
+        matches!(self, Self::Open | Self::Cluster)
+    }
+
+    /// What a client that has shown this is admitted as, if the gate agrees. `None` = it is not admitted.
+    pub(crate) fn admit(&self, shown: &Shown) -> Option<Admission> {
         let is_known = match self {
-            Self::Open => true,
+            Self::Open | Self::Cluster => true,
             Self::Token(token) => match (&shown.token, &shown.user) {
                 (Some(given), _) => given == token,
                 // Some clients can only send a token in the field for the user.
@@ -101,13 +113,18 @@ impl Authorization {
                 (None, None) => false,
             },
             Self::Users(users) => {
-                let (name, user) = users.get_key_value(shown.user.as_deref()?)?;
-                let identity = || Identity::User(name.as_str().into());
-                let sender = || Sender { identity: identity(), permissions: Arc::clone(&user.permissions) };
-                return (Some(&user.password) == shown.password.as_ref()).then(sender);
+                let user = users.get(shown.user.as_deref()?)?;
+                let admission = || Admission { user: shown.user.clone(), permissions: Arc::clone(&user.permissions) };
+                return (Some(&user.password) == shown.password.as_ref()).then(admission);
             }
         };
-        is_known.then(|| Sender { identity: certified.clone(), permissions: Arc::default() })
+        is_known.then(Admission::default)
+    }
+
+    /// The name for the audit log of a client that is not admitted. Only a known name is returned, because another
+    /// one may be a token or a mistyped password.
+    pub(crate) fn known_name<'a>(&self, shown: &'a Shown) -> Option<&'a str> {
+        shown.user.as_deref().filter(|name| matches!(self, Self::Users(users) if users.contains_key(*name)))
     }
 }
 
@@ -119,11 +136,10 @@ mod tests {
     #[test]
     fn only_clients_that_know_the_secret_are_let_in() {
         let shown = Shown::new;
-        let certified = Identity::Certificate("c".into());
-        let admits = |authorization: &Authorization, shown| authorization.admit(&shown, &certified).is_some();
+        let admits = |authorization: &Authorization, shown| authorization.admit(&shown).is_some();
         let users = users([("ada", "right")]);
-        let ada = users.admit(&shown(Some("ada"), Some("right"), None), &certified);
-        assert_eq!(ada.map(|ada| ada.identity), Some(Identity::User("ada".into())));
+        let ada = users.admit(&shown(Some("ada"), Some("right"), None));
+        assert_eq!(ada.and_then(|ada| ada.user), Some("ada".into()));
         for wrong in [
             shown(None, None, None),
             shown(Some("ada"), None, None),
@@ -135,7 +151,7 @@ mod tests {
         }
         let token = Authorization::Token(EndpointSecret::new("right"));
         for right in [shown(None, None, Some("right")), shown(Some("right"), None, None)] {
-            assert_eq!(token.admit(&right, &certified).map(|client| client.identity), Some(certified.clone()));
+            assert_eq!(token.admit(&right), Some(Admission::default()));
         }
         assert!(!admits(&token, shown(None, None, Some("wrong"))) && !admits(&token, shown(None, None, None)));
         assert!(admits(&Authorization::Open, shown(None, None, None)));

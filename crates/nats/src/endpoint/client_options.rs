@@ -1,5 +1,7 @@
 //! The options that a client sends with CONNECT, and their defaults.
 
+use liftbridge_auth::check_name;
+use liftbridge_gate::Credentials;
 use serde::Deserialize;
 
 use crate::endpoint::authorization::Shown;
@@ -43,6 +45,7 @@ pub(crate) struct Connect {
     headers: Option<bool>,
     no_responders: Option<bool>,
     protocol: Option<i64>,
+    name: Option<String>,
     user: Option<String>,
     pass: Option<String>,
     auth_token: Option<String>,
@@ -58,6 +61,21 @@ impl Connect {
     pub(crate) fn shown(&self) -> Shown {
         let [user, token] = [&self.user, &self.auth_token].map(|text| text.as_deref().filter(|text| !text.is_empty()));
         Shown::new(user, self.pass.as_deref(), token)
+    }
+
+    /// The same for the gate. Some clients can only send a token in the field for the user.
+    pub(crate) fn credentials(&self) -> Option<Credentials> {
+        match [&self.user, &self.pass, &self.auth_token].map(|text| text.as_deref().filter(|text| !text.is_empty())) {
+            [Some(user), Some(password), _] => Some(Credentials::password(user, password)),
+            [_, _, Some(token)] | [Some(token), None, None] => Some(Credentials::token(token)),
+            [None, Some(_), None] => Some(Credentials::Malformed("a password needs a user")),
+            [None, None, None] => None,
+        }
+    }
+
+    /// The client's name for quotas. NATS allows any name, so one that no quota can have counts as none.
+    pub(crate) fn client_id(&self) -> Option<&str> {
+        self.name.as_deref().filter(|name| check_name(name).is_ok())
     }
 
     /// The options with their defaults filled in. Fails if the server does not support the combination.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -13,7 +14,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::endpoint::outbox::{Closed, Outbox};
 use crate::endpoint::receive_budget::{ReceiveBudget, Room};
-use crate::endpoint::session::{Session, Step};
+use crate::endpoint::session::{Resume, Session, Step};
 use crate::endpoint::subscription::Client;
 use crate::endpoint::terms::KnownTerms;
 use crate::input::Input;
@@ -22,6 +23,9 @@ use crate::input::Input;
 const PATIENCE_WITH_SLOW: Duration = Duration::from_millis(10);
 /// How long a client may take to close the connection after it was sent the last line.
 const FAREWELL_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// A login or a pause for a quota. Nothing is read meanwhile.
+type Suspension = BoxFuture<'static, Resume>;
 
 /// Settings and resources that all connections of an endpoint share.
 #[derive(Debug)]
@@ -64,7 +68,7 @@ pub(crate) async fn serve(
     let end = {
         let reading = async {
             let reads = rules.readers.token();
-            let is_done = read(&mut reader, &mut session, rules, &mut terms).await;
+            let is_done = !session.on_start() || read(&mut reader, &mut session, rules, &mut terms).await;
             drop(reads);
             if !is_done {
                 // Acknowledgements for its messages may still arrive.
@@ -98,23 +102,23 @@ async fn read(
     let mut input = Input::new();
     let first = if session.is_admitted() { rules.ping_interval } else { rules.admission_time_max };
     let mut tick = pin!(sleep_until(Instant::now() + first));
-    let mut room = None;
-    if terms.known().info.is_stopping {
-        return false;
-    }
-    loop {
+    let (mut room, mut suspension) = (None, None);
+    while !terms.known().info.is_stopping {
         tokio::select! {
             biased;
             changed = terms.changed() => {
                 let Some(terms) = changed else { return true };
                 match session.on_terms(Arc::clone(terms)) {
-                    true if terms.info.is_stopping => return false,
                     true => continue,
                     false => return true,
                 }
             }
-            read = input.read(reader) => {
-                if !read.unwrap_or(false) {
+            () = session.until_rules_change() => match session.on_rules() {
+                true => continue,
+                false => return true,
+            },
+            resume = more(&mut input, reader, &mut suspension) => {
+                if !resume.is_some_and(|resume| session.on_resume(resume)) {
                     return true;
                 }
             }
@@ -133,7 +137,7 @@ async fn read(
         }
         let said = input.take();
         let said_bytes = said.len();
-        let Some((rest, missing)) = take_in(said, session).await else { return true };
+        let Some((rest, missing)) = take_in(said, session, &mut suspension).await else { return true };
         let unfinished_bytes = rest.len() + missing;
         // If anything was done, then the large message that had room is finished.
         match rest.len() < said_bytes && room.take().is_some() {
@@ -157,6 +161,20 @@ async fn read(
             tokio::task::yield_now().await;
         }
     }
+    false
+}
+
+/// Waits for the end of the suspension if there is one, or else for input. `None` = the client has closed the
+/// connection, or it broke. Cancel safe.
+async fn more(
+    input: &mut Input,
+    reader: &mut (impl AsyncRead + Unpin),
+    suspension: &mut Option<Suspension>,
+) -> Option<Resume> {
+    let Some(waiting) = suspension else { return input.read(reader).await.unwrap_or(false).then_some(Resume::Input) };
+    let resume = waiting.await;
+    *suspension = None;
+    Some(resume)
 }
 
 /// Returns when a message takes too long while others wait for memory. Never returns if the message has no `room`,
@@ -169,14 +187,22 @@ async fn overdue(room: Option<&Room<'_>>, time_max: Duration) {
 }
 
 /// Does the complete operations in `said`. Returns the rest and how many bytes are missing there, or `None` if the
-/// client is refused.
-async fn take_in(mut said: Bytes, session: &mut Session) -> Option<(Bytes, usize)> {
+/// client is refused. If it sets `suspension`, the rest may have complete operations.
+async fn take_in(
+    mut said: Bytes,
+    session: &mut Session,
+    suspension: &mut Option<Suspension>,
+) -> Option<(Bytes, usize)> {
     let missing = loop {
         match session.on_input(&mut said) {
             Step::Read { missing } => break missing,
             Step::Await(waiting) => {
                 let _ = session.flush();
                 waiting.await;
+            }
+            Step::Suspend(waiting) => {
+                *suspension = Some(waiting);
+                break 0;
             }
             Step::End => {
                 if let (Some(waiting), _) = session.hand_over() {

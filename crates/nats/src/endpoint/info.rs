@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 
+use liftbridge_gate::Gate;
 use serde::Serialize;
 
 use crate::endpoint::authorization::Authorization;
@@ -30,7 +31,8 @@ pub(crate) struct Info {
     port: u16,
     headers: bool,
     max_payload: usize,
-    #[serde(skip_serializing_if = "is_false")]
+    /// Whether the endpoint's own configuration asks for credentials.
+    #[serde(skip)]
     auth_required: bool,
     #[serde(skip_serializing_if = "is_false")]
     tls_required: bool,
@@ -53,6 +55,8 @@ pub(crate) struct Info {
 struct ClientInfo<'a> {
     #[serde(flatten)]
     server: &'a Info,
+    #[serde(skip_serializing_if = "is_false")]
+    auth_required: bool,
     client_id: u64,
     client_ip: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -101,9 +105,12 @@ impl Info {
     }
 
     /// The INFO line for one client.
-    pub(crate) fn line(&self, client_id: u64, client: SocketAddr) -> String {
+    pub(crate) fn line(&self, client_id: u64, client: SocketAddr, gate: &Gate) -> String {
         let connect_urls = self.connect_urls.of_use_to(client.ip(), self.is_stopping);
-        let info = ClientInfo { server: self, client_id, client_ip: client.ip().to_string(), connect_urls };
+        // Some clients send their credentials only if they are asked. Clients without any still connect.
+        let auth_required = self.auth_required || gate.heeds_credentials();
+        let info =
+            ClientInfo { server: self, auth_required, client_id, client_ip: client.ip().to_string(), connect_urls };
         let json = serde_json::to_string(&info).expect("numbers, texts and truth values can be JSON");
         format!("INFO {json}\r\n")
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use liftbridge_auth::Identity;
+use liftbridge_gate::{Arrival, Door, Transport, Visitor};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -83,13 +83,14 @@ impl Reception {
         let Ok(_permit) = self.free.try_acquire() else {
             self.dispatch.traffic.refused(Refused::Limit);
             // A client expects an INFO before anything else.
-            let refusal = terms.known().info.line(id, address) + &Refusal::TooManyConnections.line();
+            let refusal =
+                terms.known().info.line(id, address, &self.session.gate) + Refusal::TooManyConnections.line().as_str();
             // Best effort: a client that does not read now misses the reason.
             let _ = stream.try_write(refusal.as_bytes());
             return;
         };
         let tls = terms.known().tls.clone();
-        let info = terms.known().info.line(id, address);
+        let info = terms.known().info.line(id, address, &self.session.gate);
         let begins = match &tls {
             Some(tls) => begins_handshake(&stream, tls.handshake_first).await,
             None => false,
@@ -100,15 +101,15 @@ impl Reception {
         let outbox = Outbox::new(self.limits.pending_bytes_max, Arc::clone(&self.budget));
         let client = Arc::new(Client::new(id, address, outbox));
         match &tls {
-            None => self.serve(stream, Identity::Anonymous, client, terms).await,
+            None => self.serve(stream, self.visit(Transport::Plain(address)), client, terms).await,
             Some(tls) => match handshake(stream, tls).await {
                 Ok(mut stream) => {
                     if begins && !self.greet(&mut stream, &info).await {
                         return;
                     }
                     let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                    let identity = leaf.map_or(Identity::Anonymous, |leaf| Identity::of_certificate(leaf));
-                    self.serve(stream, identity, client, terms).await;
+                    let visitor = self.visit(Transport::Tls(address, leaf.map(AsRef::as_ref)));
+                    self.serve(stream, visitor, client, terms).await;
                 }
                 Err(error) => {
                     self.dispatch.traffic.refused(Refused::Tls);
@@ -116,6 +117,10 @@ impl Reception {
                 }
             },
         }
+    }
+
+    fn visit(&self, transport: Transport<'_>) -> Visitor {
+        self.session.gate.visit(Arrival { door: Door::Nats, transport })
     }
 
     /// Sends the INFO to a client. Returns `false` if the client does not read it.
@@ -130,7 +135,7 @@ impl Reception {
     async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin,
-        identity: Identity,
+        visitor: Visitor,
         client: Arc<Client>,
         terms: KnownTerms,
     ) {
@@ -140,7 +145,7 @@ impl Reception {
             Arc::clone(&client),
             self.dispatch.clone(),
             (self.intake)(),
-            identity,
+            visitor,
         );
         let traffic = &self.dispatch.traffic;
         traffic.connections.increment(1.0);

@@ -2,6 +2,7 @@
 //! where nats-server sends none. Clients compare some of them, and many clients never connect again after an
 //! unknown error.
 
+use liftbridge_gate::RefusalKind;
 use thiserror::Error;
 
 use crate::endpoint::operation::Malformed;
@@ -80,6 +81,20 @@ impl Refusal {
             | Self::TooManySubscriptions
             | Self::InvalidSubject
             | Self::InvalidPublishSubject => format!("-ERR '{self}'\r\n"),
+        }
+    }
+}
+
+impl From<liftbridge_gate::Refusal> for Refusal {
+    /// The answer to a login that the gate has refused.
+    fn from(refusal: liftbridge_gate::Refusal) -> Self {
+        match refusal.kind() {
+            RefusalKind::Unauthenticated | RefusalKind::Denied => Self::Unauthorized,
+            RefusalKind::Unavailable if matches!(refusal, liftbridge_gate::Refusal::TooMany { .. }) => {
+                Self::TooManyConnections
+            }
+            // Clients try again after this. After a second `Unauthorized`, some give up for good.
+            RefusalKind::Unavailable => Self::AuthorizationTimeout,
         }
     }
 }

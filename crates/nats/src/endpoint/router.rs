@@ -1,12 +1,13 @@
 //! Finds the receivers of a message: subscribers of this server, and other servers that have subscribers.
 //!
 //! Publishers remember routes. Each change of the listeners raises a version number, by which a publisher notices
-//! that its routes are old.
+//! that its routes are old. A change of the access rules does the same, so a lost right holds for the next message.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use liftbridge_gate::Gate;
 use liftbridge_types::BrokerId;
 use parking_lot::RwLock;
 
@@ -52,14 +53,20 @@ pub(crate) struct ServerInterest {
 }
 
 /// The listeners of all subjects.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Router {
+    gate: Gate,
     listeners: RwLock<SubjectTree<Listener>>,
     /// Grows with every change.
     version: AtomicU64,
 }
 
 impl Router {
+    /// No listeners. Clients get the messages that `gate` allows them.
+    pub(crate) fn new(gate: Gate) -> Self {
+        Self { gate, listeners: RwLock::default(), version: AtomicU64::new(0) }
+    }
+
     /// Adds a listener to a legal subject.
     pub(crate) fn add(&self, subject: &str, listener: Listener) {
         let mut listeners = self.listeners.write();
@@ -176,7 +183,8 @@ impl RememberedRoutes {
     /// The receivers of the messages on `subject`.
     pub(crate) fn of(&mut self, subject: &str, router: &Router) -> Arc<Route> {
         // Read the version before the router. If the router changes in between, the next call asks it again.
-        let version = router.version.load(Ordering::Acquire);
+        // Both numbers only grow, so their sum changes whenever one of them does.
+        let version = router.version.load(Ordering::Acquire) + router.gate.generation();
         if version != self.version {
             *self = Self { version, ..Self::default() };
         }
@@ -203,6 +211,7 @@ impl RememberedRoutes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::open_gate;
 
     fn interest(server: &str, subject: &str, queue: Option<&str>) -> Arc<ServerInterest> {
         let server = BrokerId::new(server).unwrap();
@@ -217,7 +226,7 @@ mod tests {
 
     #[test]
     fn remembered_routes_are_forgotten_when_a_listener_comes_or_goes() {
-        let (router, mut routes) = (Router::default(), RememberedRoutes::default());
+        let (router, mut routes) = (Router::new(open_gate()), RememberedRoutes::default());
         assert!(routes.of("a.b", &router).servers.is_empty());
         let other = interest("other", "a.*", None);
         router.add("a.*", Listener::Server(Arc::clone(&other)));
@@ -230,7 +239,7 @@ mod tests {
 
     #[test]
     fn a_server_gets_a_message_once_and_a_queue_group_has_one_name_whatever_its_members_listen_to() {
-        let router = Router::default();
+        let router = Router::new(open_gate());
         for (subject, queue) in [("a.*", None), ("a.>", None), ("a.*", Some("q")), ("a.b", Some("q")), (">", Some("r"))]
         {
             router.add(subject, Listener::Server(interest("other", subject, queue)));
@@ -244,7 +253,7 @@ mod tests {
 
     #[test]
     fn memory_for_routes_is_bounded() {
-        let router = Router::default();
+        let router = Router::new(open_gate());
         let most = |subject_bytes: usize| {
             let mut routes = RememberedRoutes::default();
             let remembered = (0..3000).map(|number| {

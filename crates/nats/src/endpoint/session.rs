@@ -1,18 +1,22 @@
 //! The session of one client: the state between its operations, and the reaction to each of them.
 //!
-//! This module implements the rules of the client protocol. It never waits and uses neither sockets nor clocks.
-//! Bytes and ticks come in as arguments, and answers go to the client's outbox.
+//! This module implements the rules of the client protocol. It uses no sockets and leaves all waiting to the
+//! connection. Bytes and ticks come in as arguments, and answers go to the client's outbox.
 
+mod access;
 mod subscriptions;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use liftbridge_auth::Identity;
+use futures_util::future::BoxFuture;
+use liftbridge_auth::Action;
+use liftbridge_gate::{Caller, Gate, Need, Visitor};
 use tracing::debug;
 
 use crate::endpoint::authorization::Shown;
-use crate::endpoint::client_options::{ClientOptions, Connect};
+use crate::endpoint::client_options::ClientOptions;
 use crate::endpoint::config::EndpointLimits;
 use crate::endpoint::dispatcher::{Dispatch, Dispatcher};
 use crate::endpoint::message::Message;
@@ -24,15 +28,19 @@ use crate::endpoint::subject_tree::is_legal;
 use crate::endpoint::subscription::{Client, Subscription};
 use crate::endpoint::terms::Terms;
 use crate::endpoint::violation::Violation;
-use crate::{Forbidden, Intake, Published, Sender, Waiting};
+use crate::{Forbidden, Intake, Published, Waiting};
+use access::Admitted;
 use subscriptions::Subscriptions;
 
 /// The headers that a requester gets when its request has no responder.
 const NO_RESPONDERS: &[u8] = b"NATS/1.0 503\r\n\r\n";
+/// The longest pause for a quota. A client takes a server that does not answer its PING for dead.
+const PAUSE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The rules of an endpoint that concern one client.
 #[derive(Clone, Debug)]
 pub(crate) struct SessionConfig {
+    pub(crate) gate: Gate,
     pub(crate) limits: EndpointLimits,
     pub(crate) unanswered_pings_max: u32,
     /// The memory of all clients' subscriptions.
@@ -45,8 +53,19 @@ pub(crate) enum Step {
     Read { missing: usize },
     /// Await this before the remaining operations are done.
     Await(Waiting),
+    /// Hand over, and read nothing until this resolves. Its outcome goes to [`Session::on_resume`] before the remaining
+    /// operations are done. It may take seconds, so ticks and changes still have to reach the session.
+    Suspend(BoxFuture<'static, Resume>),
     /// Read nothing more from this client.
     End,
+}
+
+/// Why a session can go on.
+pub(crate) enum Resume {
+    /// The gate has checked the credentials of a CONNECT with these options.
+    LoggedIn(Result<Caller, Refusal>, ClientOptions),
+    /// More bytes have come, or the pause for a quota is over.
+    Input,
 }
 
 /// One client's session.
@@ -59,11 +78,11 @@ pub(crate) struct Session {
     options: ClientOptions,
     terms: Arc<Terms>,
     shown: Shown,
-    /// The client's identity by its certificate.
-    certified: Identity,
-    is_admitted: bool,
-    /// The identity and permissions under which the client is admitted.
-    sender: Sender,
+    visitor: Visitor,
+    /// `None` = the client has not logged in.
+    admitted: Option<Admitted>,
+    /// Whether the gate is checking the client's credentials.
+    is_logging_in: bool,
     /// Whether the client knows that it is admitted. It expects a new INFO only after that.
     is_greeted: bool,
     /// Whether the server information has changed and the client was not told.
@@ -83,15 +102,14 @@ impl Session {
         client: Arc<Client>,
         shared: Dispatch,
         intake: Box<dyn Intake>,
-        certified: Identity,
+        visitor: Visitor,
     ) -> Self {
-        let (shown, admitted) = (Shown::default(), terms.authorization.admit(&Shown::default(), &certified));
         Self {
-            is_admitted: admitted.is_some(),
-            sender: admitted.unwrap_or_default(),
             terms,
-            shown,
-            certified,
+            shown: Shown::default(),
+            visitor,
+            admitted: None,
+            is_logging_in: false,
             is_greeted: false,
             has_old_info: false,
             subscriptions: Subscriptions::new(Share::of(Arc::clone(&config.subscription_budget))),
@@ -113,10 +131,17 @@ impl Session {
         self.was_heard = true;
         let bounds = self.config.limits.of_operations();
         loop {
+            if let Some(delay) = self.admitted.as_mut().and_then(|admitted| admitted.sender.delay.take()) {
+                // The debt stays if the pause is too short for it, so the next message pauses again.
+                return Step::Suspend(Box::pin(async {
+                    let _ = tokio::time::timeout(PAUSE_TIME_MAX, delay).await;
+                    Resume::Input
+                }));
+            }
             let done = match operation::next(input, &bounds) {
                 // Only PUB and HPUB have more than one line. Nothing of them is kept for clients that are not
                 // admitted.
-                Ok(Next::Missing(_)) if !self.is_admitted && input.contains(&b'\n') => Err(Refusal::Unauthorized),
+                Ok(Next::Missing(_)) if !self.is_admitted() && input.contains(&b'\n') => Err(Refusal::Unauthorized),
                 Ok(Next::Missing(missing)) => return Step::Read { missing },
                 Ok(Next::Operation(operation, length)) => {
                     let done = self.on_operation(operation, input);
@@ -127,7 +152,7 @@ impl Session {
             };
             match done {
                 Ok(None) => {}
-                Ok(Some(waiting)) => return Step::Await(waiting),
+                Ok(Some(step)) => return step,
                 Err(refusal) if refusal.is_forgiven() => self.say(refusal.line().as_bytes()),
                 Err(refusal) => {
                     self.refuse(refusal);
@@ -154,7 +179,9 @@ impl Session {
     /// Handles the end of a period in which the client should have sent something. Returns `false` when nothing
     /// more is to be read from it.
     pub(crate) fn on_tick(&mut self) -> bool {
-        let refusal = match self.is_admitted {
+        self.forget_ended();
+        let refusal = match self.is_admitted() {
+            _ if self.is_logging_in => return true,
             false => Some(Refusal::AuthorizationTimeout),
             true if std::mem::take(&mut self.was_heard) => {
                 self.unanswered_pings = 0;
@@ -179,42 +206,14 @@ impl Session {
         self.refuse(Refusal::MessageTimeout);
     }
 
-    /// Applies changed users, TLS settings or server information. Returns `false` when this client has to
-    /// disconnect, because it is no longer admitted or its permissions have changed.
-    pub(crate) fn on_terms(&mut self, terms: Arc<Terms>) -> bool {
-        let former = std::mem::replace(&mut self.terms, terms);
-        match self.terms.authorization.admit(&self.shown, &self.certified) {
-            None if self.is_admitted => {
-                self.refuse(Refusal::Unauthorized);
-                return false;
-            }
-            None => {}
-            // Client libraries reconnect if the connection closes without an error. They then subscribe again,
-            // under the new permissions.
-            Some(sender) if self.is_admitted && sender.permissions != self.sender.permissions => return false,
-            Some(sender) => (self.is_admitted, self.sender) = (true, sender),
-        }
-        self.has_old_info |= former.info != self.terms.info;
-        self.tell_news();
-        let _ = self.flush();
-        true
-    }
-
-    /// Whether the client is admitted.
-    pub(crate) fn is_admitted(&self) -> bool {
-        self.is_admitted
-    }
-
-    fn on_operation(&mut self, operation: Operation<'_>, input: &Bytes) -> Result<Option<Waiting>, Refusal> {
+    fn on_operation(&mut self, operation: Operation<'_>, input: &Bytes) -> Result<Option<Step>, Refusal> {
         match operation {
-            Operation::Connect { options } => self.on_connect(options)?,
-            _ if !self.is_admitted => return Err(Refusal::Unauthorized),
-            Operation::Publish(message) => return self.on_publish(&message, input),
-            Operation::Subscribe { subject, queue, .. } if !self.sender.permissions.subscribe.allow(subject) => {
-                self.forbid(Violation::Subscribe { subject: subject.as_bytes(), queue });
-                return Ok(None);
+            Operation::Connect { options } => return self.on_connect(options),
+            _ if !self.is_admitted() => return Err(Refusal::Unauthorized),
+            Operation::Publish(message) => return Ok(self.on_publish(&message, input)?.map(Step::Await)),
+            Operation::Subscribe { subject, queue, sid } => {
+                return self.on_subscribe(subject, queue, sid).map(|()| None);
             }
-            Operation::Subscribe { subject, queue, sid } => self.on_subscribe(subject, queue, sid)?,
             Operation::Unsubscribe { sid, after } => {
                 if let Some(over) = self.subscriptions.end(sid, after) {
                     self.shared.unsubscribe(&over);
@@ -239,34 +238,24 @@ impl Session {
         Ok(None)
     }
 
-    fn on_connect(&mut self, options: &[u8]) -> Result<(), Refusal> {
-        let connect = Connect::read(options)?;
-        self.shown = connect.shown();
-        let admitted = self.terms.authorization.admit(&self.shown, &self.certified);
-        let sender = admitted.ok_or(Refusal::Unauthorized)?;
-        // The existing subscriptions were allowed for the former identity.
-        if self.is_admitted && sender != self.sender {
-            return Err(Refusal::Unauthorized);
-        }
-        self.options = connect.options()?;
-        (self.is_admitted, self.sender) = (true, sender);
-        Ok(())
-    }
-
     fn on_publish(&mut self, message: &Message<'_>, input: &Bytes) -> Result<Option<Waiting>, Refusal> {
         if message.headers.is_some() && !self.options.headers {
             return Err(Refusal::HeadersNotSupported);
         }
         self.messages_in += 1;
         self.bytes_in += message.bytes() as u64;
-        if !self.sender.permissions.publish.allow(message.subject) {
+        if !self.sender()?.permissions.publish.allow(message.subject) {
             self.forbid(Violation::Publish { subject: message.subject.as_bytes() });
             return Ok(None);
         }
         let route = self.dispatcher.route(message.subject);
         let is_stored = route.is_literal && self.intake.reaches(message.subject);
         // Streams come first: if they refuse the message, subscribers must not get it either.
-        let stored = if is_stored { self.store(message, input) } else { Ok(None) };
+        let sender = &mut self.admitted.as_mut().ok_or(Refusal::Unauthorized)?.sender;
+        let stored = match is_stored {
+            true => self.intake.take(sender, published(message, input)),
+            false => sender.admit_unstored(message.subject).map(|()| None),
+        };
         let waiting = match stored {
             Ok(waiting) => waiting,
             Err(forbidden) => {
@@ -289,17 +278,6 @@ impl Session {
         Ok(waiting)
     }
 
-    /// Hands a message to streams, without copying it.
-    fn store(&mut self, message: &Message<'_>, input: &Bytes) -> Result<Option<Waiting>, Forbidden> {
-        let published = Published {
-            subject: message.subject,
-            reply: message.reply,
-            headers: message.headers.map(|headers| input.slice_ref(headers)),
-            payload: input.slice_ref(message.payload),
-        };
-        self.intake.take(&self.sender, published)
-    }
-
     /// Tells a requester that its request has no responder.
     fn send_no_responders(&mut self, reply: &str) {
         let answer = Message { subject: reply, reply: None, headers: Some(NO_RESPONDERS), payload: b"" };
@@ -308,28 +286,41 @@ impl Session {
     }
 
     fn on_subscribe(&mut self, subject: &str, queue: Option<&str>, sid: &str) -> Result<(), Refusal> {
-        if !is_legal(subject) {
+        self.forget_ended();
+        let (client, takes_headers) = (Arc::clone(&self.client), self.options.headers);
+        let sender = self.sender()?;
+        let is_permitted = sender.permissions.subscribe.allow(subject);
+        if is_permitted && !is_legal(subject) {
             return Err(Refusal::InvalidSubject);
         }
-        self.client.take_ended().iter().for_each(|sid| self.subscriptions.forget(sid));
-        let (client, permissions) = (Arc::clone(&self.client), Arc::clone(&self.sender.permissions));
-        let subscription = Subscription::new(client, subject, queue, sid, self.options.headers, permissions);
+        if !is_permitted || sender.caller().ask(Need::on(Action::SubscribeToSubject, subject)).is_err() {
+            self.forbid(Violation::Subscribe { subject: subject.as_bytes(), queue });
+            return Ok(());
+        }
+        let slot = sender.caller().open_subscription().map_err(|_| Refusal::TooManySubscriptions)?;
+        let subscription = Subscription::new(client, subject, queue, sid, takes_headers, sender);
         if !self.subscriptions.make_room(subscription.cost_bytes(), &self.config.limits) {
             return Err(Refusal::TooManySubscriptions);
         }
         let subscription = Arc::new(subscription);
         // If the client already uses this name, the existing subscription stays.
-        if self.subscriptions.begin(sid, &subscription) {
+        if self.subscriptions.begin(sid, &subscription, slot) {
             self.shared.subscribe(subscription);
         }
+        self.confirm();
         Ok(())
+    }
+
+    /// Frees what the subscriptions take that have ended with their last delivery.
+    fn forget_ended(&mut self) {
+        self.client.take_ended().iter().for_each(|sid| self.subscriptions.forget(sid));
     }
 
     /// Sends the client the changed server information. Client libraries do not expect it before the answer to
     /// their first PING.
     fn tell_news(&mut self) {
         if self.is_greeted && self.options.takes_news && std::mem::take(&mut self.has_old_info) {
-            self.say(self.terms.info.line(self.client.id, self.client.address).as_bytes());
+            self.say(self.terms.info.line(self.client.id, self.client.address, &self.config.gate).as_bytes());
         }
     }
 
@@ -341,7 +332,8 @@ impl Session {
 
     /// Tells the client that it lacks a permission. The client may go on.
     fn forbid(&mut self, violation: Violation<'_>) {
-        debug!(client = self.client.id, identity = %self.sender.identity, ?violation, "a NATS client has no permission");
+        let identity = self.admitted.as_ref().map(|admitted| &*admitted.sender.caller().identity().name);
+        debug!(client = self.client.id, identity, ?violation, "a NATS client has no permission");
         self.say(violation.line().as_bytes());
     }
 
@@ -354,14 +346,30 @@ impl Session {
     /// over.
     fn refuse(&mut self, refusal: Refusal) {
         debug!(client = self.client.id, %refusal, "a NATS client is sent away");
-        if !self.is_admitted {
-            self.shared.traffic.refused(Refused::Authorization);
+        match refusal {
+            Refusal::TooManyConnections => self.shared.traffic.refused(Refused::Limit),
+            _ if self.admitted.is_some() => {}
+            Refusal::Unauthorized | Refusal::AuthorizationTimeout => {
+                self.shared.traffic.refused(Refused::Authorization)
+            }
+            _ if !self.is_admitted() => self.shared.traffic.refused(Refused::Authorization),
+            _ => {}
         }
         let line = refusal.line();
         if !line.is_empty() {
             self.say(line.as_bytes());
         }
         let _ = self.flush();
+    }
+}
+
+/// A message as streams take it, without copying it.
+fn published<'a>(message: &Message<'a>, input: &Bytes) -> Published<'a> {
+    Published {
+        subject: message.subject,
+        reply: message.reply,
+        headers: message.headers.map(|headers| input.slice_ref(headers)),
+        payload: input.slice_ref(message.payload),
     }
 }
 

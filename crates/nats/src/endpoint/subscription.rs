@@ -5,8 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use liftbridge_auth::Action;
+use liftbridge_gate::{Caller, Need};
 use parking_lot::Mutex;
 
+use crate::Sender;
 use crate::endpoint::message::Message;
 use crate::endpoint::outbox::{Outbox, Pushed};
 use crate::endpoint::permissions::Permissions;
@@ -61,6 +64,7 @@ pub(crate) struct Subscription {
     /// Whether the client understands headers.
     takes_headers: bool,
     permissions: Arc<Permissions>,
+    caller: Caller,
     /// Changed only under the lock of the client's outbox.
     delivered: AtomicU64,
     /// The subscription ends after this number of deliveries.
@@ -75,7 +79,7 @@ impl Subscription {
         queue: Option<&str>,
         sid: &str,
         takes_headers: bool,
-        permissions: Arc<Permissions>,
+        sender: &Sender,
     ) -> Self {
         Self {
             subject: subject.into(),
@@ -84,7 +88,8 @@ impl Subscription {
             place: ListIndex::default(),
             sid: sid.into(),
             takes_headers,
-            permissions,
+            permissions: Arc::clone(&sender.permissions),
+            caller: sender.caller().clone(),
             delivered: AtomicU64::new(0),
             delivered_max: AtomicU64::new(NO_LIMIT),
         }
@@ -96,9 +101,11 @@ impl Subscription {
         OWN_BYTES + self.subject.split('.').count() * TOKEN_BYTES + text * TEXT_COPIES
     }
 
-    /// Whether the client's permissions allow messages on `subject`. The subject must match the subscription.
+    /// Whether the client may get messages on `subject` now. The subject must match the subscription.
     pub(crate) fn may_hear(&self, subject: &str) -> bool {
         self.permissions.subscribe.allow(subject)
+            && self.caller.is_logged_in()
+            && self.caller.may(Need::on(Action::SubscribeToSubject, subject))
     }
 
     /// Delivers a message if the subscription has not ended. After the last delivery the subscription [is

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use liftbridge_auth::Identity;
 use liftbridge_broker::PeerFrames;
+use liftbridge_gate::Gate;
 use parking_lot::Mutex;
 
 use crate::endpoint::authorization::{Authorization, EndpointSecret, EndpointUser};
@@ -23,6 +23,7 @@ use crate::endpoint::session::{Session, SessionConfig, Step};
 use crate::endpoint::shared_budget::SharedBudget;
 use crate::endpoint::subscription::Client;
 use crate::endpoint::terms::CurrentTerms;
+use crate::testing::{open_gate, visitor};
 use crate::{Forbidden, Intake, Published, Sender, Waiting};
 
 /// Users with these names and passwords. They may do everything.
@@ -50,7 +51,8 @@ impl Intake for Streams {
         subject.starts_with("stream.")
     }
 
-    fn take(&mut self, _sender: &Sender, message: Published<'_>) -> Result<Option<Waiting>, Forbidden> {
+    fn take(&mut self, sender: &mut Sender, message: Published<'_>) -> Result<Option<Waiting>, Forbidden> {
+        sender.admit_unstored(message.subject)?;
         if message.subject == FORBIDDEN {
             return Err(Forbidden::Answer("secret".to_owned()));
         }
@@ -86,14 +88,19 @@ impl Endpoint {
 
     /// An endpoint that is linked to others.
     pub(crate) fn among(authorization: Authorization, frames: Option<Arc<dyn PeerFrames>>) -> Self {
+        Self::behind(open_gate(), authorization, frames)
+    }
+
+    /// An endpoint whose clients pass this gate.
+    pub(crate) fn behind(gate: Gate, authorization: Authorization, frames: Option<Arc<dyn PeerFrames>>) -> Self {
         let limits = EndpointLimits { subscriptions_max: 3, payload_bytes_max: 100, ..EndpointLimits::default() };
         let shared = Dispatch {
-            router: Arc::new(Router::default()),
+            router: Arc::new(Router::new(gate.clone())),
             neighbours: Arc::new(Neighbours::new(frames, Some(ADDRESS.into()))),
             traffic: Arc::new(Traffic::new()),
         };
         let subscription_budget = Arc::new(SharedBudget::new(limits.subscription_bytes_of_all_max));
-        let config = Arc::new(SessionConfig { limits, unanswered_pings_max: 2, subscription_budget });
+        let config = Arc::new(SessionConfig { gate, limits, unanswered_pings_max: 2, subscription_budget });
         let whole = EndpointConfig { authorization, ..EndpointConfig::new("") };
         let info = Info::new(&whole, SocketAddr::from(([127, 0, 0, 1], 4222)), ConnectUrls::default());
         let terms = Arc::new(CurrentTerms::new(&whole, info));
@@ -108,7 +115,7 @@ impl Endpoint {
         let intake = Box::new(self.streams.clone());
         let terms = Arc::clone(self.terms.subscribe().known());
         let (config, shared) = (Arc::clone(&self.config), self.shared.clone());
-        let session = Session::new(config, terms, Arc::clone(&client), shared, intake, Identity::Anonymous);
+        let session = Session::new(config, terms, Arc::clone(&client), shared, intake, visitor(&self.config.gate));
         Caller { client, session }
     }
 
@@ -136,11 +143,21 @@ impl Caller {
     /// Sends lines, which must be complete. Returns whether the client may send more.
     #[track_caller]
     pub(crate) fn says(&mut self, words: &str) -> bool {
+        self.says_slowly(words).now_or_never().expect("nothing keeps a test waiting")
+    }
+
+    /// The same for lines that have to wait, such as a login.
+    pub(crate) async fn says_slowly(&mut self, words: &str) -> bool {
         let mut input = Bytes::copy_from_slice(words.as_bytes());
         let goes_on = loop {
             match self.session.on_input(&mut input) {
                 Step::Read { .. } => break true,
-                Step::Await(waiting) => waiting.now_or_never().expect("nothing keeps a test waiting"),
+                Step::Await(waiting) => waiting.await,
+                Step::Suspend(waiting) => {
+                    if !self.session.on_resume(waiting.await) {
+                        break false;
+                    }
+                }
                 Step::End => break false,
             }
         };

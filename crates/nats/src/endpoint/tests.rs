@@ -8,6 +8,7 @@ use tokio::net::TcpStream;
 
 use super::*;
 use crate::endpoint::testing::users;
+use crate::testing::open_gate;
 use crate::{Forbidden, Intake, Published, Sender, Waiting};
 
 /// The timeout for each step. Nothing in a test takes this long.
@@ -28,7 +29,7 @@ impl Intake for Nowhere {
         false
     }
 
-    fn take(&mut self, _sender: &Sender, _message: Published<'_>) -> Result<Option<Waiting>, Forbidden> {
+    fn take(&mut self, _sender: &mut Sender, _message: Published<'_>) -> Result<Option<Waiting>, Forbidden> {
         Ok(None)
     }
 
@@ -42,7 +43,7 @@ fn config() -> EndpointConfig {
 }
 
 async fn start(config: EndpointConfig) -> Endpoint {
-    let mut endpoint = Endpoint::bind(config).await.unwrap();
+    let mut endpoint = Endpoint::bind(config, open_gate()).await.unwrap();
     endpoint.serve("test", "cluster", Arc::new(|| Box::new(Nowhere)));
     endpoint
 }
@@ -366,7 +367,7 @@ impl Intake for Patient {
         true
     }
 
-    fn take(&mut self, _sender: &Sender, message: Published<'_>) -> Result<Option<Waiting>, Forbidden> {
+    fn take(&mut self, _sender: &mut Sender, message: Published<'_>) -> Result<Option<Waiting>, Forbidden> {
         self.taken.push(message.payload);
         Ok(None)
     }
@@ -380,7 +381,7 @@ impl Intake for Patient {
 #[tokio::test]
 async fn messages_published_before_a_mistake_are_stored() {
     let streams = Patient::default();
-    let mut endpoint = Endpoint::bind(config()).await.unwrap();
+    let mut endpoint = Endpoint::bind(config(), open_gate()).await.unwrap();
     let intake = streams.clone();
     endpoint.serve("test", "cluster", Arc::new(move || Box::new(intake.clone())));
     let mut client = TcpStream::connect(endpoint.address()).await.unwrap();

@@ -1,8 +1,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_auth::Authorized;
+use liftbridge_auth::{AccessChange, AccessMode, Authorized, Holder, Limit, Quota, Rule};
 use liftbridge_broker::{Record, Shutdown, StartPosition, StopPosition, Subscribe};
+use liftbridge_gate::Gate;
 use liftbridge_proto::api;
 use liftbridge_types::Subject;
 use prost::Message as _;
@@ -10,7 +11,7 @@ use prost::Message as _;
 use super::*;
 use crate::audience::NatsAudience;
 use crate::envelope::{self, EnvelopeKind};
-use crate::testing::{Sent, broker_with_orders};
+use crate::testing::{Sent, allowing, broker_with_orders, change, open_gate, sender};
 use crate::{Permissions, SubjectRules};
 
 /// A broker with a stream `orders` on `orders.*`, and the network that gets its acknowledgements.
@@ -18,8 +19,7 @@ async fn orders() -> (Broker, Arc<Sent>, SubjectIntake) {
     let broker = broker_with_orders(1024 * 1024).await;
     let network = Arc::new(Sent::default());
     let attached_servers = AttachedServers::new(&broker, network.clone(), "ns", Some("here:1".to_owned()));
-    let intake =
-        SubjectIntake::new(broker.clone(), network.clone(), Authorizer::allow_all(), Arc::new(attached_servers));
+    let intake = SubjectIntake::new(broker.clone(), network.clone(), Arc::new(attached_servers));
     (broker, network, intake)
 }
 
@@ -30,7 +30,9 @@ async fn stop(broker: Broker) {
 async fn take(intake: &mut SubjectIntake, reply: Option<&str>, headers: Option<&'static str>, payload: Bytes) {
     let headers = headers.map(|block| Bytes::from_static(block.as_bytes()));
     let published = Published { subject: "orders.eu", reply, headers, payload };
-    let waiting = intake.take(&Sender::default(), published).expect("a sender without rules may do everything");
+    let waiting = intake
+        .take(&mut sender(&open_gate(), Permissions::default()), published)
+        .expect("a sender without rules may do everything");
     for waiting in [waiting, intake.hand_over()].into_iter().flatten() {
         waiting.await;
     }
@@ -118,8 +120,7 @@ async fn no_ack_is_sent_to_a_subject_that_the_publisher_may_not_subscribe_to() {
     let allow = Some(vec![Subject::new("inbox.*").unwrap()]);
     let only_inboxes = SubjectRules { allow, deny: Vec::new() };
     let publish = SubjectRules { allow: Some(vec![Subject::new("orders.*").unwrap()]), deny: Vec::new() };
-    let permissions = Arc::new(Permissions { publish, subscribe: only_inboxes });
-    let sender = Sender { permissions, ..Sender::default() };
+    let mut sender = sender(&open_gate(), Permissions { publish, subscribe: only_inboxes });
     let ack_policy = api::AckPolicy::All.into();
     let enveloped = |inbox: &str| {
         let ack_inbox = inbox.to_owned();
@@ -133,7 +134,7 @@ async fn no_ack_is_sent_to_a_subject_that_the_publisher_may_not_subscribe_to() {
         (Some("inbox.1"), asking, Bytes::new(), false),
         (None, None, enveloped("inbox.2"), false),
     ] {
-        let taken = intake.take(&sender, Published { subject: "orders.eu", reply, headers, payload });
+        let taken = intake.take(&mut sender, Published { subject: "orders.eu", reply, headers, payload });
         let expected = forbidden.then(|| Forbidden::Answer("secret".to_owned()));
         assert_eq!(taken.err(), expected, "{reply:?}");
     }
@@ -171,5 +172,55 @@ async fn subscribers_hear_what_is_published_through_the_api_as_an_envelope() {
             assert_eq!((&*on, &*message.subject, &message.value[..]), (subject, subject, &b"v"[..]));
         }
     }
+    stop(broker).await;
+}
+
+#[tokio::test]
+async fn the_rules_decide_on_each_kind_of_message_and_on_where_its_answer_goes() {
+    let (broker, network, mut intake) = orders().await;
+    let mut sender = sender(&Gate::in_front_of(&broker), Permissions::default());
+    let denied = Rule { denies: true, ..allowing("anonymous", "write", "inbox.quiet") };
+    let rules = vec![allowing("anonymous", "write", "orders.eu"), allowing("anonymous", "read", "inbox.*"), denied];
+    change(&broker, AccessChange::AddRules { rules, if_version: None }).await;
+    change(&broker, AccessChange::SetMode(AccessMode::Enforce)).await;
+    let answer = |inbox: &str| Some(Forbidden::Answer(inbox.to_owned()));
+    for (subject, reply, ack, expected) in [
+        ("orders.us", None, None, Some(Forbidden::Publish)),
+        ("orders.us", Some("inbox.1"), Some("all"), Some(Forbidden::Publish)),
+        ("orders.us", Some("inbox.1"), Some("maybe"), Some(Forbidden::Publish)),
+        ("orders.us", Some("secret"), Some("all"), Some(Forbidden::Publish)),
+        ("ns.nats.members", Some("inbox.1"), None, Some(Forbidden::Publish)),
+        ("orders.eu", Some("secret"), Some("all"), answer("secret")),
+        ("orders.eu", Some("inbox.quiet"), Some("all"), answer("inbox.quiet")),
+        ("orders.eu", Some("inbox.2"), Some("all"), None),
+    ] {
+        let headers = ack.map(|ack| format!("NATS/1.0\r\nLiftbridge-Ack: {ack}\r\n\r\n").into());
+        let taken = intake.take(&mut sender, Published { subject, reply, headers, payload: "v".into() });
+        assert_eq!(taken.err(), expected, "{subject} {reply:?} {ack:?}");
+        assert!(expected.is_none() || network.take().is_empty(), "a refused message gets no answer");
+    }
+    if let Some(waiting) = intake.hand_over() {
+        waiting.await;
+    }
+    assert_eq!(answered(&network).await.0, "inbox.2");
+    assert_eq!(stored(&broker).await.len(), 1);
+    stop(broker).await;
+}
+
+#[tokio::test]
+async fn only_messages_for_streams_count_for_a_quota() {
+    let (broker, _network, mut intake) = orders().await;
+    let gate = Gate::in_front_of(&broker);
+    let mut quota = Quota::default();
+    quota.set(Limit::Produce, Some(10));
+    change(&broker, AccessChange::PutQuota(Holder::Default, quota)).await;
+    let mut first = sender(&gate, Permissions::default());
+    for (subject, is_delayed) in [("ns.nats.known", false), ("orders.eu", true)] {
+        let published = Published { subject, reply: None, headers: None, payload: vec![0; 10_000].into() };
+        assert!(intake.take(&mut first, published).is_ok());
+        assert_eq!(first.delay.is_some(), is_delayed, "{subject}");
+    }
+    assert!(sender(&gate, Permissions::default()).delay.is_some(), "a new connection has the debt, too");
+    drop(intake);
     stop(broker).await;
 }

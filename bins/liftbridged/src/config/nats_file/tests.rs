@@ -85,6 +85,8 @@ fn a_configuration_that_a_program_wrote_is_understood() {
 #[test]
 fn clients_connect_freely_or_with_a_password_or_with_a_token() {
     assert_eq!(read("port: 1").unwrap().authorization, Authorization::Open);
+    assert_eq!(read("authorization: cluster").unwrap().authorization, Authorization::Cluster);
+    check_refused("authorization: secret", "line 1: `authorization` must be `cluster`, or a block in `{ }`");
     assert_eq!(read("authorization {user: a, pass: b}").unwrap().authorization, users([("a", "b")]));
     let token = Authorization::Token(EndpointSecret::new("t"));
     assert_eq!(read("TOKEN: t\nauthorization {token: $TOKEN}").unwrap().authorization, token);

@@ -75,6 +75,12 @@ pub const NOT_STORED_YET: &str = "yet";
 /// The first one was refused for good. The others can be sent again.
 pub const NOT_STORED_REFUSED: &str = "refused";
 
+/// A header of any call. It is the name that a program gives itself, so that it can have its own quota.
+pub const CLIENT_ID: &str = "client-id";
+
+/// A header of the answer to a call that a quota has delayed. It is the delay in milliseconds, as a decimal number.
+pub const THROTTLED_MS: &str = "liftbridge-throttled-ms";
+
 /// The Liftbridge API, as every existing client uses it.
 #[allow(missing_docs, clippy::all, clippy::pedantic, unreachable_pub, reason = "generated code")]
 pub mod api {

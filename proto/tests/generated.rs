@@ -16,6 +16,7 @@ fn generate(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
         "liftbridge/v1/peer.proto",
         "liftbridge/v1/nats.proto",
         "liftbridge/v1/batches.proto",
+        "liftbridge/v1/access.proto",
     ];
     let mut ours = protox::compile(files, [env!("CARGO_MANIFEST_DIR")])?;
     let mut api = ours.clone();

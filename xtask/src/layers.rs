@@ -42,14 +42,40 @@ const LAYERS: &[Layer] = &[
         never: &["tokio", "prost", "tonic", "rand", "raft", "parking_lot"],
     },
     Layer {
-        name: "liftbridge-metadata-raft",
-        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-proto", "liftbridge-commitlog"]),
-        never: &["axum", "hyper"],
-    },
-    Layer {
         name: "liftbridge-auth",
         may_use: MayUse::Only(&["liftbridge-types"]),
+        never: &["tokio", "tonic", "prost", "axum", "hyper", "raft", "rand"],
+    },
+    Layer {
+        name: "liftbridge-access-wire",
+        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-proto", "liftbridge-auth"]),
+        never: &["tokio", "tonic"],
+    },
+    Layer {
+        name: "liftbridge-audit",
+        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-auth"]),
         never: &["tonic", "prost", "axum", "hyper", "raft"],
+    },
+    Layer {
+        name: "liftbridge-policy-file",
+        may_use: MayUse::Only(&["liftbridge-auth"]),
+        never: &["tonic", "prost", "axum", "hyper", "raft"],
+    },
+    Layer {
+        name: "liftbridge-user-stores",
+        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-tls", "liftbridge-auth"]),
+        never: &["tonic", "prost", "axum", "raft"],
+    },
+    Layer {
+        name: "liftbridge-metadata-raft",
+        may_use: MayUse::Only(&[
+            "liftbridge-types",
+            "liftbridge-proto",
+            "liftbridge-commitlog",
+            "liftbridge-auth",
+            "liftbridge-access-wire",
+        ]),
+        never: &["axum", "hyper"],
     },
     Layer {
         name: "liftbridge-ingest-formats",
@@ -74,8 +100,20 @@ const LAYERS: &[Layer] = &[
         never: &["tonic", "prost", "axum", "hyper"],
     },
     Layer {
+        name: "liftbridge-gate",
+        may_use: MayUse::Only(&[
+            "liftbridge-types",
+            "liftbridge-auth",
+            "liftbridge-audit",
+            "liftbridge-policy-file",
+            "liftbridge-broker",
+        ]),
+        never: &["tonic", "prost", "axum", "hyper", "raft"],
+    },
+    Layer {
         name: "liftbridge-nats",
         may_use: MayUse::Only(&[
+            "liftbridge-gate",
             "liftbridge-types",
             "liftbridge-proto",
             "liftbridge-tls",
@@ -87,6 +125,8 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-server-api",
         may_use: MayUse::Only(&[
+            "liftbridge-access-wire",
+            "liftbridge-gate",
             "liftbridge-ingest-formats",
             "liftbridge-types",
             "liftbridge-proto",
@@ -99,7 +139,14 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-client",
         // Of the commit log, it uses the format of batches.
-        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-proto", "liftbridge-tls", "liftbridge-commitlog"]),
+        may_use: MayUse::Only(&[
+            "liftbridge-types",
+            "liftbridge-proto",
+            "liftbridge-tls",
+            "liftbridge-commitlog",
+            "liftbridge-auth",
+            "liftbridge-access-wire",
+        ]),
         never: &["axum", "raft"],
     },
     Layer {
@@ -110,6 +157,10 @@ const LAYERS: &[Layer] = &[
             "liftbridge-commitlog",
             "liftbridge-metadata-raft",
             "liftbridge-broker",
+            "liftbridge-audit",
+            "liftbridge-policy-file",
+            "liftbridge-user-stores",
+            "liftbridge-gate",
             "liftbridge-nats",
             "liftbridge-server-api",
         ]),
@@ -118,7 +169,13 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-admin",
         // The client's own functions use the types of `liftbridge-types`.
-        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-client", "liftbridge-commitlog"]),
+        may_use: MayUse::Only(&[
+            "liftbridge-types",
+            "liftbridge-client",
+            "liftbridge-commitlog",
+            "liftbridge-auth",
+            "liftbridge-audit",
+        ]),
         never: &["prost", "axum", "raft"],
     },
     // One program in front of the other two. It shares the code of one of them and starts the other.

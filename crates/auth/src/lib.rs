@@ -1,13 +1,35 @@
-//! Client identities and authorization.
+//! The rules of access: who a client is, what it may do, and how much of it.
 //!
-//! Only this crate can make an [`Authorized`], the proof that a request passed authorization. The broker accepts no
-//! other requests. This crate does not depend on gRPC, HTTP, raft or the content of messages.
+//! | room | job |
+//! |---|---|
+//! | `rules` | actions, resources and rules, and the form in which a decision is a few lookups |
+//! | `login` | passwords, SCRAM, tokens, and the delay after failed logins |
+//! | `quotas` | limits, their holders, and the bucket that delays a client |
+//! | `state` | the rules, roles, users and quotas that a cluster has agreed on, and their changes |
+//!
+//! The crate has no clock, file, socket or random numbers. The caller passes the time and random bytes.
 
 mod authorized;
-mod authorizer;
 mod certificate;
 mod identity;
+mod login;
+mod quotas;
+mod rules;
+mod state;
 
 pub use authorized::Authorized;
-pub use authorizer::{Action, Authorizer, Denied};
-pub use identity::Identity;
+pub use certificate::{CertificateField, UnknownField, UnnamedCertificate};
+pub use identity::{Identity, InvalidSuperuser, Source, Superuser};
+pub use login::{
+    Claims, DecoyKey, FailedLogins, Found, ITERATIONS, ITERATIONS_DEFAULT, InvalidPassword, InvalidToken,
+    InvalidVerifier, Jws, Password, PublicKey, SALT_BYTES, ScramClient, ScramError, ScramHash, ScramServer, ScramStart,
+    SigningKey, StoreAnswer, StoreError, TokenIssuer, UserStore, Verifier, Verifiers,
+};
+pub use quotas::{Bucket, Holder, InvalidHolder, Limit, Network, Quota, Ticket};
+pub use rules::{
+    Action, ActionSet, Explanation, InvalidRule, Kind, Named, Policy, Resource, Rights, Rule, Scope, Target, check_name,
+};
+pub use state::{
+    AccessChange, AccessMode, AccessRejection, AccessState, CHANGED_RULES_MAX, Member, RejectionKind, TokenKey, User,
+    UserWrite,
+};

@@ -8,6 +8,7 @@ use super::source::Source;
 /// may use such calls.
 const PURE: &[&str] = &[
     "crates/types/src/",
+    "crates/auth/src/",
     "crates/replication/src/",
     "crates/commitlog/src/",
     "crates/metadata-raft/src/apply/",
@@ -20,7 +21,7 @@ const IMPURE_CALLS: &[&str] = &[
     "thread::spawn",
     "thread::sleep",
     "thread::Builder",
-    "std::net",
+    "ToSocketAddrs",
     "TcpStream",
     "TcpListener",
     "UdpSocket",
@@ -34,11 +35,14 @@ const UNFORESEEABLE: &str = "crates/commitlog/src/encryption.rs";
 /// its `Storage` trait.
 const WITHOUT_FILES: &[&str] = &[
     "crates/types/src/",
+    "crates/auth/src/",
     "crates/replication/src/",
     "crates/metadata-raft/src/apply/",
     "crates/metadata-raft/src/state/",
     "crates/broker/src/rules/",
 ];
+/// The one directory that may call a client's request authorized.
+const GATE: &str = "crates/gate/src/";
 const FILE_CALLS: &[&str] = &["std::fs", "File::open", "File::create", "OpenOptions"];
 
 /// Macros that mark unfinished code.
@@ -151,6 +155,9 @@ fn impure_calls(source: &Source) -> Vec<String> {
     if applies(PURE) && source.path != UNFORESEEABLE {
         findings.extend(in_code(source, IMPURE_CALLS, production, "in pure code: take it as an argument"));
     }
+    if !source.path.starts_with(GATE) {
+        findings.extend(in_code(source, &["Authorized::by_gate"], production, "outside the gate: ask a `Caller`"));
+    }
     if applies(WITHOUT_FILES) {
         findings.extend(in_code(source, FILE_CALLS, production, "in code that has no files"));
     }
@@ -172,7 +179,8 @@ fn empty_phrases(path: &str, text: &str) -> Vec<String> {
         for phrase in EMPTY_PHRASES.iter().filter(|phrase| line.contains(**phrase)) {
             findings.push(format!("{path}:{}: \"{phrase}\" says nothing a reader can use", index + 1));
         }
-        for word in VAGUE_WORDS.iter().filter(|word| line.contains(**word)) {
+        // In backticks it is a name, such as the target of a rule.
+        for word in VAGUE_WORDS.iter().filter(|word| line.replace(&format!("`{word}`"), "").contains(**word)) {
             findings.push(format!("{path}:{}: \"{word}\": name the client, server or request", index + 1));
         }
     }

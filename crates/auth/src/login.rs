@@ -1,0 +1,19 @@
+//! How a client proves its name: by a password, by SCRAM, or by a token.
+
+mod failures;
+mod jws;
+mod password;
+mod scram;
+mod store;
+mod token;
+mod verifier;
+
+pub use failures::FailedLogins;
+pub use jws::{InvalidToken, Jws};
+pub use password::{InvalidPassword, Password};
+pub use scram::{ScramClient, ScramError, ScramServer, ScramStart};
+pub use store::{Found, StoreAnswer, StoreError, TokenIssuer, UserStore};
+pub use token::{Claims, PublicKey, SigningKey};
+pub use verifier::{
+    DecoyKey, ITERATIONS, ITERATIONS_DEFAULT, InvalidVerifier, SALT_BYTES, ScramHash, Verifier, Verifiers,
+};

@@ -1,0 +1,121 @@
+//! Slows down clients that guess passwords.
+//!
+//! Failures count for a name at one address, and for the address. So an attacker cannot lock a user out from
+//! elsewhere.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::quotas::Network;
+
+const DELAY_FIRST: Duration = Duration::from_millis(100);
+const DELAY_MAX: Duration = Duration::from_secs(5);
+/// After this many failures for one name, its passwords are not checked for [`LOCKOUT`].
+const NAME_FAILURES_MAX: u32 = 10;
+/// The same for the failures of an address within [`LOCKOUT`].
+const ADDRESS_FAILURES_MAX: u32 = 20;
+const LOCKOUT: Duration = Duration::from_secs(60);
+/// The failures for a name are forgotten this long after the last one.
+const MEMORY: Duration = Duration::from_secs(600);
+/// The most entries of each table.
+const ENTRIES_MAX: usize = 50_000;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Failures {
+    count: u32,
+    /// The last failure for a name, and the first of its minute for an address.
+    at: Duration,
+}
+
+/// The recent failures. All times are since the same moment.
+#[derive(Debug, Default)]
+pub struct FailedLogins {
+    of_names: HashMap<(Arc<str>, Network), Failures>,
+    of_addresses: HashMap<Network, Failures>,
+}
+
+impl FailedLogins {
+    /// Whether a login must fail without a look at its password.
+    pub fn is_locked_out(&self, name: &str, address: Network, now: Duration) -> bool {
+        let is_over =
+            |failures: Option<&Failures>, max| failures.is_some_and(|it| it.count >= max && now < it.at + LOCKOUT);
+        is_over(self.of_addresses.get(&address), ADDRESS_FAILURES_MAX)
+            || is_over(self.of_names.get(&(name.into(), address)), NAME_FAILURES_MAX)
+    }
+
+    /// Notes a failure. Returns how long its answer waits. A login during a lockout does not prolong the lockout:
+    /// otherwise one client with an old password would lock its address out forever.
+    pub fn on_failure(&mut self, name: &str, address: Network, now: Duration) -> Duration {
+        if self.is_locked_out(name, address, now) {
+            return DELAY_MAX;
+        }
+        entry(&mut self.of_addresses, address, LOCKOUT, now).count += 1;
+        let failures = entry(&mut self.of_names, (name.into(), address), MEMORY, now);
+        *failures = Failures { count: failures.count.saturating_add(1), at: now };
+        DELAY_FIRST.saturating_mul(2_u32.saturating_pow(failures.count - 1)).min(DELAY_MAX)
+    }
+
+    /// Forgets the failures for a name whose password was right.
+    pub fn on_success(&mut self, name: &str, address: Network) {
+        self.of_names.remove(&(name.into(), address));
+    }
+}
+
+/// The failures of a key. They begin again when they are older than `memory`.
+fn entry<K: Eq + Hash>(table: &mut HashMap<K, Failures>, key: K, memory: Duration, now: Duration) -> &mut Failures {
+    if table.len() >= ENTRIES_MAX {
+        // Half of the table goes, so that a full table is not searched for each failure.
+        let mut times: Vec<Duration> = table.values().map(|failures| failures.at).collect();
+        let middle = *times.select_nth_unstable(ENTRIES_MAX / 2).1;
+        table.retain(|_, failures| failures.at > middle);
+    }
+    let failures = table.entry(key).or_default();
+    if failures.count == 0 || now >= failures.at + memory {
+        *failures = Failures { count: 0, at: now };
+    }
+    failures
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address(last: u8) -> Network {
+        Network::of_client([10, 0, 0, last].into())
+    }
+
+    #[test]
+    fn delays_double_and_end_in_a_lockout_for_one_name_at_one_address() {
+        let (mut failed, now) = (FailedLogins::default(), Duration::ZERO);
+        let delays: Vec<u128> = (0..10).map(|_| failed.on_failure("ada", address(1), now).as_millis()).collect();
+        assert_eq!(delays, [100, 200, 400, 800, 1600, 3200, 5000, 5000, 5000, 5000]);
+        assert!(failed.is_locked_out("ada", address(1), now));
+        assert!(!failed.is_locked_out("ada", address(2), now) && !failed.is_locked_out("bob", address(1), now));
+        failed.on_failure("ada", address(1), LOCKOUT / 2);
+        assert!(!failed.is_locked_out("ada", address(1), LOCKOUT));
+        assert_eq!(failed.on_failure("ada", address(1), MEMORY), DELAY_FIRST);
+    }
+
+    #[test]
+    fn an_address_that_tries_many_names_is_locked_out_for_a_minute() {
+        let mut failed = FailedLogins::default();
+        (0..20).for_each(|name| _ = failed.on_failure(&name.to_string(), address(1), Duration::ZERO));
+        assert!(failed.is_locked_out("ada", address(1), LOCKOUT / 2));
+        assert!(!failed.is_locked_out("ada", address(1), LOCKOUT));
+    }
+
+    #[test]
+    fn the_tables_stay_bounded() {
+        let mut failed = FailedLogins::default();
+        for number in 0..60_000_u32 {
+            failed.on_failure(
+                "ada",
+                Network::of_client(number.to_be_bytes().into()),
+                Duration::from_micros(number.into()),
+            );
+        }
+        assert!(failed.of_names.len() < ENTRIES_MAX && failed.of_addresses.len() < ENTRIES_MAX);
+    }
+}

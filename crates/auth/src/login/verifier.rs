@@ -1,0 +1,244 @@
+//! What a server stores in place of a password (RFC 5802), in the text form of PostgreSQL:
+//! `SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>`.
+
+use std::fmt;
+use std::num::NonZero;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ring::{digest, hmac, pbkdf2};
+use thiserror::Error;
+use zeroize::Zeroizing;
+
+use super::password::Password;
+
+/// The allowed iteration counts. The lowest is that of RFC 7677. The highest bounds the work for one login.
+pub const ITERATIONS: RangeInclusive<u32> = 4096..=200_000;
+/// The iteration count that RFC 7677 suggests.
+pub const ITERATIONS_DEFAULT: u32 = 15_000;
+/// The length of new salts.
+pub const SALT_BYTES: usize = 16;
+const SALT_BYTES_MAX: usize = 64;
+
+/// The hash function of a SCRAM mechanism.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ScramHash {
+    /// `SCRAM-SHA-256`.
+    Sha256,
+    /// `SCRAM-SHA-512`.
+    Sha512,
+}
+
+impl ScramHash {
+    const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
+
+    /// The name of the mechanism.
+    pub const fn mechanism(self) -> &'static str {
+        match self {
+            Self::Sha256 => "SCRAM-SHA-256",
+            Self::Sha512 => "SCRAM-SHA-512",
+        }
+    }
+
+    /// The hash of the mechanism with this name.
+    pub fn of_mechanism(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|hash| hash.mechanism() == name)
+    }
+
+    fn algorithms(self) -> (hmac::Algorithm, pbkdf2::Algorithm) {
+        match self {
+            Self::Sha256 => (hmac::HMAC_SHA256, pbkdf2::PBKDF2_HMAC_SHA256),
+            Self::Sha512 => (hmac::HMAC_SHA512, pbkdf2::PBKDF2_HMAC_SHA512),
+        }
+    }
+
+    fn length(self) -> usize {
+        self.algorithms().0.digest_algorithm().output_len()
+    }
+
+    pub(super) fn hmac(self, key: &[u8], text: &[u8]) -> Vec<u8> {
+        hmac::sign(&hmac::Key::new(self.algorithms().0, key), text).as_ref().to_vec()
+    }
+
+    pub(super) fn digest(self, bytes: &[u8]) -> Vec<u8> {
+        digest::digest(self.algorithms().0.digest_algorithm(), bytes).as_ref().to_vec()
+    }
+}
+
+/// Compares two secrets in a time that does not depend on where they differ.
+pub(super) fn is_same_secret(one: &[u8], other: &[u8]) -> bool {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, &[]);
+    hmac::verify(&key, one, hmac::sign(&key, other).as_ref()).is_ok()
+}
+
+/// The verifier of a password for one hash function.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Verifier {
+    pub(super) hash: ScramHash,
+    pub(super) iterations: u32,
+    pub(super) salt: Vec<u8>,
+    pub(super) stored_key: Vec<u8>,
+    pub(super) server_key: Vec<u8>,
+}
+
+/// The text is not a verifier. The error does not repeat it, because it may be a password.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error(
+    "expected `SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>` with {} to {} iterations: \
+     `liftbridge-admin users hash` makes it from a password",
+    ITERATIONS.start(), ITERATIONS.end()
+)]
+pub struct InvalidVerifier;
+
+impl Verifier {
+    /// Derives the verifier, and the key with which a client proves the password. This takes milliseconds.
+    pub(super) fn derive(
+        hash: ScramHash,
+        password: &Password,
+        salt: &[u8],
+        iterations: u32,
+    ) -> (Self, Zeroizing<Vec<u8>>) {
+        let iterations = iterations.clamp(*ITERATIONS.start(), *ITERATIONS.end());
+        let mut salted = Zeroizing::new(vec![0; hash.length()]);
+        let rounds = NonZero::new(iterations).expect("the range begins above zero");
+        pbkdf2::derive(hash.algorithms().1, rounds, salt, password.prepared().as_bytes(), &mut salted);
+        let client_key = Zeroizing::new(hash.hmac(&salted, b"Client Key"));
+        let (stored_key, server_key) = (hash.digest(&client_key), hash.hmac(&salted, b"Server Key"));
+        (Self { hash, iterations, salt: salt.to_vec(), stored_key, server_key }, client_key)
+    }
+
+    /// Whether this is the verifier of the password. This takes milliseconds.
+    pub fn accepts(&self, password: &Password) -> bool {
+        let (derived, _) = Self::derive(self.hash, password, &self.salt, self.iterations);
+        is_same_secret(&derived.stored_key, &self.stored_key)
+    }
+
+    /// The text form. It lets its reader guess the password offline, so it must not reach a log.
+    pub fn expose(&self) -> String {
+        let [salt, stored, server] = [&self.salt, &self.stored_key, &self.server_key].map(|it| STANDARD.encode(it));
+        format!("{}${}:{salt}${stored}:{server}", self.hash.mechanism(), self.iterations)
+    }
+}
+
+impl FromStr for Verifier {
+    type Err = InvalidVerifier;
+
+    fn from_str(text: &str) -> Result<Self, InvalidVerifier> {
+        let parse = || {
+            let (mechanism, rest) = text.split_once('$')?;
+            let (derivation, keys) = rest.split_once('$')?;
+            let ((iterations, salt), (stored, server)) = (derivation.split_once(':')?, keys.split_once(':')?);
+            let hash = ScramHash::of_mechanism(mechanism)?;
+            let key = |text| STANDARD.decode(text).ok().filter(|key| key.len() == hash.length());
+            Some(Self {
+                hash,
+                iterations: iterations.parse().ok().filter(|count| ITERATIONS.contains(count))?,
+                salt: STANDARD.decode(salt).ok().filter(|salt| (1..=SALT_BYTES_MAX).contains(&salt.len()))?,
+                stored_key: key(stored)?,
+                server_key: key(server)?,
+            })
+        };
+        parse().ok_or(InvalidVerifier)
+    }
+}
+
+impl fmt::Debug for Verifier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}$***", self.hash.mechanism())
+    }
+}
+
+/// The verifiers of one password: at least one, and at most one for each hash function.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verifiers(Vec<Verifier>);
+
+impl Verifiers {
+    /// The verifiers for both hash functions. `salt` must be random. This takes milliseconds.
+    pub fn new(password: &Password, salt: &[u8; SALT_BYTES], iterations: u32) -> Self {
+        Self(ScramHash::ALL.map(|hash| Verifier::derive(hash, password, &salt_for(hash, salt), iterations).0).into())
+    }
+
+    /// The verifier for a mechanism.
+    pub fn get(&self, hash: ScramHash) -> Option<&Verifier> {
+        self.0.iter().find(|verifier| verifier.hash == hash)
+    }
+
+    /// The verifier that a plain password is checked against.
+    pub fn first(&self) -> &Verifier {
+        &self.0[0]
+    }
+
+    /// A number that changes with the password. It follows from the salt, so it tells nothing about the password.
+    pub fn version(&self) -> u64 {
+        let digest = ScramHash::Sha256.digest(&self.first().salt);
+        digest.iter().take(6).fold(0, |number, byte| number << 8 | u64::from(*byte))
+    }
+
+    /// The text forms with a blank between them. See [`Verifier::expose`].
+    pub fn expose(&self) -> String {
+        self.0.iter().map(Verifier::expose).collect::<Vec<_>>().join(" ")
+    }
+}
+
+/// Each mechanism has its own salt. Otherwise equal salts would tell a real user from a decoy.
+fn salt_for(hash: ScramHash, seed: &[u8]) -> Vec<u8> {
+    hash.digest(seed)[..SALT_BYTES].to_vec()
+}
+
+impl FromStr for Verifiers {
+    type Err = InvalidVerifier;
+
+    fn from_str(text: &str) -> Result<Self, InvalidVerifier> {
+        let mut verifiers =
+            text.split_ascii_whitespace().take(3).map(str::parse).collect::<Result<Vec<Verifier>, _>>()?;
+        verifiers.sort_by_key(|verifier| verifier.hash);
+        let is_valid = !verifiers.is_empty() && verifiers.is_sorted_by(|one, next| one.hash < next.hash);
+        is_valid.then_some(Self(verifiers)).ok_or(InvalidVerifier)
+    }
+}
+
+/// Makes verifiers for users that do not exist, so that a login does not show which users do.
+#[derive(Clone, PartialEq, Eq)]
+pub struct DecoyKey(pub [u8; 32]);
+
+impl DecoyKey {
+    /// A verifier that accepts no password. A name always gets the same salt.
+    pub fn verifier(&self, name: &str, hash: ScramHash, iterations: u32) -> Verifier {
+        let salt = salt_for(hash, &hash.hmac(&self.0, name.as_bytes()));
+        Verifier { hash, iterations, salt, stored_key: vec![0; hash.length()], server_key: vec![0; hash.length()] }
+    }
+}
+
+impl fmt::Debug for DecoyKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("***")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn verifiers_accept_only_their_password_also_after_their_text_form() {
+        let made = Verifiers::new(&Password::new("I\u{ad}X").unwrap(), &[7; SALT_BYTES], 4096);
+        let read: Verifiers = made.expose().parse().unwrap();
+        assert_eq!(read, made);
+        for verifier in ScramHash::ALL.map(|hash| read.get(hash).unwrap()) {
+            assert!(verifier.accepts(&Password::new("\u{2168}").unwrap()), "SASLprep gives `IX` for both");
+            assert!(!verifier.accepts(&Password::new("ix").unwrap()));
+        }
+        assert_eq!(format!("{read:?}"), "Verifiers([SCRAM-SHA-256$***, SCRAM-SHA-512$***])");
+    }
+
+    #[test]
+    fn other_texts_are_refused() {
+        let one = Verifiers::new(&Password::new("a").unwrap(), &[7; SALT_BYTES], 4096).first().expose();
+        let others =
+            ["", "$2y$05$abc", &format!("{one} {one}"), &one.replace("$4096", "$1"), &one.replace("256", "512")];
+        assert!(others.iter().all(|text| text.parse::<Verifiers>().is_err()));
+        assert!((0..one.len()).all(|end| one[..end].parse::<Verifiers>().is_err()));
+    }
+}

@@ -1,0 +1,122 @@
+use std::sync::Arc;
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::{AccessState, Identity, Member, Source};
+
+fn policy(rules: impl IntoIterator<Item = Rule>) -> Policy {
+    let members = [Member::User("ada".into()), Member::Group("staff".into())];
+    let roles = Arc::new([("writers".into(), members.into())].into());
+    Policy::new(&AccessState { rules: Arc::new(rules.into_iter().collect()), roles, ..AccessState::default() })
+}
+
+fn rights_of(identity: &Identity, rules: &[&str]) -> Rights {
+    policy(rules.iter().map(|rule| rule.parse().unwrap())).rights_of(identity)
+}
+
+fn ada(rules: &[&str]) -> Rights {
+    rights_of(&Identity::new(Source::Agreed, "ada"), rules)
+}
+
+#[test]
+fn every_prefix_counts_and_deny_wins() {
+    let rights =
+        ada(&["allow ada Publish stream:f*", "allow ada Subscribe stream:fooa", "deny ada read stream:foobar*"]);
+    assert!(rights.allows(Action::Publish, Resource::stream("foobar")));
+    assert!(rights.allows(Action::Publish, Resource::stream("fü")));
+    let rights = ada(&["allow ada all stream:foo1", "deny everybody Publish stream:foo*"]);
+    assert!(!rights.allows(Action::Publish, Resource::stream("foo1")));
+    assert!(rights.allows(Action::Subscribe, Resource::stream("foo1")));
+}
+
+#[test]
+fn only_a_full_name_for_a_user_or_a_role_reaches_the_streams_of_the_servers() {
+    let audit = Resource::stream("__audit");
+    let wide = ["allow ada all stream:*", "allow ada all stream:__*", "allow everybody read stream:__audit"];
+    assert!(!ada(&wide).sees(audit));
+    assert!(ada(&["allow role:writers read stream:__audit"]).allows(Action::Subscribe, audit));
+}
+
+#[test]
+fn manage_leaves_out_what_can_lose_messages_or_give_rights() {
+    let rights = ada(&["allow ada read,write,manage stream:*", "allow ada read,manage cluster"]);
+    let lacks = |action: &&Action| match action.kinds()[0] {
+        Kind::Stream => !rights.allows(**action, Resource::stream("a")),
+        Kind::Cluster => !rights.allows(**action, Resource::CLUSTER),
+        Kind::Group | Kind::Subject => false,
+    };
+    let lacking: Vec<&str> = Action::ALL.iter().filter(lacks).map(|action| action.name()).collect();
+    assert_eq!(lacking, ["ElectLeader", "ManageUsers", "ManageAccess"]);
+}
+
+#[test]
+fn a_client_gets_the_rules_of_its_name_and_roles_and_an_anonymous_one_only_its_own() {
+    let rules =
+        ["allow role:writers write stream:a", "allow everybody write stream:b", "allow anonymous write stream:c"];
+    let seen = |identity| ["a", "b", "c"].map(|name| rights_of(&identity, &rules).sees(Resource::stream(name)));
+    assert_eq!(seen(Identity::new(Source::Certificate, "ada")), [true, true, false]);
+    assert_eq!(seen(Identity::new(Source::Certificate, "anonymous")), [false, true, false]);
+    assert_eq!(seen(Identity::new(Source::Certificate, "role:writers")), [false, true, false]);
+    assert_eq!(seen(Identity::new(Source::Certificate, "staff")), [false, true, false]);
+    let in_group = Identity { groups: ["staff".to_owned()].into(), ..Identity::new(Source::Ldap, "bob") };
+    assert_eq!(seen(in_group), [true, true, false]);
+    assert_eq!(seen(Identity::anonymous()), [false, false, true]);
+}
+
+#[test]
+fn an_explanation_names_the_deciding_rule_or_the_nearest() {
+    let (read, deny) = ("allow ada read stream:orders-*", "deny ada all stream:orders-secret");
+    let explain = |action, name| ada(&[read, deny]).explain(action, Resource::stream(name));
+    assert_eq!(explain(Action::Subscribe, "orders-eu"), Explanation::Allowed(read.parse().unwrap()));
+    assert_eq!(explain(Action::Subscribe, "orders-secret"), Explanation::Denied(deny.parse().unwrap()));
+    assert_eq!(explain(Action::Publish, "orders-eu"), Explanation::NoRule { nearest: read.parse().ok() });
+    assert_eq!(explain(Action::Publish, "other"), Explanation::NoRule { nearest: None });
+}
+
+#[test]
+fn a_rule_that_could_never_match_is_refused_with_the_reason() {
+    for (rule, reason) in [
+        ("allow ada read stream:*-public", "has a `*` before its end"),
+        ("allow ada Publish group:g", "`Publish` does not apply to a group"),
+        ("allow ada write cluster", "`write` does not apply to a cluster"),
+        ("allow ada publish stream:a", "`publish` is no action"),
+        ("allow ada read subject:a.>.b", "it is no subject"),
+        ("allow ada read stream:a/b", "is not valid"),
+        ("allow role: read stream:a", "is not valid"),
+    ] {
+        let error = rule.parse::<Rule>().unwrap_err().to_string();
+        assert!(error.contains(reason), "{rule}: {error}");
+    }
+}
+
+fn any_rule() -> impl Strategy<Value = Rule> {
+    let text = "(allow|deny) (ada|user:everybody|everybody|role:writers) (read|write|all|Publish|Subscribe|read,manage) \
+                (stream:(__)?[ab]{0,3}\\*?|group:[ab]{1,2}\\*?|subject:([ab*]\\.){0,2}([ab*>]|a\\*)|cluster)";
+    proptest::string::string_regex(text).unwrap().prop_filter_map("no rule", |text| text.parse().ok())
+}
+
+proptest! {
+    #[test]
+    fn masks_decide_like_a_loop_over_all_rules(
+        rules in prop::collection::vec(any_rule(), 0..20),
+        resource in "stream:(__)?[ab]{1,3}|group:[ab]{1,3}|subject:([ab*]\\.){0,2}([ab*>]|ab)|cluster",
+    ) {
+        let resource = Resource::parse(&resource).unwrap();
+        let rights = policy(rules.clone()).rights_of(&Identity::new(Source::Agreed, "ada"));
+        let own = rules.iter().filter(|rule| rule.target != Target::User("everybody".into()) && rule.reaches(resource));
+        let has = |action, denies| own.clone().any(|rule| rule.denies == denies && rule.actions.includes(action));
+        let holds = |action: &Action| has(*action, false) && !has(*action, true);
+        for action in Action::ALL.iter().filter(|action| action.kinds().contains(&resource.kind)) {
+            let is_implied = *action == Action::FetchPartitionMetadata && [Action::Publish, Action::Subscribe].iter().any(holds);
+            let is_allowed = holds(action) || is_implied;
+            prop_assert_eq!(rights.allows(*action, resource), is_allowed, "{}", action);
+            prop_assert_eq!(matches!(rights.explain(*action, resource), Explanation::Allowed(_)), is_allowed);
+        }
+    }
+
+    #[test]
+    fn a_rule_is_read_as_it_is_written(rule in any_rule()) {
+        prop_assert_eq!(rule.to_string().parse(), Ok(rule));
+    }
+}

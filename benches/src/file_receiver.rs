@@ -122,6 +122,13 @@ impl Peer for Receiver {
         not_served()
     }
 
+    async fn fetch_access_standing(
+        &self,
+        _: Request<v1::AccessStandingRequest>,
+    ) -> Result<Response<v1::AccessStanding>, Status> {
+        not_served()
+    }
+
     async fn tell_unread(&self, _: Request<v1::UnreadPartitions>) -> Result<Response<v1::UnreadAnswer>, Status> {
         not_served()
     }

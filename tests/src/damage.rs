@@ -33,14 +33,17 @@ pub fn files(partition: &Path, extension: &str) -> Vec<PathBuf> {
     files
 }
 
-/// Copies a directory and everything below it. A server may write to it meanwhile: files that vanish are left out.
+/// Copies a directory and everything below it. A server may write to it meanwhile: files that vanish are left out,
+/// and so is its socket.
 pub fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory can be made");
     for path in entries(from) {
         let copy = to.join(path.file_name().expect("an entry has a name"));
         if path.is_dir() {
             copy_tree(&path, &copy);
-        } else if let Err(error) = fs::copy(&path, &copy) {
+        } else if path.is_file()
+            && let Err(error) = fs::copy(&path, &copy)
+        {
             assert_eq!(error.kind(), io::ErrorKind::NotFound, "{}: {error}", path.display());
         }
     }

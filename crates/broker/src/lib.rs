@@ -12,9 +12,12 @@
 //! | `streams` | which streams exist, and where their partitions are |
 //! | `publish` | from a publish request to the partitions that store it |
 //! | `read` | subscriptions, consumer groups, cursors |
+//! | `access` | commits changes of rules, users and quotas, and tells the gate about them |
 //! | `admin` | descriptions, troubles, metrics, moves of replicas and leaders |
 //! | `simulation` | the same partitions without threads, for tests that control time |
 
+mod access;
+mod access_follower;
 mod admin;
 mod broker;
 mod cluster;
@@ -32,6 +35,8 @@ mod simulation;
 mod start;
 mod streams;
 
+pub use access::{ACCESS_PATIENCE, ChangeAccessError};
+pub use access_follower::{AccessFollower, AccessStanding};
 pub use admin::{
     ChangeKeysError, ClusterDescription, ExplainedFollower, ExplainedLog, ExplainedReplica, KeysReport,
     MemberDescription, MemberRegistration, MemberState, Obstacle, PartitionCounts, PartitionExplanation,
@@ -78,12 +83,13 @@ pub use rules::{
 };
 pub use simulation::{PartitionSight, SteppedPartitions, partition_directory};
 pub use start::{Start, check_data_directory};
+pub use streams::AuditStreamError;
 // The parts of a `Delivery`, for crates that do not depend on the commit log.
 pub use liftbridge_commitlog::{EncodedBatch, EncodedBatchError, Record};
 // The messages between servers, for crates that do not depend on raft or replication.
 pub use liftbridge_metadata_raft::{
-    BrokerLife, Command, DecodeError, Heartbeat, HeartbeatAnswer, LogIndex, Rejection, RemoveBroker,
-    SESSION_TIMEOUT_MAX,
+    BrokerLife, Command, DecodeError, Heartbeat, HeartbeatAnswer, LogIndex, PARTITIONS_PER_STREAM_MAX, Rejection,
+    RemoveBroker, SESSION_TIMEOUT_MAX,
 };
 // The cluster's activity events, for crates that translate them for clients.
 pub use liftbridge_metadata_raft::{Activity, ActivityEvent, BrokerChange, ReassignedPartition};

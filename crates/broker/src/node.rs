@@ -8,6 +8,7 @@ use liftbridge_partition::RunState;
 use liftbridge_types::{GroupId, PartitionId, StreamId};
 use tokio::runtime::Handle;
 
+use crate::access_follower::AccessNews;
 use crate::cluster::ClusterMember;
 use crate::config::{GroupTimeouts, KeySource};
 use crate::peers::PartitionExtent;
@@ -34,6 +35,9 @@ pub(crate) struct Node {
     pub(crate) coordinator: Coordinator,
     /// Which members of consumer groups read the partitions led here.
     pub(crate) group_readers: Arc<GroupReaders>,
+    pub(crate) access: AccessNews,
+    /// Whether this run of the server has founded its cluster.
+    pub(crate) has_founded: bool,
 }
 
 impl Node {

@@ -16,6 +16,7 @@ use liftbridge_types::{BrokerId, GroupId, Offset, PartitionId, StreamId};
 use thiserror::Error;
 use tokio::time::Instant;
 
+use crate::access_follower::AccessStanding;
 use crate::read::{CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, SetCursor};
 
 /// The future answer to a call to another server. Dropping it is always safe, but the other server may still do what
@@ -229,6 +230,9 @@ pub trait Peers: PartitionLinks {
     /// Tells `to`, which coordinates the group, which partitions led here are not read.
     fn tell_unread(&self, to: &BrokerId, unread: UnreadPartitions) -> PeerCall<'_, ()>;
 
+    /// Asks `to` what it decides access by. It answers when it uses this version, or after a few seconds.
+    fn access_standing(&self, to: &BrokerId, version_min: u64) -> PeerCall<'_, AccessStanding>;
+
     /// Forwards a message to the broker that leads its partition. If that broker cannot be reached, the reply is
     /// `NotLeader`.
     fn publish(&self, to: &BrokerId, request: Publish, reply: PublishReply);
@@ -274,6 +278,9 @@ pub trait PeerInbox: Send + Sync + 'static {
 
     /// Members of a group that is coordinated here do not read partitions assigned to them. Must not block.
     fn on_unread(&self, unread: UnreadPartitions);
+
+    /// Another server asks what this one decides access by, and waits for this version.
+    fn access_standing(&self, version_min: u64) -> PeerAnswer<'_, AccessStanding>;
 
     /// Another server asks this one to propose a command.
     fn propose(&self, command: Command) -> PeerAnswer<'_, ProposeAnswer>;
@@ -362,6 +369,10 @@ impl Peers for NoPeers {
     }
 
     fn tell_unread(&self, to: &BrokerId, _unread: UnreadPartitions) -> PeerCall<'_, ()> {
+        Self::unreachable(to.as_str())
+    }
+
+    fn access_standing(&self, to: &BrokerId, _version_min: u64) -> PeerCall<'_, AccessStanding> {
         Self::unreachable(to.as_str())
     }
 

@@ -3,9 +3,13 @@
 //! Invariant: the state after a command depends only on the state before it, the command and its index. There is no
 //! clock, no randomness and no unordered iteration. So every server that applies the same log reaches the same state.
 
+use std::sync::Arc;
+
+use liftbridge_auth::AccessState;
+
 use crate::apply::activity_of_consumer;
 use crate::cluster_event::ClusterEvent;
-use crate::command::Command;
+use crate::command::{ACCESS_LEVEL, Command};
 use crate::digest::Digest;
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
@@ -14,8 +18,8 @@ use crate::state::{ActivityBacklog, Brokers, Groups, Nodes, Streams};
 /// The newest feature level this software supports. A state with a higher one was written by a newer version.
 ///
 /// Level 1 is a cluster of one server. Level 2 allows several: members, fencing, and changes of the in-sync replicas.
-/// Level 3 is not used. Level 4 allows the journal.
-pub const FEATURE_LEVEL: u32 = JOURNAL_LEVEL;
+/// Level 3 is not used. Level 4 allows the journal. Level 5 allows rules, users and quotas.
+pub const FEATURE_LEVEL: u32 = ACCESS_LEVEL;
 
 /// The feature level that a cluster of several servers needs. Every release supports it.
 pub const CLUSTER_LEVEL: u32 = 2;
@@ -46,6 +50,7 @@ pub struct ClusterState {
     pub(crate) groups: Groups,
     /// `None` if activity is not published.
     pub(crate) activity: Option<ActivityBacklog>,
+    pub(crate) access: Arc<AccessState>,
 }
 
 impl ClusterState {
@@ -60,6 +65,7 @@ impl ClusterState {
             streams: Streams::default(),
             groups: Groups::default(),
             activity: None,
+            access: Arc::default(),
         }
     }
 
@@ -105,6 +111,11 @@ impl ClusterState {
     /// The activity that is still to be published. `None` if activity is not published.
     pub fn activity(&self) -> Option<&ActivityBacklog> {
         self.activity.as_ref()
+    }
+
+    /// The rules, users and quotas.
+    pub fn access(&self) -> &Arc<AccessState> {
+        &self.access
     }
 
     /// Adds the bytes of the entry at `index` to the digest, whether or not its command is rejected.
@@ -155,6 +166,10 @@ impl ClusterState {
             Command::SetReplicaCount(command) => self.set_replica_count(index, &command),
             Command::DrainBroker(command) => self.drain_broker(index, &command),
             Command::RebalanceReplicas => Ok(self.rebalance_replicas(index)),
+            Command::ChangeAccess(change) => {
+                Arc::make_mut(&mut self.access).apply(index.get(), *change).map_err(Rejection::Access)?;
+                Ok(Vec::new())
+            }
         }
     }
 }

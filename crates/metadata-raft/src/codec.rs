@@ -117,6 +117,9 @@ pub enum DecodeError {
     /// A text is not a valid subject.
     #[error("stream subject: {0}")]
     Subject(#[from] InvalidSubject),
+    /// A rule, a user or a quota is not valid.
+    #[error(transparent)]
+    Access(#[from] liftbridge_access_wire::InvalidMessage),
     /// Names that must be unique and ascending are not.
     #[error("`{field}` are not in order")]
     OutOfOrder {

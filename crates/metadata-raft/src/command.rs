@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::num::NonZero;
 use std::time::Duration;
 
+use liftbridge_auth::AccessChange;
 use liftbridge_types::{
     BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch, PartitionId, SettingOverrides, StreamId,
     StreamName, StreamSetting, Subject, Timestamp,
@@ -20,6 +21,9 @@ use crate::node_id::{DirectoryId, RaftId};
 
 pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
 pub use replicas::{AssignReplicas, DrainBroker, SetReplicaCount};
+
+/// The feature level from which a cluster may have rules, users and quotas.
+pub const ACCESS_LEVEL: u32 = 5;
 
 /// The most partitions one stream may have.
 pub const PARTITIONS_PER_STREAM_MAX: u32 = 10_000;
@@ -79,6 +83,8 @@ pub enum Command {
     DrainBroker(DrainBroker),
     /// Move replicas from brokers that keep more to brokers that keep fewer.
     RebalanceReplicas,
+    /// Change rules, roles, users, quotas or the keys for tokens.
+    ChangeAccess(Box<AccessChange>),
 }
 
 impl Command {
@@ -112,6 +118,7 @@ impl Command {
             | Self::SetReplicaCount(_)
             | Self::DrainBroker(_)
             | Self::RebalanceReplicas => 2,
+            Self::ChangeAccess(_) => ACCESS_LEVEL,
         }
     }
 }

@@ -55,13 +55,13 @@ mod tests {
         cluster.fence("2");
         cluster.fence("3");
         cluster.unfence("3");
-        assert_eq!(missing(&cluster), [], "one that is open is looked after by its leader");
+        assert_eq!(missing(&cluster), [0; 0], "one that is open is looked after by its leader");
         cluster.done(pause("s", &[], false, 1));
         assert_eq!(missing(&cluster), [1]);
         cluster.unfence("2");
         assert_eq!(missing(&cluster), [2]);
         assert_eq!(cluster.state.incomplete_pauses(&broker("2")).count(), 0, "it does not lead");
         cluster.done(Command::ChangeInSync(cluster.in_sync("s", 0, &["1", "2", "3"])));
-        assert_eq!(missing(&cluster), []);
+        assert_eq!(missing(&cluster), [0; 0]);
     }
 }

@@ -51,8 +51,8 @@ pub use cluster_event::{AlteredStream, Applied, ChangedPartitions, ClusterEvent,
 pub use cluster_state::{CLUSTER_LEVEL, ClusterState, FEATURE_LEVEL, JOURNAL_LEVEL};
 pub use codec::DecodeError;
 pub use command::{
-    AlterStream, AssignReplicas, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream, DrainBroker,
-    ElectUnclean, GROUP_SIZE_MAX, GiveWay, JoinGroup, LOST_PARTITIONS_MAX, LeaveGroup, Member, MoveLeader,
+    ACCESS_LEVEL, AlterStream, AssignReplicas, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream,
+    DrainBroker, ElectUnclean, GROUP_SIZE_MAX, GiveWay, JoinGroup, LOST_PARTITIONS_MAX, LeaveGroup, Member, MoveLeader,
     PARTITIONS_PER_STREAM_MAX, PartitionName, PauseStream, PreferLeader, RegisterBroker, RemoveBroker, ReplicaCount,
     ReportCoordinator, ResumeStream, SetReadonly, SetReplicaCount, TrimPartition,
 };

@@ -462,7 +462,7 @@ impl RaftNode {
         let hard_state = self.raw.raft.hard_state();
         match self.raw.mut_store().persist(&[], Some(&hard_state)) {
             Err(error) if error.shortage().is_some() => {
-                tracing::warn!(%error, "could not record a membership change as committed");
+                tracing::warn!(%error, "could not record a change as committed");
                 Ok(())
             }
             other => Ok(other?),

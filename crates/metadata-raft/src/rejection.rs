@@ -1,5 +1,6 @@
 //! The reasons for rejecting a command. Every server rejects a command for the same reason.
 
+use liftbridge_auth::AccessRejection;
 use liftbridge_types::{BrokerId, GroupEpoch};
 use thiserror::Error;
 
@@ -127,4 +128,7 @@ pub enum Rejection {
     /// No other broker can coordinate the group.
     #[error("no other broker can coordinate the consumer group")]
     NoCoordinator,
+    /// A change of rules, users or quotas is not possible.
+    #[error(transparent)]
+    Access(AccessRejection),
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::num::NonZero;
 use std::time::Duration;
 
+use liftbridge_auth::AccessChange;
 use liftbridge_types::{
     BrokerId, BrokerIncarnation, ConsumerId, GroupEpoch, GroupId, LeaderEpoch, Offset, PartitionEpoch, PartitionId,
     SettingOverrides, StreamId, StreamName, StreamSetting, Subject, SyncPolicy, Timestamp,
@@ -204,6 +205,14 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
         ),
         8 => any_cluster_command(),
         6 => any_group_command(),
+        2 => ("(allow|deny) ada read stream:[ab]", any::<bool>()).prop_map(|(rule, adds)| {
+            let (rules, if_version) = (vec![rule.parse().unwrap()], None);
+            let change = match adds {
+                true => AccessChange::AddRules { rules, if_version },
+                false => AccessChange::RevokeRules { rules, if_version },
+            };
+            Command::ChangeAccess(Box::new(change))
+        }),
         2 => (0..4u8).prop_map(|dice| Command::RecordActivity(dice > 0)),
         1 => (0..40u64).prop_map(|index| Command::PassActivity(LogIndex::new(index))),
     ]

@@ -47,6 +47,27 @@ async fn every_format_of_version_1_can_be_read() {
     assert!(cursor.contains("17"), "{cursor}");
 }
 
+#[tokio::test]
+async fn rules_users_and_quotas_of_level_5_can_be_read_from_a_snapshot_and_from_the_log() {
+    let directory = TempDir::new().unwrap();
+    damage::copy_tree(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/access-v5"), directory.path());
+    let server = Server::start(directory.path()).await;
+    let ada = crate::access::Client::of(&server, "ada").await;
+    ada.api().fetch_metadata(liftbridge_proto::api::FetchMetadataRequest::default()).await.unwrap();
+    let local = async |command: &[&str]| {
+        admin_offline(&[&["--local", directory.path().to_str().unwrap()], command].concat()).await.succeeded()
+    };
+    for (command, parts) in [
+        (["acl", "mode"], &["enforce"][..]),
+        (["acl", "list"], &["orders-*", "orders.>", "billing"]),
+        (["roles", "list"], &["shop", "group:staff"]),
+        (["quotas", "list"], &["ada", "10.0.0.0/8"]),
+    ] {
+        let shown = local(&command).await;
+        assert!(parts.iter().all(|part| shown.contains(part)), "{shown}");
+    }
+}
+
 /// The feature level of each snapshot of the metadata. Commit `bde62f2` starts from a snapshot of level 2 or less.
 fn snapshot_levels(data: &Path) -> BTreeSet<u32> {
     let level = |file: PathBuf| {
@@ -80,21 +101,21 @@ async fn an_upgrade_stays_open_with_manual_and_becomes_final_with_auto() {
     assert_eq!(snapshot_levels(&data), [2].into());
 
     let server = Server::start_with(&data, &auto).await;
-    within("only snapshots of level 4", async {
-        while snapshot_levels(&data) != [4].into() {
+    within("only snapshots of level 5", async {
+        while snapshot_levels(&data) != [5].into() {
             next_check().await;
         }
     })
     .await;
     server.kill().await;
     let server = Server::start_with(&data, &manual).await;
-    assert!(status(&server).await.contains("feature level 4"), "the level never falls");
+    assert!(status(&server).await.contains("feature level 5"), "the level never falls");
     assert!(admin(&server, &["subscribe", "none", "--values"]).await.succeeded().ends_with("held\n"));
 }
 
 #[tokio::test]
 async fn a_new_cluster_is_founded_at_the_level_that_its_founder_offers() {
-    for (finalize, level) in [("manual", 2), ("auto", 4)] {
+    for (finalize, level) in [("manual", 2), ("auto", 5)] {
         let directory = TempDir::new().unwrap();
         let data = directory.path().join("data");
         let options = Options::default().with_config(format!("clustering.upgrade.finalize: {finalize}"));

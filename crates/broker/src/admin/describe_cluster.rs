@@ -21,8 +21,14 @@ use crate::streams::LocalReplicas;
 const REMOVAL_PATIENCE: Duration = Duration::from_secs(5);
 
 impl AdminCalls<'_> {
-    /// The members of the cluster, the partitions in trouble, and the problems of this broker's own storage.
-    pub fn describe_cluster(self, _request: &Authorized<()>, page: TroubledPage) -> ClusterDescription {
+    /// The members of the cluster, the partitions in trouble, and the problems of this broker's own storage. It
+    /// names only partitions of streams that the client `sees`, and counts all.
+    pub fn describe_cluster(
+        self,
+        _request: &Authorized<()>,
+        page: TroubledPage,
+        sees: impl Fn(&str) -> bool,
+    ) -> ClusterDescription {
         let node = self.node;
         let (cluster_id, feature_level, members, streams) = {
             let state = node.member.metadata.state();
@@ -30,6 +36,7 @@ impl AdminCalls<'_> {
             (state.cluster_id().to_owned(), state.feature_level(), members(&state), streams)
         };
         let (counts, mut troubled) = node.replicas.troubled(&streams);
+        troubled.retain(|partition| sees(partition.stream.as_str()));
         // The sort is stable: partitions of equal rank stay ordered by stream and number.
         troubled.sort_by_key(|partition| partition.trouble.rank());
         ClusterDescription {
@@ -41,7 +48,7 @@ impl AdminCalls<'_> {
             members,
             counts,
             troubled: troubled.into_iter().skip(page.skipped).take(page.count_max).collect(),
-            storage: node.storage_troubles(page),
+            storage: node.storage_troubles(page, sees),
         }
     }
 

@@ -22,13 +22,14 @@ pub(crate) struct ReplicasInTrouble {
 
 impl Node {
     /// The problems of this broker's storage, with one page of the affected partitions.
-    pub(crate) fn storage_troubles(&self, page: TroubledPage) -> StorageTroubles {
+    pub(crate) fn storage_troubles(&self, page: TroubledPage, sees: impl Fn(&str) -> bool) -> StorageTroubles {
         let ReplicasInTrouble { mut offline, mut damaged } = self.replicas.replicas_in_trouble();
         let (offline_count, damaged_count) = (offline.len(), damaged.len());
         sort(&mut offline);
         damaged.retain(|replica| !replica.published_state().has_failed().0);
         sort(&mut damaged);
-        let listed = offline.iter().chain(&damaged).skip(page.skipped).take(page.count_max);
+        let listed = offline.iter().chain(&damaged).filter(|replica| sees(replica.route().stream.as_str()));
+        let listed = listed.skip(page.skipped).take(page.count_max);
         let listed = listed.map(|replica| TroubledReplica {
             stream: replica.route().stream.clone(),
             partition: replica.route().partition,

@@ -12,7 +12,6 @@ use liftbridge_types::Offset;
 use crate::broker::AdminCalls;
 use crate::errors::{NotAgreed, TrimError};
 use crate::requests::{TrimPartition, TrimPoint};
-use crate::streams::is_reserved;
 
 impl AdminCalls<'_> {
     /// Removes all records before an offset from a partition. Only the leader can do that, because it knows what is
@@ -24,7 +23,7 @@ impl AdminCalls<'_> {
     /// See [`TrimError`].
     pub async fn trim_partition(self, request: Authorized<TrimPartition>) -> Result<Offset, TrimError> {
         let TrimPartition { stream, partition, before } = request.into_request();
-        if is_reserved(&stream) {
+        if self.broker.is_servers_stream(&stream) {
             return Err(TrimError::Reserved);
         }
         let (partition, agreed) = self.broker.agreed_partition(&stream, partition).ok_or(TrimError::NotFound)?;

@@ -14,6 +14,7 @@ use liftbridge_types::{BrokerId, GroupId, PartitionId, StreamId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::access_follower::AccessStanding;
 use crate::broker::Broker;
 use crate::cluster::removal::{Question, ask};
 use crate::node::Node;
@@ -95,6 +96,15 @@ impl PeerInbox for Inbox {
 
     fn extent(&self, partition: (StreamId, PartitionId), group: Option<&GroupId>) -> Option<PartitionExtent> {
         self.node.upgrade()?.led_extent(partition, group)
+    }
+
+    fn access_standing(&self, version_min: u64) -> PeerAnswer<'_, AccessStanding> {
+        Box::pin(async move {
+            match self.node.upgrade() {
+                Some(node) => node.access_standing(version_min).await,
+                None => AccessStanding::default(),
+            }
+        })
     }
 
     fn correct_position(&self, correction: PositionCorrection) -> PeerAnswer<'_, StoredPosition> {

@@ -14,7 +14,7 @@ use crate::publish::bursts::Bursts;
 use crate::publish::listener_news::ListenerNews;
 use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
-use crate::streams::{LocalPartition, is_reserved};
+use crate::streams::LocalPartition;
 
 /// A partition that this broker leads and that stores messages published on its subject. It counts for one
 /// leadership.
@@ -68,8 +68,9 @@ impl Listeners {
 
     /// The partitions of a stream that listen on this broker now; none if the stream is deleted.
     pub fn of(&self, stream: StreamId) -> Vec<Listener> {
-        let here = self.node.upgrade().and_then(|node| node.replicas.streams.get_by_id(stream));
-        let Some(here) = here.filter(|here| !is_reserved(here.name.as_str())) else { return Vec::new() };
+        let Some(node) = self.node.upgrade() else { return Vec::new() };
+        let here = node.replicas.streams.get_by_id(stream);
+        let Some(here) = here.filter(|here| !node.member.owns(here.name.as_str())) else { return Vec::new() };
         let group: Option<Arc<str>> = here.group.as_deref().map(Arc::from);
         let listener = |partition: &Arc<LocalPartition>| {
             let under = partition.leadership_here()?;

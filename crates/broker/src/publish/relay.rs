@@ -15,7 +15,7 @@ use crate::publish::ack_inbox::{AckInbox, InboxAcks};
 use crate::publish::audience::{Announced, Audience};
 use crate::publish::publish_one::Target;
 use crate::requests::SubjectMessage;
-use crate::streams::{LocalPartition, Served, is_reserved};
+use crate::streams::{LocalPartition, Served};
 
 /// Which receivers besides its partition get a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -101,7 +101,7 @@ impl Broker {
 impl Node {
     /// Which other receivers get a message for this partition.
     pub(crate) fn others(&self, target: &Target) -> Others {
-        let Some(audience) = self.audience.get().filter(|_| !is_reserved(target.stream.name.as_str())) else {
+        let Some(audience) = self.audience.get().filter(|_| !self.member.owns(target.stream.name.as_str())) else {
             return Others::default();
         };
         let subject = target.partition.subject();

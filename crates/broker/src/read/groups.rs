@@ -158,10 +158,15 @@ impl GroupCalls<'_> {
         self.node.member.metadata.state().groups().get(id).map(|group| describe(group))
     }
 
-    /// The groups in order of their ids, from the first one after `after`, `count_max` at most.
-    pub fn describe_groups(self, _request: &Authorized<()>, after: &str, count_max: usize) -> Vec<GroupDescription> {
+    /// The groups that are `wanted`, in order of their ids, `count_max` at most.
+    pub fn describe_groups(
+        self,
+        _request: &Authorized<()>,
+        wanted: impl Fn(&str) -> bool,
+        count_max: usize,
+    ) -> Vec<GroupDescription> {
         let state = self.node.member.metadata.state();
-        let behind = state.groups().iter().filter(|group| group.id.as_str() > after);
+        let behind = state.groups().iter().filter(|group| wanted(group.id.as_str()));
         behind.take(count_max).map(|group| describe(group)).collect()
     }
 

@@ -32,6 +32,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::access_follower::AccessNews;
 use crate::broker::Broker;
 use crate::cluster::{ClusterMember, Inbox, Progress, Question, send_heartbeats};
 use crate::config::BrokerConfig;
@@ -141,6 +142,8 @@ async fn begin_node(config: BrokerConfig, clock: Arc<dyn Clock>) -> Result<(Arc<
         group_timeouts: config.group_timeouts,
         coordinator: Coordinator::new(identity.id.clone(), config.group_timeouts.consumer),
         group_readers: Arc::default(),
+        access: AccessNews::default(),
+        has_founded: identity.presence == Presence::Nothing && membership.is_none(),
     });
     if identity.presence == Presence::State && !config.cluster.join.is_empty() {
         say_that_it_has_joined(&node, config.cluster.founds);

@@ -180,6 +180,9 @@ mod tests {
         assert!(matches!(broker.publish_audit(&[b"one".to_vec()]).await, Err(AuditStreamError::Taken)));
         assert!(!broker.has_audit_stream() && !broker.is_servers_stream(AUDIT));
         assert_eq!(next_offset(&broker).await, 0);
+        delete(&broker).await.unwrap();
+        broker.publish_audit(&[b"one".to_vec()]).await.unwrap();
+        assert!(broker.has_audit_stream());
         broker.shutdown(Shutdown::Fast).await;
     }
 }

@@ -14,7 +14,7 @@ use crate::broker::Broker;
 use crate::errors::{ChangeStreamError, CreateStreamError, MinimumAboveReplicas, NotAgreed};
 use crate::requests::{AlterStream, CreateStream, DeleteStream, PauseStream, ReplicationFactor, SetStreamReadonly};
 use crate::streams::local_streams::LocalStream;
-use crate::streams::reserved::is_reserved;
+use crate::streams::reserved::{AUDIT, is_reserved};
 
 impl Broker {
     /// Creates a stream. Returns when its partitions take publishes, including those that come through an attached
@@ -60,7 +60,7 @@ impl Broker {
     /// See [`ChangeStreamError`].
     pub async fn delete_stream(&self, request: Authorized<DeleteStream>) -> Result<(), ChangeStreamError> {
         let DeleteStream { name } = request.into_request();
-        if is_reserved(&name) {
+        if self.is_servers_stream(&name) {
             return Err(ChangeStreamError::Reserved);
         }
         let name = StreamName::new(&name).map_err(|_| ChangeStreamError::StreamNotFound)?;
@@ -74,7 +74,7 @@ impl Broker {
     /// See [`ChangeStreamError`].
     pub async fn alter_stream(&self, request: Authorized<AlterStream>) -> Result<(), ChangeStreamError> {
         let AlterStream { name, changes, unset } = request.into_request();
-        if is_reserved(&name) {
+        if self.is_servers_stream(&name) {
             return Err(ChangeStreamError::Reserved);
         }
         self.check_master_key(&changes).map_err(ChangeStreamError::NoMasterKey)?;
@@ -102,6 +102,9 @@ impl Broker {
     /// See [`ChangeStreamError`].
     pub async fn pause_stream(&self, request: Authorized<PauseStream>) -> Result<(), ChangeStreamError> {
         let PauseStream { name, partitions, resume_all } = request.into_request();
+        if name == AUDIT && self.has_audit_stream() {
+            return Err(ChangeStreamError::Reserved);
+        }
         let (name, partitions) = self.meant(&name, &partitions)?;
         let (resume_all, at) = (Some(resume_all), self.node.replicas.clock.now());
         self.change(Command::PauseStream(metadata::PauseStream { name, partitions, resume_all, at })).await
@@ -113,7 +116,7 @@ impl Broker {
     /// See [`ChangeStreamError`].
     pub async fn set_stream_readonly(&self, request: Authorized<SetStreamReadonly>) -> Result<(), ChangeStreamError> {
         let SetStreamReadonly { name, partitions, readonly } = request.into_request();
-        if readonly && is_reserved(&name) {
+        if readonly && self.is_servers_stream(&name) {
             return Err(ChangeStreamError::Reserved);
         }
         let (name, partitions) = self.meant(&name, &partitions)?;

@@ -16,9 +16,7 @@ use crate::config::BrokerConfig;
 use crate::follow::{in_sync_limit, in_sync_minimum};
 use crate::publish::ListenerNews;
 use crate::start::directories;
-use crate::streams::{
-    Attachment, LocalPartition, LocalStream, LocalStreams, ReplicaAssignment, ResumeAll, Subjects, is_reserved,
-};
+use crate::streams::{Attachment, LocalPartition, LocalStream, LocalStreams, ReplicaAssignment, ResumeAll, Subjects};
 
 /// How long a request waits for a stream that this server does not know. This is longer than news takes from one
 /// server to another. It is short enough for a client that misspelled a name.
@@ -95,7 +93,7 @@ impl LocalReplicas {
     /// Makes an opened stream known: from now on clients can publish to it and read it. The server's own streams do
     /// not listen on subjects. Otherwise any client that may publish on such a subject could write to them.
     pub(crate) fn adopt(&self, stream: Arc<LocalStream>) {
-        for partition in stream.partitions.iter().filter(|_| !is_reserved(stream.name.as_str())) {
+        for partition in stream.partitions.iter().filter(|_| !self.member.owns(stream.name.as_str())) {
             self.subjects.attach(attachment(&stream, partition.subject()), Arc::clone(partition));
         }
         let id = stream.id;

@@ -147,6 +147,7 @@ impl ClusterState {
             false => ReplicaRoles::of(partition),
         }));
         self.brokers.remove(&id);
+        std::sync::Arc::make_mut(&mut self.access).forget_server(index.get(), id.as_str());
         events.extend(self.mark_leaving(&id));
         Ok(events)
     }

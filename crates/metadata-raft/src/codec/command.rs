@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::num::NonZero;
 use std::time::Duration;
 
+use liftbridge_access_wire::Wire as _;
+use liftbridge_auth::AccessChange;
 use liftbridge_proto::v1::{self, metadata_command::Command as Wire};
 use liftbridge_types::{
     BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch, PartitionId, StreamId, StreamName, Subject,
@@ -94,6 +96,7 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
         Command::SetReplicaCount(command) => Wire::SetReplicaCount(replicas::encode_count(&command)),
         Command::DrainBroker(command) => Wire::DrainBroker(replicas::encode_drain(&command)),
         Command::RebalanceReplicas => Wire::RebalanceReplicas(true),
+        Command::ChangeAccess(change) => Wire::ChangeAccess(v1::AccessCommand { change: Some(change.to_wire()) }),
     };
     v1::MetadataCommand { version: VERSION, command: Some(command) }.encode_to_vec()
 }
@@ -164,7 +167,12 @@ pub(crate) fn decode_command(data: &[u8]) -> Result<Command, DecodeError> {
         Wire::SetReplicaCount(wire) => Command::SetReplicaCount(replicas::decode_count(&wire)?),
         Wire::DrainBroker(wire) => Command::DrainBroker(replicas::decode_drain(&wire)?),
         Wire::RebalanceReplicas(_) => Command::RebalanceReplicas,
+        Wire::ChangeAccess(wire) => Command::ChangeAccess(Box::new(decode_access(wire)?)),
     })
+}
+
+fn decode_access(wire: v1::AccessCommand) -> Result<AccessChange, DecodeError> {
+    Ok(AccessChange::from_wire(wire.change.ok_or(DecodeError::UnknownKind { message: "change of access" })?)?)
 }
 
 fn decode_trim(wire: v1::TrimPartitionCommand) -> Result<TrimPartition, DecodeError> {

@@ -1,5 +1,7 @@
 //! Encodes rejections for a server that had another one propose a command.
 
+use liftbridge_access_wire::Wire as _;
+use liftbridge_auth::AccessRejection;
 use liftbridge_proto::v1::{self, metadata_rejection::Reason as Wire};
 use liftbridge_types::GroupEpoch;
 use prost::Message;
@@ -42,6 +44,7 @@ pub(crate) fn encode_rejection(rejection: Rejection) -> Vec<u8> {
             epoch: epoch.get(),
         }),
         Rejection::NoCoordinator => Wire::NoCoordinator(NOTHING),
+        Rejection::Access(rejection) => Wire::Access(rejection.to_wire()),
     };
     v1::MetadataRejection { reason: Some(reason) }.encode_to_vec()
 }
@@ -77,6 +80,7 @@ pub(crate) fn decode_rejection(bytes: &[u8]) -> Result<Rejection, DecodeError> {
             epoch: GroupEpoch::new(wire.epoch),
         },
         Wire::NoCoordinator(_) => Rejection::NoCoordinator,
+        Wire::Access(wire) => Rejection::Access(AccessRejection::from_wire(wire)?),
     })
 }
 

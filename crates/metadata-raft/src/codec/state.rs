@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::sync::Arc;
 
+use liftbridge_access_wire::Wire as _;
+use liftbridge_auth::AccessState;
 use liftbridge_proto::v1;
 use liftbridge_types::{
     BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch, StreamId, Subject, Timestamp,
@@ -85,6 +87,7 @@ pub(crate) fn encode_snapshot(
             groups: state.groups().iter().map(|group| groups::encode(group, &positions)).collect(),
             activity: state.activity().map(activity::encode),
             put_out: state.groups().all_put_out().map(|join| encode_join(join)).collect(),
+            access: (state.access.revision > 0).then(|| state.access.to_wire()),
         }),
     };
     message.encode_to_vec()
@@ -135,6 +138,7 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotContents, DecodeEr
             streams,
             groups,
             activity: state.activity.map(activity::decode).transpose()?,
+            access: Arc::new(state.access.map(AccessState::from_wire).transpose()?.unwrap_or_default()),
         }
         .with_loads_counted(),
     })

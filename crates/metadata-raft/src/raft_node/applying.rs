@@ -7,6 +7,7 @@ use super::{DueSnapshot, NodeFailure, RaftNode};
 use crate::apply::MembershipChange;
 use crate::cluster_event::{Applied, ClusterEvent};
 use crate::codec::{decode_command, decode_membership_change, decode_snapshot};
+use crate::command::Command;
 use crate::log_index::LogIndex;
 use crate::proposal::{ProposalReply, Unavailable};
 
@@ -39,6 +40,10 @@ impl RaftNode {
             return Ok(());
         }
         let command = decode_command(&entry.data).map_err(|source| NodeFailure::Entry { index, source })?;
+        if matches!(command, Command::ChangeAccess(_)) {
+            // A server that restarts without its cluster must not go back to rules that it had left behind.
+            self.persist_commit()?;
+        }
         let outcome = self.state.change(index, |state| {
             state.digest(index, &entry.data);
             state.apply(index, command)

@@ -1,6 +1,7 @@
 //! The world of a cluster: its servers, the network, clients and accidents. It lets time pass, and hands the
 //! servers' reports to the checkers.
 
+mod access;
 mod accidents;
 mod activity;
 mod clients;
@@ -21,8 +22,8 @@ use liftbridge_types::StreamId;
 
 use super::accident::Accident;
 use super::checkers::{
-    AckedMessages, Ages, AgreedOrder, Changes, GroupEpochs, GroupPlace, Leaders, Memberships, Offsets, OwnCommits,
-    Positions, Processed, PublishedActivity, ReadMessages, Replicas, Watermarks,
+    AckedMessages, Ages, AgreedOrder, Changes, Decisions, GroupEpochs, GroupPlace, Leaders, Memberships, Offsets,
+    OwnCommits, Positions, Processed, PublishedActivity, ReadMessages, Replicas, Watermarks,
 };
 use super::consumer::Consumer;
 use super::network::Network;
@@ -57,6 +58,7 @@ struct Rules {
     ages: Ages,
     agreed: AgreedOrder,
     changes: Changes,
+    decisions: Decisions,
     groups: GroupEpochs,
     leaders: Leaders,
     memberships: Memberships,
@@ -72,6 +74,8 @@ struct Rules {
 /// The world of one seed.
 pub(super) struct World {
     dice: Dice,
+    /// Whether an operator changes rules. Only some seeds have one, so the others keep the runs that once found bugs.
+    changes_access: bool,
     now: Duration,
     clocks: Clocks,
     servers: BTreeMap<u64, Server>,
@@ -131,6 +135,7 @@ impl World {
         let voters_max = if dice.percent(30) { 3 } else { 0 };
         let mut world = Self {
             dice,
+            changes_access: seed % 5 == 1,
             now: Duration::ZERO,
             clocks: Clocks::new(seed),
             servers,

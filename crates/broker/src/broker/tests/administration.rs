@@ -23,7 +23,7 @@ async fn a_server_alone_is_a_live_voter_and_the_controller() {
     create(&broker, CreateStream { partitions: 3, ..stream("orders") }).await;
     pause(&broker, "orders", &[1], false).await.unwrap();
     set_readonly(&broker, "orders", &[2], true).await.unwrap();
-    let described = broker.admin().describe_cluster(&internal(), PAGE);
+    let described = broker.admin().describe_cluster(&internal(), PAGE, |_| true);
     let id = broker.id().clone();
     assert!(!described.cluster_id.is_empty());
     assert_eq!(
@@ -90,7 +90,7 @@ type TroubleLine = (String, bool, Vec<Range<Offset>>);
 
 /// The troubles with the files of this broker, with one line for each partition concerned.
 fn storage_troubles(broker: &Broker, page: TroubledPage) -> (StorageTroubles, Vec<TroubleLine>) {
-    let troubles = broker.admin().describe_cluster(&internal(), page).storage;
+    let troubles = broker.admin().describe_cluster(&internal(), page, |_| true).storage;
     let line = |replica: &TroubledReplica| {
         let ReplicaStorage { offline, damaged, .. } = &replica.storage;
         (format!("{}/{}", replica.stream.as_str(), replica.partition), offline.is_some(), damaged.clone())

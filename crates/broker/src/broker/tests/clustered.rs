@@ -214,6 +214,11 @@ impl Peers for Wire {
         })
     }
 
+    fn access_standing(&self, to: &BrokerId, version_min: u64) -> PeerCall<'_, crate::AccessStanding> {
+        let inbox = self.to(to);
+        Box::pin(async move { Ok(inbox?.access_standing(version_min).await) })
+    }
+
     fn publish(&self, to: &BrokerId, request: Publish, reply: PublishReply) {
         match self.to(to) {
             Ok(inbox) => {

@@ -73,7 +73,7 @@ async fn a_minimum_above_the_number_of_replicas_counts_as_that_number() {
     create(&broker, CreateStream { overrides: overrides.clone(), ..stream("orders") }).await;
     publish_ok(&broker, "orders", 0, "all").await;
     let described =
-        broker.admin().describe_cluster(&Authorized::internal(()), TroubledPage { skipped: 0, count_max: 1 });
+        broker.admin().describe_cluster(&Authorized::internal(()), TroubledPage { skipped: 0, count_max: 1 }, |_| true);
     assert_eq!(described.troubled, Vec::new());
     let explained = broker.admin().explain_partition(&Authorized::internal(()), "orders", 0, false).await.unwrap();
     assert_eq!((explained.in_sync_min, explained.obstacles), (1, Vec::new()));

@@ -53,11 +53,12 @@ impl CursorCalls<'_> {
         _request: &Authorized<()>,
         cursors_partition: PartitionId,
         after: &str,
+        sees: impl Fn(&str) -> bool,
         count_max: usize,
     ) -> Result<Vec<String>, CursorError> {
         let place = self.place_numbered(cursors_partition).await?;
         let groups = place.cursors.keeper().groups(after);
-        Ok(groups.into_iter().take(count_max).collect())
+        Ok(groups.into_iter().filter(|group| sees(group)).take(count_max).collect())
     }
 
     /// The partitions in which a consumer group has positions, as far as this partition of `__cursors` keeps them,

@@ -86,6 +86,7 @@ impl World {
             Accident::AlterStream => self.alter_stream(),
             Accident::Trim => self.trim(),
             Accident::Resign => self.resign(),
+            Accident::Wait if self.changes_access && self.dice.percent(70) => self.change_access(),
             Accident::Wait => self.wait(),
         }
     }

@@ -13,7 +13,7 @@ fn internal() -> Authorized<()> {
 }
 
 fn described(broker: &Broker) -> ClusterDescription {
-    broker.admin().describe_cluster(&internal(), TroubledPage { skipped: 0, count_max: 10 })
+    broker.admin().describe_cluster(&internal(), TroubledPage { skipped: 0, count_max: 10 }, |_| true)
 }
 
 fn state_of(seen_by: &Broker, id: &BrokerId) -> Option<MemberState> {
@@ -139,7 +139,8 @@ async fn partitions_that_lack_in_sync_replicas_are_listed_page_by_page_with_what
     cluster.network.cut_off(&dead);
     cluster.until("it is not heard of", |broker| described(broker).counts.at_minimum == 3).await;
     let page = |skipped, count_max| {
-        let described = cluster.brokers[0].admin().describe_cluster(&internal(), TroubledPage { skipped, count_max });
+        let described =
+            cluster.brokers[0].admin().describe_cluster(&internal(), TroubledPage { skipped, count_max }, |_| true);
         let troubled = described.troubled.iter();
         troubled.map(|at| format!("{}/{}", at.stream.as_str(), at.partition)).collect::<Vec<String>>()
     };

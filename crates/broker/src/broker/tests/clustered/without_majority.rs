@@ -70,7 +70,7 @@ async fn a_broker_that_is_started_alone_says_what_it_knows_and_takes_nothing_in_
     assert_eq!(broker.ready(), Err(format!("not registered with the cluster yet: {why}")));
     assert_eq!(in_sync(&broker, "orders"), 3);
     assert_eq!(listed(&broker), [led_by]);
-    let told = broker.admin().describe_cluster(&internal(), TroubledPage { skipped: 0, count_max: 1 });
+    let told = broker.admin().describe_cluster(&internal(), TroubledPage { skipped: 0, count_max: 1 }, |_| true);
     assert_eq!((told.members.len(), told.controller, told.is_cut_off), (3, None, true));
     let told = broker.admin().explain_partition(&internal(), "orders", 0, false).await.unwrap();
     assert_eq!(told.obstacles, [Obstacle::Starting { why: Some(why.clone()) }]);

@@ -1,0 +1,135 @@
+//! The agreed rules, users and quotas: the broker commits their changes and tells the gate about each new state.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use liftbridge_auth::{AccessChange, AccessRejection, Authorized};
+use liftbridge_metadata_raft::{ACCESS_LEVEL, Command, Rejection};
+use liftbridge_partition::MetadataUnavailable;
+use liftbridge_types::BrokerId;
+use thiserror::Error;
+
+use crate::access_follower::{AccessFollower, AccessStanding};
+use crate::broker::Broker;
+use crate::errors::NotAgreed;
+use crate::node::Node;
+
+/// How long a change waits for the other servers to use it.
+pub const ACCESS_PATIENCE: Duration = Duration::from_secs(5);
+/// How long a question about the servers waits for each of them.
+const STANDING_PATIENCE: Duration = Duration::from_secs(1);
+
+/// The rules, users or quotas were not changed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ChangeAccessError {
+    /// A precondition does not hold.
+    #[error(transparent)]
+    Rejected(AccessRejection),
+    /// Some servers would not understand the change.
+    #[error(
+        "rules, users and quotas need feature level {ACCESS_LEVEL} on all servers: upgrade `{}`, or set \
+         `clustering.upgrade.finalize: auto` there", .0.join("`, `")
+    )]
+    OldServers(Vec<String>),
+    /// The cluster cannot decide at the moment.
+    #[error(transparent)]
+    Metadata(MetadataUnavailable),
+}
+
+impl Node {
+    /// Gives the follower the newest state, unless it has it.
+    pub(crate) fn tell_of_access(&self) {
+        let mut follower = self.access.follower.lock();
+        let state = Arc::clone(self.member.metadata.state().access());
+        let version = state.version;
+        if let Some((follower, revision)) = follower.as_mut().filter(|(_, revision)| *revision != state.revision) {
+            *revision = state.revision;
+            follower.upgrade().inspect(|follower| follower.on_state(state));
+        }
+        self.access.version.send_if_modified(|told| std::mem::replace(told, version) != version);
+    }
+
+    /// What this server decides by, as soon as it uses this version, or after [`ACCESS_PATIENCE`].
+    pub(crate) async fn access_standing(&self, version_min: u64) -> AccessStanding {
+        let mut told = self.access.version.subscribe();
+        // After the time, the answer shows the older version.
+        let _ = tokio::time::timeout(ACCESS_PATIENCE, told.wait_for(|version| *version >= version_min)).await;
+        let follower = self.access.follower.lock().as_ref().and_then(|(follower, _)| follower.upgrade());
+        follower
+            .map_or_else(|| AccessStanding { version: *told.borrow(), ..AccessStanding::default() }, |it| it.standing())
+    }
+}
+
+impl Broker {
+    /// Gives `follower` the present state, and from now on each new one.
+    pub fn follow_access(&self, follower: Weak<dyn AccessFollower>) {
+        *self.node.access.follower.lock() = Some((follower, u64::MAX));
+        self.node.tell_of_access();
+    }
+
+    /// Whether the cluster has registered this run of the server. Until then its rules may be outdated.
+    pub fn is_registered(&self) -> bool {
+        self.node.member.is_registered()
+    }
+
+    /// Whether this run of the server has founded its cluster.
+    pub fn has_founded(&self) -> bool {
+        self.node.has_founded
+    }
+
+    /// Commits a change, and waits until this server uses it. Returns its index in the metadata log.
+    ///
+    /// # Errors
+    /// See [`ChangeAccessError`].
+    pub async fn change_access(&self, change: Authorized<AccessChange>) -> Result<u64, ChangeAccessError> {
+        // An older server that found this command in its log would stop, so the command must not get there.
+        self.check_access_level()?;
+        let reached = self.reach_at(Command::ChangeAccess(Box::new(change.into_request()))).await;
+        reached.map(|index| index.get()).map_err(|error| match error {
+            NotAgreed::Rejected(Rejection::Access(rejection)) => ChangeAccessError::Rejected(rejection),
+            other => other.translate(ChangeAccessError::Metadata, |_| None),
+        })
+    }
+
+    fn check_access_level(&self) -> Result<(), ChangeAccessError> {
+        let state = self.node.member.metadata.state();
+        if state.feature_level() >= ACCESS_LEVEL {
+            return Ok(());
+        }
+        let old = state.brokers().iter().filter(|(_, broker)| broker.feature_level < ACCESS_LEVEL);
+        Err(match old.map(|(id, _)| id.as_str().to_owned()).collect::<Vec<_>>() {
+            // The controller is about to raise the level.
+            none if none.is_empty() => ChangeAccessError::Metadata(MetadataUnavailable::NoLeader { why: None }),
+            old => ChangeAccessError::OldServers(old),
+        })
+    }
+
+    /// The servers that do not confirm within [`ACCESS_PATIENCE`] that they use this version. Fenced servers are asked,
+    /// too: they may still serve clients.
+    pub async fn servers_behind(&self, version: u64) -> Vec<BrokerId> {
+        let standings = self.ask_servers(version, ACCESS_PATIENCE).await.into_iter();
+        standings.filter(|(_, it)| it.as_ref().is_none_or(|it| it.version < version)).map(|(id, _)| id).collect()
+    }
+
+    /// What each server decides by. `None` for a server that does not answer.
+    pub async fn access_standings(&self, _request: &Authorized<()>) -> Vec<(BrokerId, Option<AccessStanding>)> {
+        self.ask_servers(0, STANDING_PATIENCE).await
+    }
+
+    async fn ask_servers(&self, version_min: u64, patience: Duration) -> Vec<(BrokerId, Option<AccessStanding>)> {
+        let (node, end) = (&self.node, self.end_of(patience));
+        let ids: Vec<BrokerId> = node.member.metadata.state().brokers().iter().map(|(id, _)| id.clone()).collect();
+        let ask = async |id: BrokerId| {
+            let answer = async {
+                match id == node.member.id {
+                    true => Some(node.access_standing(version_min).await),
+                    false => node.member.peers.access_standing(&id, version_min).await.ok(),
+                }
+            };
+            let answer = tokio::time::timeout_at(end, answer).await.ok().flatten();
+            (id, answer)
+        };
+        join_all(ids.into_iter().map(ask)).await
+    }
+}

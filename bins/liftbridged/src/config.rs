@@ -1,7 +1,9 @@
 //! Combines the settings into the configuration of the server. It checks settings that depend on each other, and
 //! derives the defaults that depend on other settings.
 
+mod access;
 mod addresses;
+mod audit;
 mod clustering;
 mod data_directory;
 mod documentation;
@@ -15,7 +17,9 @@ mod nats;
 mod nats_file;
 mod nats_syntax;
 mod nearest;
+mod policy_file;
 mod settings;
+mod user_stores;
 mod value;
 
 use std::path::PathBuf;
@@ -27,6 +31,7 @@ use liftbridge_server_api::{ClientAuthorities, HttpApiConfig, HttpTls, InvalidOr
 use liftbridge_types::{AckPolicy, BrokerId, InvalidName, StreamSettings};
 use thiserror::Error;
 
+use access::{Access, AccessError, FIRST_USER_VARIABLE};
 use addresses::{AddressError, Addresses, ClientSettings, bind_address};
 pub(crate) use addresses::{HostPort, is_loopback, is_wildcard};
 pub(crate) use clustering::{Clustering, ClusteringError, PeerListening, SecretSource};
@@ -61,6 +66,7 @@ pub(crate) struct Config {
     pub(crate) server_id: Option<BrokerId>,
     pub(crate) logging: Logging,
     pub(crate) tls: Option<TlsFiles>,
+    pub(crate) access: Access,
     /// `None` = the server does not check its files for damage in the background.
     pub(crate) scrub: Option<ScrubConfig>,
     pub(crate) batch_messages_max: usize,
@@ -124,6 +130,8 @@ pub(crate) enum ConfigError {
     EmbeddedNats(#[from] EmbeddedNatsError),
     #[error(transparent)]
     Nats(#[from] NatsError),
+    #[error(transparent)]
+    Access(#[from] AccessError),
     #[error("`listen`: {0}")]
     Listen(AddressError),
     #[error("`host`: {0}")]
@@ -189,12 +197,15 @@ impl Config {
             return Err(ConfigError::NoMasterKey);
         }
         let tls = tls(&settings)?;
-        Ok(Self {
+        let first_user = variable(FIRST_USER_VARIABLE);
+        let data_directory = settings.path("data.dir").unwrap_or_else(|| data_directory::default(&namespace, variable));
+        Self {
+            access: Access::new(&settings, &data_directory, first_user, &mut warnings)?,
             addresses,
             http: http(&settings)?,
             http_api: http_api(&settings)?,
             http_tls: http_tls(&settings, tls.as_ref())?,
-            data_directory: settings.path("data.dir").unwrap_or_else(|| data_directory::default(&namespace, variable)),
+            data_directory,
             server_id,
             logging: logging(&settings),
             tls,
@@ -209,11 +220,7 @@ impl Config {
             snapshot_threshold: positive(settings.number("clustering.raft.snapshot.threshold")).unwrap_or(8192),
             snapshot_retain: size(&settings, "clustering.raft.snapshot.retain"),
             stream_defaults: stream_defaults(&settings),
-            stream_metrics: match settings.text("metrics.streams").as_deref() {
-                Some("all") => StreamMetrics::All,
-                Some("none") => StreamMetrics::None,
-                _ => StreamMetrics::Auto,
-            },
+            stream_metrics: stream_metrics(&settings),
             master_keys,
             nats: nats::attachment(&settings, &namespace)?,
             compactors: size(&settings, "streams.compact.max.goroutines").clamp(1, COMPACTORS_MAX),
@@ -224,7 +231,24 @@ impl Config {
             clustering,
             embedded_nats: EmbeddedNats::new(&settings)?,
             warnings,
-        })
+        }
+        .with_safe_listeners()
+    }
+
+    fn with_safe_listeners(self) -> Result<Self, ConfigError> {
+        self.access.check_listener("listen", &self.addresses.bind.host, self.tls.is_some())?;
+        if let Some(http) = self.http.as_ref().filter(|_| self.http_api.is_some()) {
+            self.access.check_listener("http.listen", &http.host, self.http_tls != HttpTls::None)?;
+        }
+        Ok(self)
+    }
+}
+
+fn stream_metrics(settings: &Settings) -> StreamMetrics {
+    match settings.text("metrics.streams").as_deref() {
+        Some("all") => StreamMetrics::All,
+        Some("none") => StreamMetrics::None,
+        _ => StreamMetrics::Auto,
     }
 }
 

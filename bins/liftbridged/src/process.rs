@@ -3,6 +3,7 @@
 //! This module decides in which order the parts start and stop. Everything that can fail does so before the server
 //! prints its ready line, with its addresses, to standard output.
 
+mod guard;
 mod nats_endpoint;
 mod nats_servers;
 mod numbered_zone;
@@ -15,9 +16,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_auth::Authorizer;
 use liftbridge_broker::{ActivityConfig, Broker, BrokerConfig, Shutdown};
 use liftbridge_commitlog::{DirectoryLock, DiskVolume, KeyRing};
+use liftbridge_gate::Gate;
 use liftbridge_server_api::{MetricsPage, Server, ServerConfig, Tls, activity_event};
 use liftbridge_types::BrokerId;
 use rand::RngExt as _;
@@ -30,12 +31,15 @@ use crate::descriptors::{self, ConnectionShares};
 use crate::logging;
 use crate::master_keys::{self, MasterKeysError};
 use crate::signals::{Asked, Signals};
+use guard::Guard;
 use nats_endpoint::NatsEndpoint;
 use nats_servers::NatsServers;
 use numbered_zone::bindable;
 use peer_listener::{PeerListener, cluster};
 use start_error::StartError;
 
+/// The socket of `liftbridge-admin --local`, in the data directory.
+const LOCAL_SOCKET: &str = "admin.sock";
 /// How long the server waits for accepted work when it is asked to stop.
 const GRACE: Duration = Duration::from_secs(10);
 /// How long clients may stay connected after that.
@@ -94,6 +98,7 @@ struct Edges {
     nats: Option<NatsEndpoint>,
     /// The certificates of the server's own listeners.
     tls: Option<Arc<Tls>>,
+    guard: Guard,
 }
 
 impl Edges {
@@ -114,12 +119,13 @@ impl Edges {
 
 async fn start_and_serve(config: Config, keys: KeyRing, shares: ConnectionShares) -> Result<(), StartError> {
     let mut signals = Signals::listen().map_err(StartError::Signals)?;
+    let guard = Guard::open(&config)?;
     let mut lock = lock_data_directory(&config)?;
     let tls = config.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
     let peers = PeerListener::bind(&config, shares.peers).await?;
-    let server = Server::bind(server_config(&config, shares, tls.clone())?).await?;
-    let nats = NatsEndpoint::bind(&config, tls.clone(), shares.nats, peers.as_ref()).await?;
-    let mut edges = Edges { server, peers, nats, tls };
+    let server = Server::bind(server_config(&config, shares, tls.clone(), guard.gate.clone())?).await?;
+    let nats = NatsEndpoint::bind(&config, tls.clone(), shares.nats, peers.as_ref(), guard.gate.clone()).await?;
+    let mut edges = Edges { server, peers, nats, tls, guard };
     let broker_config = BrokerConfig { keys, ..broker_config(&config, &edges.server, edges.peers.as_ref()) };
     let Some(broker) = start_broker(broker_config, &config, &mut lock, &mut edges, &mut signals).await? else {
         return Ok(());
@@ -127,12 +133,13 @@ async fn start_and_serve(config: Config, keys: KeyRing, shares: ConnectionShares
     if let Some(configured) = config.server_id.as_ref().filter(|id| *id != broker.id()) {
         warn!(stored = %broker.id(), %configured, "using the server id stored in the data directory instead of the configured one");
     }
+    edges.guard.begin(&config).await?;
     if let Some(nats) = &mut edges.nats {
         nats.serve(&broker, &config.namespace, edges.peers.as_ref());
     }
     let nats_servers =
         NatsServers::attach(config.nats.as_ref(), &broker, &config.namespace, edges.peers.as_ref()).await?;
-    edges.server.serve(broker.clone(), Authorizer::allow_all()).await;
+    edges.server.serve(broker.clone()).await;
     announce("ready", &config, &edges);
     info!(id = %broker.id(), version = env!("CARGO_PKG_VERSION"), tls = config.tls.is_some(), "serving");
     let expelled = tokio::select! {
@@ -140,6 +147,7 @@ async fn start_and_serve(config: Config, keys: KeyRing, shares: ConnectionShares
         reason = broker.expelled() => Some(reason),
     };
     stop(&edges, nats_servers, &broker, &mut signals).await;
+    edges.guard.stop().await;
     expelled.map_or(Ok(()), |reason| Err(StartError::Expelled { reason }))
 }
 
@@ -159,13 +167,14 @@ async fn start_broker(
     };
     lock.keep_file();
     let Some((broker, start)) = begun else { return Ok(None) };
+    edges.guard.attach(config, &broker);
     let mut finished = pin!(start.finish());
     tokio::select! {
         finished = &mut finished => return Ok(finished.map(|()| Some(broker))?),
         () = broker.kept_waiting() => {}
         () = signals.stop() => return Ok(None),
     }
-    edges.server.serve(broker.clone(), Authorizer::allow_all()).await;
+    edges.server.serve(broker.clone()).await;
     warn!(reason = broker.ready().err(), "not ready: only questions about the cluster are answered");
     announce("waiting", config, edges);
     tokio::select! {
@@ -184,7 +193,12 @@ fn lock_data_directory(config: &Config) -> Result<DirectoryLock, StartError> {
     Ok(DirectoryLock::acquire_on_trial(directory)?)
 }
 
-fn server_config(config: &Config, shares: ConnectionShares, tls: Option<Arc<Tls>>) -> Result<ServerConfig, StartError> {
+fn server_config(
+    config: &Config,
+    shares: ConnectionShares,
+    tls: Option<Arc<Tls>>,
+    gate: Gate,
+) -> Result<ServerConfig, StartError> {
     Ok(ServerConfig {
         grpc_address: bindable(&config.addresses.bind),
         http_address: config.http.as_ref().map(bindable),
@@ -195,6 +209,9 @@ fn server_config(config: &Config, shares: ConnectionShares, tls: Option<Arc<Tls>
         connections_max: shares.api,
         message_bytes_max: config.message_bytes_max,
         metrics: MetricsPage::install()?,
+        are_metrics_open: config.access.are_metrics_open,
+        gate,
+        local_socket: Some(config.data_directory.join(LOCAL_SOCKET)),
     })
 }
 
@@ -259,11 +276,12 @@ async fn obey(signals: &mut Signals, edges: &Edges, id: &BrokerId) {
         let own = edges.tls.as_deref().map(|tls| tls.reload().map_err(StartError::Tls));
         let peers = edges.peers.as_ref().and_then(|peers| peers.reload(id));
         let nats = edges.nats.as_ref().and_then(NatsEndpoint::reload);
-        if own.is_none() && peers.is_none() && nats.is_none() {
-            info!("asked to reload, but TLS is off and there is no NATS configuration file");
+        let files = edges.guard.reload();
+        if own.is_none() && peers.is_none() && nats.is_none() && files.is_empty() {
+            info!("asked to reload, but TLS is off and there is no NATS configuration file, users file or policy file");
         }
         let certificates = own.into_iter().chain(peers).map(|reload| ("certificates", reload));
-        for (what, reload) in certificates.chain(nats.map(|reload| ("NATS configuration", reload))) {
+        for (what, reload) in certificates.chain(nats.map(|reload| ("NATS configuration", reload))).chain(files) {
             match reload {
                 Ok(()) => info!("{what} reloaded"),
                 Err(reason) => error!(%reason, "{what} not reloaded, the previous version stays in use"),

@@ -7,13 +7,15 @@
 use std::fmt;
 use std::future::Future;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use liftbridge_auth::Identity;
+use liftbridge_gate::{Arrival, Door, Gate, Visitor};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Sleep;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -28,8 +30,20 @@ const OPENING_TIME_MAX: Duration = Duration::from_secs(10);
 const FAREWELL_BYTES: usize = 4096;
 
 enum Transport {
-    Plain(TcpStream),
-    Encrypted(Box<TlsStream<TcpStream>>),
+    Plain(TcpStream, SocketAddr),
+    Encrypted(Box<TlsStream<TcpStream>>, SocketAddr),
+    Local(UnixStream),
+}
+
+/// Runs the same code on the stream of any transport.
+macro_rules! on_stream {
+    ($transport:expr, |$stream:ident| $code:expr) => {
+        match $transport {
+            Transport::Plain($stream, _) => $code,
+            Transport::Encrypted($stream, _) => $code,
+            Transport::Local($stream) => $code,
+        }
+    };
 }
 
 /// One accepted connection.
@@ -60,13 +74,18 @@ impl Opening {
 
 impl Connection {
     /// A connection without encryption. `stopping` is cancelled when the server stops.
-    pub(crate) fn plain(stream: TcpStream, stopping: CancellationToken) -> Self {
-        Self::new(Transport::Plain(stream), stopping)
+    pub(crate) fn plain(stream: TcpStream, peer: SocketAddr, stopping: CancellationToken) -> Self {
+        Self::new(Transport::Plain(stream, peer), stopping)
     }
 
     /// A connection after its TLS handshake. `stopping` is cancelled when the server stops.
-    pub(crate) fn encrypted(stream: TlsStream<TcpStream>, stopping: CancellationToken) -> Self {
-        Self::new(Transport::Encrypted(Box::new(stream)), stopping)
+    pub(crate) fn encrypted(stream: TlsStream<TcpStream>, peer: SocketAddr, stopping: CancellationToken) -> Self {
+        Self::new(Transport::Encrypted(Box::new(stream), peer), stopping)
+    }
+
+    /// A connection to the socket in the data directory. `stopping` is cancelled when the server stops.
+    pub(crate) fn local(stream: UnixStream, stopping: CancellationToken) -> Self {
+        Self::new(Transport::Local(stream), stopping)
     }
 
     fn new(transport: Transport, stopping: CancellationToken) -> Self {
@@ -78,10 +97,7 @@ impl Connection {
 
     /// Tells the client that the server sends nothing more.
     fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.transport {
-            Transport::Plain(stream) => Pin::new(stream).poll_shutdown(context),
-            Transport::Encrypted(stream) => Pin::new(stream).poll_shutdown(context),
-        }
+        on_stream!(&mut self.transport, |stream| Pin::new(stream).poll_shutdown(context))
     }
 
     /// Reads and discards data until the client has closed its end or has run out of time.
@@ -93,28 +109,32 @@ impl Connection {
         loop {
             let mut room = [0; FAREWELL_BYTES];
             let mut buffer = ReadBuf::new(&mut room);
-            let read = match &mut self.transport {
-                Transport::Plain(stream) => Pin::new(stream).poll_read(context, &mut buffer),
-                Transport::Encrypted(stream) => Pin::new(stream).poll_read(context, &mut buffer),
-            };
+            let read = on_stream!(&mut self.transport, |stream| Pin::new(stream).poll_read(context, &mut buffer));
             if ready!(read).is_err() || buffer.filled().is_empty() {
                 return Poll::Ready(());
             }
         }
     }
 
-    /// Whether the client has shown a certificate. The handshake has then verified it.
-    pub(crate) fn has_certificate(&self) -> bool {
-        let Transport::Encrypted(stream) = &self.transport else { return false };
-        stream.get_ref().1.peer_certificates().is_some_and(|chain| !chain.is_empty())
+    /// The client's certificate, if it has shown one. The handshake has then verified it.
+    pub(crate) fn certificate(&self) -> Option<&[u8]> {
+        let Transport::Encrypted(stream, _) = &self.transport else { return None };
+        stream.get_ref().1.peer_certificates()?.first().map(|leaf| &**leaf)
     }
 
-    /// The identity of the client, as far as the handshake has established it.
+    /// The identity of another server, as far as the handshake has established it.
     pub(crate) fn identity(&self) -> Identity {
-        let Transport::Encrypted(stream) = &self.transport else { return Identity::Anonymous };
-        let (_, session) = stream.get_ref();
-        let leaf = session.peer_certificates().and_then(<[_]>::first);
-        leaf.map_or(Identity::Anonymous, |leaf| Identity::of_certificate(leaf))
+        self.certificate().map(Identity::of_server_certificate).unwrap_or_default()
+    }
+
+    /// Presents a client's connection to the gate.
+    pub(crate) fn visit(&self, gate: &Gate, door: Door) -> Visitor {
+        let transport = match &self.transport {
+            Transport::Plain(_, peer) => liftbridge_gate::Transport::Plain(*peer),
+            Transport::Encrypted(_, peer) => liftbridge_gate::Transport::Tls(*peer, self.certificate()),
+            Transport::Local(_) => liftbridge_gate::Transport::Local,
+        };
+        gate.visit(Arrival { door, transport })
     }
 }
 
@@ -122,10 +142,7 @@ impl AsyncRead for Connection {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let filled_before = buffer.filled().len();
-        let read = match &mut this.transport {
-            Transport::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
-            Transport::Encrypted(stream) => Pin::new(stream).poll_read(context, buffer),
-        };
+        let read = on_stream!(&mut this.transport, |stream| Pin::new(stream).poll_read(context, buffer));
         if let Some(opening) = &mut this.opening {
             opening.bytes_missing = opening.bytes_missing.saturating_sub(buffer.filled().len() - filled_before);
             if opening.bytes_missing == 0 {
@@ -142,10 +159,7 @@ impl AsyncRead for Connection {
 
 impl AsyncWrite for Connection {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        match &mut self.get_mut().transport {
-            Transport::Plain(stream) => Pin::new(stream).poll_write(context, bytes),
-            Transport::Encrypted(stream) => Pin::new(stream).poll_write(context, bytes),
-        }
+        on_stream!(&mut self.get_mut().transport, |stream| Pin::new(stream).poll_write(context, bytes))
     }
 
     fn poll_write_vectored(
@@ -153,24 +167,15 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        match &mut self.get_mut().transport {
-            Transport::Plain(stream) => Pin::new(stream).poll_write_vectored(context, slices),
-            Transport::Encrypted(stream) => Pin::new(stream).poll_write_vectored(context, slices),
-        }
+        on_stream!(&mut self.get_mut().transport, |stream| Pin::new(stream).poll_write_vectored(context, slices))
     }
 
     fn is_write_vectored(&self) -> bool {
-        match &self.transport {
-            Transport::Plain(stream) => stream.is_write_vectored(),
-            Transport::Encrypted(stream) => stream.is_write_vectored(),
-        }
+        on_stream!(&self.transport, |stream| stream.is_write_vectored())
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.get_mut().transport {
-            Transport::Plain(stream) => Pin::new(stream).poll_flush(context),
-            Transport::Encrypted(stream) => Pin::new(stream).poll_flush(context),
-        }
+        on_stream!(&mut self.get_mut().transport, |stream| Pin::new(stream).poll_flush(context))
     }
 
     /// Closes the connection after the client has closed its end. If the server closed it with unread bytes, the

@@ -1,16 +1,20 @@
 //! The Liftbridge API over gRPC, and the service for administrators.
 //!
-//! This module implements the calls of the services `proto.API`, `liftbridge.v1.Admin` and `liftbridge.v1.Batches`. It
-//! reads each request, checks it, passes it to the broker and writes the answer. Other modules make the connections.
+//! This module implements the calls of the services `proto.API`, and `Admin`, `Batches`, `Access` and `Auth` of
+//! `liftbridge.v1`. It reads each request, checks it, passes it to the broker and writes the answer.
 
+mod access;
 mod admin;
+mod admission;
 mod append;
 mod arriving_body;
+mod auth;
 mod batches;
 mod client_metadata;
 pub(crate) mod convert;
 mod cursors;
 mod deadline;
+mod delivery_guard;
 mod flatbuffers;
 mod groups;
 mod metadata;

@@ -8,6 +8,7 @@ mod browsers;
 mod context;
 mod health;
 mod influx;
+mod login;
 mod metrics;
 mod parameters;
 mod publish;
@@ -27,6 +28,8 @@ use axum::routing::get;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use liftbridge_broker::Broker;
+use liftbridge_gate::{Door, Gate, Visitor};
 use tokio::sync::{Semaphore, SetOnce};
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
@@ -38,8 +41,8 @@ use crate::lifetime::Lifetime;
 use crate::listener::Serve;
 use crate::metrics_page::MetricsPage;
 pub use browsers::{InvalidOrigin, Origin};
+pub(crate) use context::Api;
 pub use context::HttpApiConfig;
-pub(crate) use context::{Api, Backend};
 use under_way::{ConnectionInUse, UnderWay};
 
 /// The answer to a client above the limit of connections.
@@ -81,9 +84,12 @@ pub enum HttpTls {
 #[derive(Clone, Debug)]
 pub(crate) struct HttpState {
     /// Empty while the broker is starting.
-    pub(crate) backend: Arc<SetOnce<Backend>>,
+    pub(crate) backend: Arc<SetOnce<Broker>>,
     pub(crate) lifetime: Lifetime,
+    pub(crate) gate: Gate,
     pub(crate) page: MetricsPage,
+    /// Whether the page needs no right.
+    pub(crate) are_metrics_open: bool,
     /// Only one metrics page is rendered at a time.
     pub(crate) rendering: Arc<Semaphore>,
 }
@@ -91,6 +97,7 @@ pub(crate) struct HttpState {
 /// Serves the routes.
 #[derive(Clone, Debug)]
 pub(crate) struct HttpServer {
+    gate: Gate,
     routes: Router,
     /// The routes for connections above the limit. A server that is full of readers must still pass its health check.
     routes_when_full: Router,
@@ -113,6 +120,7 @@ impl HttpServer {
             |routes: Router<HttpState>| routes.layer(middleware::from_fn(within_time)).with_state(state.clone());
         let (probes, api) = (finished(probes), api.map(Arc::new));
         Self {
+            gate: state.gate.clone(),
             routes: probes.clone().merge(api::routes(api.clone())),
             routes_when_full: probes.merge(api::routes_when_full(api)),
             routes_without_certificate: (tls == HttpTls::Mutual).then(|| finished(without_certificate)),
@@ -120,10 +128,25 @@ impl HttpServer {
     }
 
     /// Serves a connection until it ends, and until the WebSocket ends that it may become.
-    async fn serve_routes(&self, routes: &Router, keep_alive: bool, connection: Connection, lifetime: &Lifetime) {
+    /// One above a limit gets a single answer, and is closed soon.
+    async fn serve_routes(&self, routes: &Router, is_spare: bool, connection: Connection, lifetime: &Lifetime) {
+        let visitor = connection.visit(&self.gate, Door::Http);
+        let is_spare = is_spare || visitor.refusal().is_some();
         let routes =
-            self.routes_without_certificate.as_ref().filter(|_| !connection.has_certificate()).unwrap_or(routes);
-        let (identity, requests) = (connection.identity(), TaskTracker::new());
+            self.routes_without_certificate.as_ref().filter(|_| connection.certificate().is_none()).unwrap_or(routes);
+        let serving = Self::serve_requests(routes, !is_spare, visitor, connection, lifetime);
+        // At the end of this time the connection is simply closed.
+        let _ = tokio::time::timeout(if is_spare { SPARE_CONNECTION_TIME_MAX } else { Duration::MAX }, serving).await;
+    }
+
+    async fn serve_requests(
+        routes: &Router,
+        keep_alive: bool,
+        visitor: Visitor,
+        connection: Connection,
+        lifetime: &Lifetime,
+    ) {
+        let requests = TaskTracker::new();
         let mut builder = BOUNDS.server_of_any_version(&lifetime.tasks, &requests);
         let mut http1 = builder.http1();
         http1
@@ -133,7 +156,7 @@ impl HttpServer {
             .keep_alive(keep_alive);
         let service = service_fn(|mut request: http::Request<Incoming>| {
             let under_way = requests.token();
-            request.extensions_mut().insert(identity.clone());
+            request.extensions_mut().insert(visitor.clone());
             request.extensions_mut().insert(ConnectionInUse::new(under_way.clone()));
             let answered = routes.clone().oneshot(request);
             async move { answered.await.map(|answer| answer.map(|body| UnderWay::new(body, under_way))) }
@@ -149,13 +172,11 @@ impl HttpServer {
 
 impl Serve for HttpServer {
     async fn serve(&self, connection: Connection, lifetime: Lifetime) {
-        self.serve_routes(&self.routes, true, connection, &lifetime).await;
+        self.serve_routes(&self.routes, false, connection, &lifetime).await;
     }
 
     async fn refuse(&self, connection: Connection, lifetime: Lifetime) {
-        let serving = self.serve_routes(&self.routes_when_full, false, connection, &lifetime);
-        // At the end of this time the connection is simply closed.
-        let _ = tokio::time::timeout(SPARE_CONNECTION_TIME_MAX, serving).await;
+        self.serve_routes(&self.routes_when_full, true, connection, &lifetime).await;
     }
 }
 

@@ -1,17 +1,17 @@
 //! The network side of the server: the Liftbridge API over gRPC, publishing, reading, health and metrics over HTTP,
 //! and the connections between servers.
 //!
-//! This crate has the listeners, connections, TLS, the conversion between wire and domain types, and the access check
-//! of every request. It passes requests to the broker and returns the broker's answers. The broker stores messages
+//! This crate has the listeners, connections, TLS, and the conversion between wire and domain types. It passes requests
+//! through the gate to the broker and returns the broker's answers. The broker stores messages
 //! and commits metadata.
 
 mod connection;
-mod gate;
 mod grpc;
 mod http;
 mod http2;
 mod lifetime;
 mod listener;
+mod local_socket;
 mod metrics;
 mod metrics_page;
 mod peer;

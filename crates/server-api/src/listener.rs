@@ -26,7 +26,7 @@ use crate::tls::{Protocol, Tls};
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long to pause after the system could not accept a connection, for example because there are no file
 /// descriptors left.
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+pub(crate) const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// How many bytes are read of a request that came without TLS where the server uses TLS.
 const PLAIN_REQUEST_BYTES: usize = 4096;
@@ -145,10 +145,10 @@ impl Listener {
         lifetime.tasks.spawn(async move {
             let stopping = serving.stopping.clone();
             let opened = match tls {
-                None => Some(Connection::plain(stream, stopping)),
+                None => Some(Connection::plain(stream, peer, stopping)),
                 Some(tls) => match stopping.run_until_cancelled(handshake(stream, &tls, protocol)).await {
                     None => None,
-                    Some(Ok(stream)) => Some(Connection::encrypted(stream, stopping)),
+                    Some(Ok(stream)) => Some(Connection::encrypted(stream, peer, stopping)),
                     Some(Err(error)) => {
                         count_failed_handshake(name, peer, &error);
                         server.on_failed_handshake(peer, &error);

@@ -33,6 +33,7 @@ impl MetricsPage {
         let (recorder, page) = Self::with_recorder();
         metrics::set_global_recorder(recorder).map_err(|_| RecorderInstalled)?;
         describe();
+        liftbridge_gate::describe_metrics();
         Ok(page)
     }
 

@@ -1,18 +1,19 @@
 //! The server of clients as the main program uses it: bind, serve, stop.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_auth::Authorizer;
 use liftbridge_broker::Broker;
+use liftbridge_gate::Gate;
 use tokio::sync::{Semaphore, SetOnce};
 
-use crate::gate::Gate;
 use crate::grpc::{ApiService, GrpcServer};
-use crate::http::{self, Api, Backend, HttpApiConfig, HttpServer, HttpState, HttpTls};
+use crate::http::{self, Api, HttpApiConfig, HttpServer, HttpState, HttpTls};
 use crate::lifetime::Lifetime;
 use crate::listener::{BindError, Listener, ListenerConfig};
+use crate::local_socket::LocalSocket;
 use crate::metrics_page::MetricsPage;
 use crate::tls::{Protocol, Tls};
 
@@ -41,6 +42,12 @@ pub struct ServerConfig {
     pub message_bytes_max: usize,
     /// The metrics of the process.
     pub metrics: MetricsPage,
+    /// Whether `/metrics` needs no right.
+    pub are_metrics_open: bool,
+    /// What every request passes. It must be attached to the broker before [`Server::serve`].
+    pub gate: Gate,
+    /// The socket that serves the API to a superuser; `None` = there is none.
+    pub local_socket: Option<PathBuf>,
 }
 
 /// The listeners and their services.
@@ -52,7 +59,7 @@ pub struct Server {
     grpc_address: SocketAddr,
     grpc: Option<GrpcServer>,
     http_address: Option<SocketAddr>,
-    backend: Arc<SetOnce<Backend>>,
+    backend: Arc<SetOnce<Broker>>,
     lifetime: Lifetime,
 }
 
@@ -110,6 +117,8 @@ impl Server {
             backend: Arc::clone(&self.backend),
             lifetime: self.lifetime.clone(),
             page: self.config.metrics.clone(),
+            gate: self.config.gate.clone(),
+            are_metrics_open: self.config.are_metrics_open,
             rendering: Arc::new(Semaphore::new(1)),
         };
         let server = HttpServer::new(state, api, self.config.http_tls);
@@ -129,22 +138,31 @@ impl Server {
 
     /// Starts to answer the API's calls for this broker. If the broker is not ready yet, the health service says so.
     /// Call this again when the broker is ready.
-    pub async fn serve(&mut self, broker: Broker, authorizer: Authorizer) {
-        let gate = Gate::new(authorizer);
+    pub async fn serve(&mut self, broker: Broker) {
         let grpc = match self.grpc.take() {
             Some(grpc) => grpc,
             None => {
-                let service = ApiService::new(broker.clone(), gate.clone(), self.lifetime.clone());
+                let service = ApiService::new(broker.clone(), self.config.gate.clone(), self.lifetime.clone());
                 GrpcServer::new(service, self.config.message_bytes_max).await
             }
         };
         grpc.set_serving(broker.ready().is_ok()).await;
         if let Some(listener) = self.grpc_listener.take() {
             self.lifetime.tasks.spawn(listener.run(self.lifetime.clone(), grpc.clone()));
+            self.serve_local_socket(&grpc);
         }
         self.grpc = Some(grpc);
         // A second call has the same broker, so ignore the error.
-        let _ = self.backend.set(Backend { broker, gate });
+        let _ = self.backend.set(broker);
+    }
+
+    /// The server runs without the socket if it cannot make it, for example because the path is too long.
+    fn serve_local_socket(&self, grpc: &GrpcServer) {
+        let Some(path) = &self.config.local_socket else { return };
+        match LocalSocket::bind(path) {
+            Ok(socket) => drop(self.lifetime.tasks.spawn(socket.run(self.lifetime.clone(), grpc.clone()))),
+            Err(error) => tracing::warn!(path = %path.display(), %error, "`liftbridge-admin --local` will not work"),
+        }
     }
 
     /// Makes the health service report that clients should use other servers. Everything is still served.

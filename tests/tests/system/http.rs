@@ -1,5 +1,6 @@
 //! The HTTP API: its contract, and what it does when something goes wrong.
 
+mod access;
 mod browsers;
 mod client;
 mod cluster;

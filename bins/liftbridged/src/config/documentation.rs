@@ -25,7 +25,6 @@ variables, from the YAML file given with `--config`, and from the defaults below
 - Durations have units, as in `7d`, `1h30m` or `250ms`; a bare number is nanoseconds. Sizes are bytes, or have units, as in
   `64MiB` or `1GB`. Lists are YAML lists, or texts with commas.
 - Where `0` stands for no limit or for the default, `-1` does so too.
-- A setting of a feature that is still to come stops the start unless it has its default value, which asks for nothing.
 
 ## Flags
 
@@ -92,7 +91,6 @@ fn meaning(key: &Key) -> String {
     match key.status {
         Status::Works => key.about.to_owned(),
         Status::NoEffect(reason) => format!("{} No effect: {reason}.", key.about),
-        Status::Later(feature) => format!("{} Needs {feature}, still to come.", key.about),
     }
 }
 

@@ -69,9 +69,6 @@ pub(crate) enum Status {
     Works,
     /// The setting is accepted but has no effect, for this reason.
     NoEffect(&'static str),
-    /// The setting belongs to a feature that this version does not have. Only its default is accepted, which does
-    /// not use the feature.
-    Later(&'static str),
 }
 
 /// A setting.

@@ -3,6 +3,8 @@
 //!
 //! A new setting is declared here, and read by its name in `config.rs`.
 
+mod access;
+mod audit;
 mod clients;
 mod clustering;
 mod declaration;
@@ -12,6 +14,7 @@ mod own_streams;
 mod storage;
 mod streams;
 mod tls;
+mod user_stores;
 
 use super::key::Key;
 
@@ -21,10 +24,13 @@ const TOPICS: &[&[Key]] = &[
     storage::KEYS,
     logging::KEYS,
     tls::KEYS,
+    access::KEYS,
+    user_stores::KEYS,
     streams::KEYS,
     clustering::KEYS,
     nats::KEYS,
     own_streams::KEYS,
+    audit::KEYS,
 ];
 
 /// All settings, in the order of the documentation.

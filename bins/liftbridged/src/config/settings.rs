@@ -10,17 +10,25 @@ use liftbridge_commitlog::SyncPolicy;
 use liftbridge_types::StreamCompression;
 use thiserror::Error;
 
+use super::access::FIRST_USER_VARIABLE;
 use super::file;
-use super::key::{Key, Kind, Status, VARIABLE_PREFIX};
+use super::key::{Key, Kind, VARIABLE_PREFIX};
 use super::keys::{KEYS, find};
 use super::malformed::Malformed;
 use super::master_keys::KEY_VARIABLE;
 use super::nearest::nearest;
 use super::value::{Raw, Value};
 
-/// Environment variables with the prefix of settings that are not settings. One belongs to the tools. The other
-/// contains the key for encrypted streams, which should not be in a file with other settings.
-const OTHER_VARIABLES: [&str; 2] = ["LIFTBRIDGE_ADDRESS", KEY_VARIABLE];
+/// Environment variables with the prefix of settings that are not settings. Two have secrets, which should not be in a
+/// file with other settings. The others belong to the tools.
+const OTHER_VARIABLES: [&str; 6] = [
+    KEY_VARIABLE,
+    FIRST_USER_VARIABLE,
+    "LIFTBRIDGE_ADDRESS",
+    "LIFTBRIDGE_USER",
+    "LIFTBRIDGE_PASSWORD",
+    "LIFTBRIDGE_TOKEN",
+];
 
 /// No useful duration is shorter than this. A smaller number without a unit is probably a mistake.
 const NANOSECONDS_MEANT_MIN: Duration = Duration::from_millis(1);
@@ -71,8 +79,6 @@ pub(crate) enum SettingError {
     Twice { place: SettingOrigin },
     #[error("{place} is `{value}`, it must be {kind}{hint}")]
     Invalid { place: SettingOrigin, value: Raw, kind: Kind, hint: &'static str },
-    #[error("{place} asks for {feature}, which this version of the server does not have; remove it to start without")]
-    Later { place: SettingOrigin, feature: &'static str },
     #[error(
         "{place} is `{value}`, which is read as nanoseconds, and messages would be deleted at once; write `{value}s` \
          for seconds, or `{value}ms` for milliseconds"
@@ -164,14 +170,7 @@ impl Settings {
         if matches!(place.source, Source::Flag(_)) && matches!(raw, Raw::Text(text) if text.trim().is_empty()) {
             return Err(SettingError::Empty { place });
         }
-        let value = Value::of(raw, key.kind);
-        match key.status {
-            Status::Later(feature) if value.is_none() || value != default(key) => {
-                return Err(SettingError::Later { place, feature });
-            }
-            Status::Later(_) | Status::Works | Status::NoEffect(_) => {}
-        }
-        let Some(value) = value else {
+        let Some(value) = Value::of(raw, key.kind) else {
             let hint = hint(raw);
             return Err(SettingError::Invalid { place, value: raw.clone(), kind: key.kind, hint });
         };

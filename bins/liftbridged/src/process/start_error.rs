@@ -42,6 +42,14 @@ pub(crate) enum StartError {
     #[error("{0}; see the settings that begin with `nats`")]
     Nats(#[from] AttachError),
     #[error(transparent)]
+    Stores(#[from] liftbridge_auth::StoreError),
+    #[error(transparent)]
+    Policy(#[from] liftbridge_policy_file::PolicyFileError),
+    #[error(
+        "the new cluster did not get its access mode and first user: {0}; start again, and use `liftbridge-admin --local`"
+    )]
+    FirstUser(liftbridge_broker::ChangeAccessError),
+    #[error(transparent)]
     Metrics(#[from] RecorderInstalled),
     #[error("{reason}")]
     Expelled { reason: String },

@@ -1,15 +1,16 @@
 //! Service `liftbridge.v1.Admin`, the calls for administrators. Each call is checked and then passed to the broker.
 
-use liftbridge_auth::Action;
+use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{ElectLeader, GroupPlace, PreferLeader, RemoveMember};
+use liftbridge_gate::{Caller, Need};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::admin_server::Admin;
 use liftbridge_types::{AppliedSetting, PartitionId};
 use tonic::{Request, Response, Status};
 
+use super::admission::{Call, ask};
 use super::service::unary;
 use super::{ApiService, convert, status};
-use crate::gate::{EVERYTHING, identity_of};
 
 /// How many consumer groups one answer lists at most.
 const GROUPS_MAX: usize = 1000;
@@ -111,33 +112,35 @@ impl Admin for ApiService {
 }
 
 impl ApiService {
-    async fn on_list_groups(&self, request: Request<v1::ListGroupsRequest>) -> Result<v1::ListGroupsResponse, Status> {
-        let admitted = self
-            .gate
-            .admit_question(&identity_of(&request), Action::DescribeConsumerGroups, EVERYTHING)
-            .map_err(|denied| status::denied(&denied))?;
-        let groups = self.broker.groups().describe_groups(&admitted, &request.into_inner().after, GROUPS_MAX);
+    async fn on_list_groups(
+        &self,
+        Call { caller, request }: Call<v1::ListGroupsRequest>,
+    ) -> Result<v1::ListGroupsResponse, Status> {
+        let admitted = ask(&caller, Need::on_cluster(Action::DescribeConsumerGroups))?;
+        let after = request.into_inner().after;
+        let wanted = |id: &str| id > after.as_str() && may_describe(&caller, id);
+        let groups = self.broker.groups().describe_groups(&admitted, wanted, GROUPS_MAX);
         Ok(v1::ListGroupsResponse { groups: groups.into_iter().map(convert::group_summary).collect() })
     }
 
     async fn on_list_group_positions(
         &self,
-        request: Request<v1::ListGroupPositionsRequest>,
+        Call { caller, request }: Call<v1::ListGroupPositionsRequest>,
     ) -> Result<v1::ListGroupPositionsResponse, Status> {
-        let admitted = self
-            .gate
-            .admit_question(&identity_of(&request), Action::DescribeConsumerGroups, EVERYTHING)
-            .map_err(|denied| status::denied(&denied))?;
+        let admitted = ask(&caller, Need::on_cluster(Action::DescribeConsumerGroups))?;
         let v1::ListGroupPositionsRequest { cursors_partition, after, group } = request.into_inner();
         let partition = PartitionId::new(cursors_partition).ok_or_else(|| Status::not_found("No such partition"))?;
         let mut listed = v1::ListGroupPositionsResponse::default();
         if let Some(group) = group {
+            let admitted = ask(&caller, Need::on(Action::DescribeConsumerGroups, &group))?;
             let places = self.broker.cursors().places_of_group(&admitted, partition, &group, PLACES_MAX).await;
             let places = places.map_err(|error| status::cursor(&error))?.into_iter();
             let place = |GroupPlace { stream, partition }| v1::GroupPlace { stream, partition };
             listed.places = places.map(place).collect();
         } else {
-            let groups = self.broker.cursors().groups_with_positions(&admitted, partition, &after, GROUPS_MAX).await;
+            let sees = |id: &str| may_describe(&caller, id);
+            let groups =
+                self.broker.cursors().groups_with_positions(&admitted, partition, &after, sees, GROUPS_MAX).await;
             listed.groups = groups.map_err(|error| status::cursor(&error))?;
         }
         Ok(listed)
@@ -145,14 +148,10 @@ impl ApiService {
 
     async fn on_describe_group(
         &self,
-        request: Request<v1::DescribeGroupRequest>,
+        Call { caller, request }: Call<v1::DescribeGroupRequest>,
     ) -> Result<v1::DescribeGroupResponse, Status> {
-        let identity = identity_of(&request);
         let id = request.into_inner().id;
-        let admitted = self
-            .gate
-            .admit_question(&identity, Action::DescribeConsumerGroups, &id)
-            .map_err(|denied| status::denied(&denied))?;
+        let admitted = ask(&caller, Need::on(Action::DescribeConsumerGroups, &id))?;
         let described = self.broker.groups().describe_members(&admitted, &id);
         let (group, members) = described.ok_or_else(|| Status::not_found("consumer group does not exist"))?;
         let members = members.into_iter().map(convert::group_member).collect();
@@ -161,50 +160,44 @@ impl ApiService {
 
     async fn on_cluster_status(
         &self,
-        request: Request<v1::ClusterStatusRequest>,
+        Call { caller, request }: Call<v1::ClusterStatusRequest>,
     ) -> Result<v1::ClusterStatusResponse, Status> {
-        let admitted = self
-            .gate
-            .admit_question(&identity_of(&request), Action::ClusterStatus, EVERYTHING)
-            .map_err(|denied| status::denied(&denied))?;
+        let admitted = ask(&caller, Need::on_cluster(Action::ClusterStatus))?;
         let page = convert::troubled_page(&request.into_inner());
         let warnings = self.size_warning(&admitted).into_iter().collect();
-        Ok(convert::cluster_status(self.broker.admin().describe_cluster(&admitted, page), warnings))
+        let described =
+            self.broker.admin().describe_cluster(&admitted, page, |name| caller.sees(Resource::stream(name)));
+        Ok(convert::cluster_status(described, warnings))
     }
 
     async fn on_remove_member(
         &self,
-        request: Request<v1::RemoveMemberRequest>,
+        Call { caller, request }: Call<v1::RemoveMemberRequest>,
     ) -> Result<v1::RemoveMemberResponse, Status> {
-        let identity = identity_of(&request);
         let wire = request.into_inner();
         let remove = RemoveMember { id: wire.id, forced: wire.force };
-        let remove = self.gate.admit(&identity, remove).map_err(|denied| status::denied(&denied))?;
-        self.broker.admin().remove_member(remove).await.map_err(|error| status::remove_member(&error))?;
+        let changed =
+            caller.change(remove, |it| self.broker.admin().remove_member(it)).await.map_err(status::refused)?;
+        changed.map_err(|error| status::remove_member(&error))?;
         Ok(v1::RemoveMemberResponse {})
     }
 
     async fn on_alter_stream(
         &self,
-        request: Request<v1::AlterStreamRequest>,
+        Call { caller, request }: Call<v1::AlterStreamRequest>,
     ) -> Result<v1::AlterStreamResponse, Status> {
-        let identity = identity_of(&request);
         let alter = convert::alter_stream(request.into_inner()).map_err(|error| status::invalid(&error))?;
-        let alter = self.gate.admit(&identity, alter).map_err(|denied| status::denied(&denied))?;
-        self.broker.alter_stream(alter).await.map_err(|error| status::alter_stream(&error))?;
+        let changed = caller.change(alter, |it| self.broker.alter_stream(it)).await.map_err(status::refused)?;
+        changed.map_err(|error| status::alter_stream(&error))?;
         Ok(v1::AlterStreamResponse {})
     }
 
     async fn on_stream_settings(
         &self,
-        request: Request<v1::StreamSettingsRequest>,
+        Call { caller, request }: Call<v1::StreamSettingsRequest>,
     ) -> Result<v1::StreamSettingsResponse, Status> {
-        let identity = identity_of(&request);
         let name = request.into_inner().stream;
-        let admitted = self
-            .gate
-            .admit_question(&identity, Action::FetchMetadata, &name)
-            .map_err(|denied| status::denied(&denied))?;
+        let admitted = ask(&caller, Need::on(Action::FetchMetadata, &name))?;
         let settings = self.broker.stream_settings(&admitted, &name);
         let settings = settings.ok_or_else(|| Status::not_found("stream not found"))?;
         let written = |AppliedSetting { setting, value, is_own }| v1::AppliedSetting {
@@ -217,71 +210,71 @@ impl ApiService {
 
     async fn on_trim_partition(
         &self,
-        request: Request<v1::TrimPartitionRequest>,
+        Call { caller, request }: Call<v1::TrimPartitionRequest>,
     ) -> Result<v1::TrimPartitionResponse, Status> {
-        let identity = identity_of(&request);
         let trim = convert::trim_partition(request.into_inner()).map_err(|error| status::invalid(&error))?;
-        let trim = self.gate.admit(&identity, trim).map_err(|denied| status::denied(&denied))?;
-        let log_start =
-            self.broker.admin().trim_partition(trim).await.map_err(|error| status::trim_partition(&error))?;
+        let changed =
+            caller.change(trim, |it| self.broker.admin().trim_partition(it)).await.map_err(status::refused)?;
+        let log_start = changed.map_err(|error| status::trim_partition(&error))?;
         Ok(v1::TrimPartitionResponse { log_start: log_start.get() })
     }
 
     async fn on_prefer_leader(
         &self,
-        request: Request<v1::PreferLeaderRequest>,
+        Call { caller, request }: Call<v1::PreferLeaderRequest>,
     ) -> Result<v1::PreferLeaderResponse, Status> {
-        let identity = identity_of(&request);
         let v1::PreferLeaderRequest { stream, partition, leader } = request.into_inner();
         let prefer = PreferLeader { stream, partition, leader };
-        let prefer = self.gate.admit(&identity, prefer).map_err(|denied| status::denied(&denied))?;
-        self.broker.admin().prefer_leader(prefer).await.map_err(|error| status::prefer_leader(&error))?;
+        let changed =
+            caller.change(prefer, |it| self.broker.admin().prefer_leader(it)).await.map_err(status::refused)?;
+        changed.map_err(|error| status::prefer_leader(&error))?;
         Ok(v1::PreferLeaderResponse {})
     }
 
     async fn on_move_replicas(
         &self,
-        request: Request<v1::MoveReplicasRequest>,
+        Call { caller, request }: Call<v1::MoveReplicasRequest>,
     ) -> Result<v1::MoveReplicasResponse, Status> {
-        let identity = identity_of(&request);
         let wanted = convert::move_replicas(request.into_inner()).map_err(|error| status::invalid(&error))?;
-        let wanted = self.gate.admit(&identity, wanted).map_err(|denied| status::denied(&denied))?;
-        let moves = self.broker.admin().move_replicas(wanted).await.map_err(|error| status::move_replicas(&error))?;
+        let changed =
+            caller.change(wanted, |it| self.broker.admin().move_replicas(it)).await.map_err(status::refused)?;
+        let moves = changed.map_err(|error| status::move_replicas(&error))?;
         Ok(v1::MoveReplicasResponse { moves: moves.iter().map(convert::replica_move).collect() })
     }
 
     async fn on_elect_leader(
         &self,
-        request: Request<v1::ElectLeaderRequest>,
+        Call { caller, request }: Call<v1::ElectLeaderRequest>,
     ) -> Result<v1::ElectLeaderResponse, Status> {
-        let identity = identity_of(&request);
         let v1::ElectLeaderRequest { stream, partition, leader } = request.into_inner();
         let elect = ElectLeader { stream, partition, leader };
-        let elect = self.gate.admit(&identity, elect).map_err(|denied| status::denied(&denied))?;
-        let leader = self.broker.admin().elect_leader(elect).await.map_err(|error| status::elect_leader(&error))?;
+        let changed = caller.change(elect, |it| self.broker.admin().elect_leader(it)).await.map_err(status::refused)?;
+        let leader = changed.map_err(|error| status::elect_leader(&error))?;
         Ok(v1::ElectLeaderResponse { leader: leader.map(|leader| leader.as_str().to_owned()).unwrap_or_default() })
     }
 
-    async fn on_master_keys(&self, request: Request<v1::MasterKeysRequest>) -> Result<v1::MasterKeysResponse, Status> {
-        let identity = identity_of(&request);
+    async fn on_master_keys(
+        &self,
+        Call { caller, request }: Call<v1::MasterKeysRequest>,
+    ) -> Result<v1::MasterKeysResponse, Status> {
         let change = convert::keys_change(&request.into_inner()).map_err(|error| status::invalid(&error))?;
-        let change = self.gate.admit(&identity, change).map_err(|denied| status::denied(&denied))?;
-        let report = self.broker.admin().master_keys(change).await;
-        report.map(convert::keys_report).map_err(|error| Status::failed_precondition(error.to_string()))
+        let changed = caller.change(change, |it| self.broker.admin().master_keys(it)).await.map_err(status::refused)?;
+        changed.map(convert::keys_report).map_err(|error| Status::failed_precondition(error.to_string()))
     }
 
     async fn on_explain_partition(
         &self,
-        request: Request<v1::ExplainPartitionRequest>,
+        Call { caller, request }: Call<v1::ExplainPartitionRequest>,
     ) -> Result<v1::ExplainPartitionResponse, Status> {
-        let identity = identity_of(&request);
         let wire = request.into_inner();
-        let admitted = self
-            .gate
-            .admit_question(&identity, Action::ExplainPartition, &wire.stream)
-            .map_err(|denied| status::denied(&denied))?;
+        let admitted = ask(&caller, Need::on(Action::ExplainPartition, &wire.stream))?;
         let explained =
             self.broker.admin().explain_partition(&admitted, &wire.stream, wire.partition, wire.agreed_only).await;
         explained.map(convert::explained_partition).map_err(|error| status::explain_partition(&error))
     }
+}
+
+/// Lists of groups leave out the others.
+fn may_describe(caller: &Caller, group: &str) -> bool {
+    caller.may(Need::on(Action::DescribeConsumerGroups, group))
 }

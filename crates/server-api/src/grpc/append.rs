@@ -9,19 +9,20 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, unfold};
 use futures_util::{FutureExt, Stream, StreamExt};
-use liftbridge_auth::Identity;
+use liftbridge_auth::Action;
 use liftbridge_broker::{
     Acked, AppendBatches, BatchPublisher, EncodedBatch, PublishError, PublishOutcome, PublishedBatch,
 };
+use liftbridge_gate::{Delay, Need, Pass, Refusal, RefusalKind};
 use liftbridge_proto::v1::{AppendRequest, AppendResponse};
 use liftbridge_types::{AckPolicy, Offset};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
+use super::admission::Call;
 use super::{ApiService, convert, status};
-use crate::gate::identity_of;
 use crate::metrics::{Counted, StoredLatency, request_finished};
 
 /// The name of the call in metrics.
@@ -35,11 +36,14 @@ const UNDER_WAY_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub(super) type Appended = Pin<Box<dyn Stream<Item = Result<AppendResponse, Status>> + Send>>;
 
 impl ApiService {
-    pub(super) fn on_append(&self, request: Request<Streaming<AppendRequest>>) -> Appended {
+    pub(super) fn on_append(&self, Call { caller, request }: Call<Streaming<AppendRequest>>) -> Appended {
+        let mut pass = caller.pass();
         let (answers, receiver) = mpsc::channel(UNDER_WAY_MAX);
         let appending = Appending {
             answers,
-            identity: identity_of(&request),
+            delay: pass.first_delay(),
+            pass,
+            stream: String::new(),
             requests: request.into_inner(),
             publisher: None,
             taking: None,
@@ -96,7 +100,11 @@ type UnderWay = BoxFuture<'static, Done>;
 /// A running call.
 struct Appending {
     service: ApiService,
-    identity: Identity,
+    pass: Pass,
+    /// While the client is over its quota, no batch is read.
+    delay: Option<Delay>,
+    /// The stream that the first request has named.
+    stream: String,
     requests: Streaming<AppendRequest>,
     /// Closed when the client is gone.
     answers: mpsc::Sender<AppendResponse>,
@@ -132,7 +140,7 @@ impl Appending {
                 return end.err().map(Err);
             }
             let has_room = self.under_way.len() < UNDER_WAY_MAX && self.under_way_bytes < UNDER_WAY_BYTES_MAX;
-            let takes_more = has_room && self.taking.is_none() && self.end.is_none();
+            let takes_more = has_room && self.taking.is_none() && self.delay.is_none() && self.end.is_none();
             tokio::select! {
                 biased;
                 Some(done) = self.under_way.next(), if !self.under_way.is_empty() => return Some(self.answer(done).await),
@@ -151,6 +159,9 @@ impl Appending {
                         Err(refusal) => self.end = Some(Err(refusal)),
                     }
                 }
+                () = taken(&mut self.delay), if self.delay.is_some() => self.delay = None,
+                // The stop reaches the call through its requests.
+                () = self.service.lifetime.stopping.cancelled(), if self.delay.is_some() => self.delay = None,
                 request = self.requests.message(), if takes_more => match request {
                     Ok(Some(request)) => self.take_in(request).await,
                     Ok(None) => self.end = Some(Ok(())),
@@ -206,14 +217,19 @@ impl Appending {
     ) -> Result<(Arc<BatchPublisher>, EncodedBatch, Option<Offset>), Status> {
         let AppendRequest { stream, partition, ack_policy, expected_offset, batch } = request;
         let publisher = match &self.publisher {
-            Some(publisher) => Arc::clone(publisher),
+            Some(publisher) => {
+                self.pass.admit(Need::on(Action::Publish, &self.stream)).map_err(refused)?;
+                Arc::clone(publisher)
+            }
             None => {
-                let begun = Arc::new(begin(&self.service, &self.identity, (stream, partition, ack_policy)).await?);
+                self.stream.clone_from(&stream);
+                let begun = Arc::new(begin(&self.service, &mut self.pass, (stream, partition, ack_policy)).await?);
                 Arc::clone(self.publisher.insert(begun))
             }
         };
         let batch = publisher.check(batch.into());
         let batch = batch.map_err(|error| status::refused_for_good(Status::invalid_argument(error.to_string())))?;
+        self.delay = self.pass.spend(batch.payload_bytes());
         Ok((publisher, batch, expected_offset.map(Offset::new)))
     }
 }
@@ -221,20 +237,27 @@ impl Appending {
 /// Finds the partition that the first request of a call names.
 async fn begin(
     service: &ApiService,
-    identity: &Identity,
+    pass: &mut Pass,
     (stream, partition, ack_policy): (String, i32, i32),
 ) -> Result<BatchPublisher, Status> {
     let ack_policy = convert::ack_policy(ack_policy);
     let ack_policy = ack_policy.map_err(|error| status::refused_for_good(status::invalid(&error)))?;
     // There is an answer to each batch, so it has to wait for something.
     let ack_policy = if ack_policy == AckPolicy::None { AckPolicy::Leader } else { ack_policy };
-    let asked = service.gate.admit(identity, AppendBatches { stream, partition, ack_policy });
-    let asked = asked.map_err(|denied| status::refused_for_good(status::denied(&denied)))?;
+    let asked = pass.admit(AppendBatches { stream, partition, ack_policy }).map_err(refused)?;
     service.broker.append_batches(asked).await.map_err(|error| status::append(&error))
 }
 
-/// The batch that is being handed over, once its partition has it.
-async fn taken<T>(taking: &mut Option<BoxFuture<'static, T>>) -> T {
+/// The end of a call whose next batch the gate has refused.
+fn refused(refusal: Refusal) -> Status {
+    match refusal.kind() {
+        RefusalKind::Unavailable => status::not_stored_yet(status::refused(refusal)),
+        RefusalKind::Unauthenticated | RefusalKind::Denied => status::refused_for_good(status::refused(refusal)),
+    }
+}
+
+/// The outcome of a wait. Never comes if there is none.
+async fn taken<F: Future + Unpin>(taking: &mut Option<F>) -> F::Output {
     match taking {
         Some(taking) => taking.await,
         None => std::future::pending().await,

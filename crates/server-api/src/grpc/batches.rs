@@ -4,6 +4,7 @@ use liftbridge_proto::v1::batches_server::Batches;
 use liftbridge_proto::{api, v1};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::admission::Call;
 use super::{ApiService, append, read};
 
 #[tonic::async_trait]
@@ -15,7 +16,7 @@ impl Batches for ApiService {
         &self,
         request: Request<Streaming<v1::AppendRequest>>,
     ) -> Result<Response<append::Appended>, Status> {
-        Ok(Response::new(self.on_append(request)))
+        Ok(Response::new(self.on_append(Call::of(request)?)))
     }
 
     async fn read(&self, request: Request<api::SubscribeRequest>) -> Result<Response<read::Batches>, Status> {

@@ -3,6 +3,7 @@
 //! This module defines the meaning of absent, negative and unknown values on the wire. It also converts the inclusive
 //! offsets of the API, where -1 means none. It does not check whether a stream exists or a request is allowed.
 
+mod access;
 mod activity;
 mod admin;
 mod create_stream;
@@ -18,6 +19,7 @@ use liftbridge_types::{
 };
 use thiserror::Error;
 
+pub(crate) use access::{access_standing, applied_limit};
 pub use activity::activity_event;
 pub(crate) use admin::{
     cluster_status, explained_partition, keys_change, keys_report, move_replicas, replica_move, trim_partition,

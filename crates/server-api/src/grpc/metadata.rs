@@ -2,36 +2,41 @@
 
 use std::sync::atomic::Ordering;
 
-use liftbridge_auth::{Action, Authorized};
+use liftbridge_auth::{Action, Authorized, Resource};
+use liftbridge_gate::Need;
 use liftbridge_proto::api;
-use tonic::{Request, Status};
+use tonic::Status;
 
+use super::admission::{Call, ask};
 use super::client_metadata::CLIENT_BYTES_MAX;
 use super::{ApiService, client_metadata, convert, status};
-use crate::gate::{EVERYTHING, identity_of};
 
 impl ApiService {
     pub(super) async fn on_fetch_metadata(
         &self,
-        request: Request<api::FetchMetadataRequest>,
+        Call { caller, request }: Call<api::FetchMetadataRequest>,
     ) -> Result<api::FetchMetadataResponse, Status> {
-        let admitted = self
-            .gate
-            .admit_question(&identity_of(&request), Action::FetchMetadata, EVERYTHING)
-            .map_err(|denied| status::denied(&denied))?;
+        let admitted = ask(&caller, Need::on_cluster(Action::FetchMetadata))?;
         let wants_everything = client_metadata::wants_everything(request.metadata());
         let wire = request.into_inner();
+        // A stream or group that the client must not see looks like one that does not exist.
+        let sees = |name: &str| caller.sees(Resource::stream(name));
         let mut answer = if wire.streams.is_empty() {
-            self.all_metadata(&admitted)
+            self.all_metadata(&admitted, sees)
         } else {
-            let describe = |name: String| match self.broker.describe_stream(&admitted, &name) {
+            let describe = |name: String| match self.broker.describe_stream(&admitted, &name).filter(|_| sees(&name)) {
                 Some(described) => convert::stream(described),
                 None => convert::unknown_stream(name),
             };
             let stream_metadata = wire.streams.iter().cloned().map(describe).collect();
             api::FetchMetadataResponse { stream_metadata, ..self.brokers(&admitted) }
         };
-        let describe_group = |id: String| match self.broker.groups().describe_group(&admitted, &id) {
+        let describe_group = |id: String| match self
+            .broker
+            .groups()
+            .describe_group(&admitted, &id)
+            .filter(|_| caller.sees(Resource::group(&id)))
+        {
             Some(described) => convert::group(described),
             None => convert::unknown_group(id, self.broker.id()),
         };
@@ -45,7 +50,7 @@ impl ApiService {
 
     /// A warning if the number of streams is a problem for existing clients, or will be one soon.
     pub(super) fn size_warning(&self, admitted: &Authorized<()>) -> Option<String> {
-        client_metadata::size_warning(&self.all_metadata(admitted), CLIENT_BYTES_MAX)
+        client_metadata::size_warning(&self.all_metadata(admitted, |_| true), CLIENT_BYTES_MAX)
     }
 
     fn warn_of_size(&self, answer: &api::FetchMetadataResponse) {
@@ -57,8 +62,9 @@ impl ApiService {
         }
     }
 
-    fn all_metadata(&self, admitted: &Authorized<()>) -> api::FetchMetadataResponse {
-        let stream_metadata = self.broker.describe_all_streams(admitted).into_iter().map(convert::stream).collect();
+    fn all_metadata(&self, admitted: &Authorized<()>, sees: impl Fn(&str) -> bool) -> api::FetchMetadataResponse {
+        let streams = self.broker.describe_all_streams(admitted).into_iter();
+        let stream_metadata = streams.filter(|stream| sees(stream.name.as_str())).map(convert::stream).collect();
         api::FetchMetadataResponse { stream_metadata, ..self.brokers(admitted) }
     }
 
@@ -69,15 +75,11 @@ impl ApiService {
 
     pub(super) async fn on_fetch_partition_metadata(
         &self,
-        request: Request<api::FetchPartitionMetadataRequest>,
+        Call { caller, request }: Call<api::FetchPartitionMetadataRequest>,
     ) -> Result<api::FetchPartitionMetadataResponse, Status> {
-        let identity = identity_of(&request);
         let wants_everything = client_metadata::wants_everything(request.metadata());
         let wire = request.into_inner();
-        let admitted = self
-            .gate
-            .admit_question(&identity, Action::FetchPartitionMetadata, &wire.stream)
-            .map_err(|denied| status::denied(&denied))?;
+        let admitted = ask(&caller, Need::on(Action::FetchPartitionMetadata, &wire.stream))?;
         let described = self.broker.describe_partition(&admitted, &wire.stream, wire.partition);
         let described = described.map_err(|error| status::describe(&error))?;
         let mut metadata = convert::partition(described);

@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
+use liftbridge_auth::Limit;
 use liftbridge_broker::{AckInbox, Acked, PublishError, PublishOutcome, PublishReply};
+use liftbridge_gate::Caller;
 use liftbridge_proto::api;
 use liftbridge_types::{AckPolicy, duration_text};
 use tokio::sync::oneshot;
-use tonic::{Request, Status};
+use tonic::Status;
 
+use super::admission::{Call, admit};
 use super::convert::ReplyTo;
 use super::deadline::deadline;
 use super::{ApiService, convert, status};
-use crate::gate::identity_of;
 
 /// How long a publish waits for its outcome if the caller has set no deadline. Some client libraries set none and
 /// would wait forever. This is longer than it takes to replace a lost leader (2 s), and as long as the Go and Rust
@@ -21,17 +23,18 @@ const ACK_WAIT_MAX: Duration = Duration::from_secs(5);
 impl ApiService {
     pub(super) async fn on_publish(
         &self,
-        request: Request<api::PublishRequest>,
-    ) -> Result<api::PublishResponse, Status> {
+        Call { caller, request }: Call<api::PublishRequest>,
+    ) -> Result<(api::PublishResponse, Duration), Status> {
         let _waits = self.lifetime.publishes.token();
-        let identity = identity_of(&request);
         let has_deadline = deadline(&request)?.is_some();
         let compression = convert::wanted_compression(request.metadata()).map_err(|error| status::invalid(&error))?;
         let (mut publish, reply_to) =
             convert::publish(request.into_inner()).map_err(|(error, _)| status::invalid(&error))?;
         publish.compression = compression;
         let policy = publish.ack_policy;
-        let publish = self.gate.admit(&identity, publish).map_err(|denied| status::denied(&denied))?;
+        let publish = admit(&caller, publish)?;
+        let bytes = publish.request().message.payload_bytes();
+        let delay = self.wait_to_publish(&caller, bytes).await?;
         let (reply, outcome) = PublishReply::one();
         // A refusal must come before the wait ends, or its reason would be lost.
         let broker = if has_deadline { self.broker.clone() } else { self.broker.answering_within(ACK_WAIT_MAX) };
@@ -48,7 +51,16 @@ impl ApiService {
         };
         let acked = acked.map_err(|error| status::publish(&error))?;
         let ack = acked.map(|acked| convert::ack(&acked, policy, reply_to));
-        Ok(api::PublishResponse { ack, ..api::PublishResponse::default() })
+        Ok((api::PublishResponse { ack, ..api::PublishResponse::default() }, delay))
+    }
+
+    /// Waits until the client's quota lets a message pass. Returns how long that has taken.
+    pub(super) async fn wait_to_publish(&self, caller: &Caller, bytes: usize) -> Result<Duration, Status> {
+        tokio::select! {
+            biased;
+            waited = caller.wait_for_turn(Limit::Produce, bytes as u64, None) => waited.map_err(status::refused),
+            () = self.lifetime.stopping.cancelled() => Err(status::publish(&PublishError::ShuttingDown)),
+        }
     }
 
     /// Waits for the outcome of the message, for as long as the server runs.

@@ -26,8 +26,8 @@ use tokio::time::{Instant, Sleep};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::{Request, Status, Streaming};
 
+use super::admission::Call;
 use super::{ApiService, convert, status};
-use crate::gate::identity_of;
 use crate::metrics::{Counted, PUBLISH_ASYNC, StoredLatency, request_finished};
 pub(super) use answer::Answer;
 use intake::{Intake, IntakeEnd, PendingReply};
@@ -46,6 +46,8 @@ const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl ApiService {
     pub(super) fn on_publish_async(&self, request: Request<Streaming<PublishMessage>>) -> Result<Answers, Status> {
+        let Call { caller, request } = Call::of(request)?;
+        let mut pass = caller.pass();
         let compression = convert::wanted_compression(request.metadata()).map_err(|error| status::invalid(&error))?;
         let replies = ReplyQueue::new();
         let patience = request.metadata().get(ANSWER_WITHIN).and_then(|within| within.to_str().ok()?.parse().ok());
@@ -54,12 +56,12 @@ impl ApiService {
             None => self.broker.clone(),
         };
         let intake = Intake {
-            identity: identity_of(&request),
             compression,
             messages: request.into_inner(),
             publisher: Publisher::new(broker),
             waiting: None,
-            gate: self.gate.clone(),
+            delay: pass.first_delay(),
+            pass,
             replies: replies.clone(),
             stopping: self.lifetime.stopping.clone(),
             stopped: Box::pin(self.lifetime.stopping.clone().cancelled_owned()),

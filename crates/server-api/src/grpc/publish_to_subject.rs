@@ -7,12 +7,12 @@ use liftbridge_proto::api;
 use liftbridge_types::AckPolicy;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tonic::{Request, Status};
+use tonic::Status;
 
+use super::admission::{Call, admit};
 use super::deadline::deadline;
 use super::publish::{ack_inbox, in_time};
 use super::{ApiService, convert, status};
-use crate::gate::identity_of;
 
 /// The broker waits this much longer for an outcome than the caller does. So if no stream is on the subject, the call
 /// ends at the caller's deadline and not with an error of the broker.
@@ -21,16 +21,17 @@ const PATIENCE_SLACK: Duration = Duration::from_secs(1);
 impl ApiService {
     pub(super) async fn on_publish_to_subject(
         &self,
-        request: Request<api::PublishToSubjectRequest>,
-    ) -> Result<api::PublishToSubjectResponse, Status> {
-        let identity = identity_of(&request);
+        Call { caller, request }: Call<api::PublishToSubjectRequest>,
+    ) -> Result<(api::PublishToSubjectResponse, Duration), Status> {
         let deadline = deadline(&request)?;
         let (publish, reply_to) =
             convert::publish_to_subject(request.into_inner()).map_err(|error| status::invalid(&error))?;
         let (policy, subject) = (publish.ack_policy, publish.subject.clone());
         let waits = policy != AckPolicy::None;
+        let publish = admit(&caller, publish)?;
+        let bytes = publish.request().message.payload_bytes();
+        let delay = self.wait_to_publish(&caller, bytes).await?;
         let patience = deadline.filter(|_| waits).map(|deadline| deadline - Instant::now() + PATIENCE_SLACK);
-        let publish = self.gate.admit(&identity, publish).map_err(|denied| status::denied(&denied))?;
         let (reply, outcome) = SubjectReply::one();
         let acks = ack_inbox(&reply_to, Some(subject.clone()), policy).and_then(|inbox| self.broker.acks_to(inbox));
         let handing_over = self.broker.publish_to_subject(publish, reply.with_acks(acks), patience);
@@ -52,7 +53,7 @@ impl ApiService {
                 None => return Err(status::publish(&error)),
             },
         };
-        Ok(api::PublishToSubjectResponse { ack })
+        Ok((api::PublishToSubjectResponse { ack }, delay))
     }
 
     /// Waits for the outcome of the message, for as long as the server runs.

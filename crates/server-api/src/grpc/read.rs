@@ -4,7 +4,7 @@ mod body;
 mod route;
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures_util::stream::{BoxStream, unfold};
 use futures_util::{Stream, StreamExt};
@@ -13,22 +13,43 @@ use liftbridge_proto::{PARTITION_SUBJECT, api, v1};
 use tonic::metadata::{BinaryMetadataValue, MetadataValue};
 use tonic::{Code, Request, Response, Status};
 
+use super::admission::Call;
+use super::delivery_guard::DeliveryGuard;
 use super::service::unary;
 use super::{ApiService, convert, status};
-use crate::gate::identity_of;
 pub(super) use route::{READ_PATH, serve_read};
 
 /// The answers of one call.
 pub(crate) struct Batches {
     partition_subject: BinaryMetadataValue,
     answers: BoxStream<'static, Result<v1::ReadResponse, Status>>,
+    /// `None` once the gate has ended the call.
+    guard: Option<DeliveryGuard>,
+    /// Whether the empty first answer has left. No quota delays that one.
+    is_greeted: bool,
+}
+
+impl Batches {
+    fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<v1::ReadResponse>, Status>> {
+        let Some(guard) = &mut self.guard else { return Poll::Ready(Ok(None)) };
+        if !std::mem::replace(&mut self.is_greeted, true) {
+            return self.answers.poll_next_unpin(context).map(Option::transpose);
+        }
+        ready!(guard.poll_turn(context))?;
+        // The check comes after the read, so that nothing is delivered that was stored after a revocation.
+        let answer = self.answers.poll_next_unpin(context);
+        guard.check(context)?;
+        let answer = ready!(answer).transpose()?;
+        guard.spend(answer.iter().flat_map(|answer| &answer.batches).map(|batch| batch.len()).sum());
+        Poll::Ready(Ok(answer))
+    }
 }
 
 impl Stream for Batches {
     type Item = Result<v1::ReadResponse, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.answers.poll_next_unpin(context)
+        Poll::Ready(ready!(self.poll_answer(context)).inspect_err(|_| self.guard = None).transpose())
     }
 }
 
@@ -52,17 +73,17 @@ impl ApiService {
         Ok(response)
     }
 
-    async fn on_read(&self, request: Request<api::SubscribeRequest>) -> Result<Batches, Status> {
-        let identity = identity_of(&request);
+    async fn on_read(&self, Call { caller, request }: Call<api::SubscribeRequest>) -> Result<Batches, Status> {
         let subscribe = convert::subscribe(request.into_inner()).map_err(|error| status::invalid(&error))?;
         if subscribe.reverse || subscribe.group.is_some() {
             let text = "batches are read forward and without a consumer group: use Subscribe";
             return Err(Status::invalid_argument(text));
         }
-        let subscribe = self.gate.admit(&identity, subscribe).map_err(|denied| status::denied(&denied))?;
+        let (guard, subscribe) = DeliveryGuard::admit(&caller, subscribe)?;
         let subscription = self.broker.subscribe(subscribe).await.map_err(|error| status::subscribe(&error))?;
         let partition_subject = MetadataValue::from_bytes(subscription.route().partition_subject.as_str().as_bytes());
-        Ok(Batches { partition_subject, answers: unfold(Next::Greeting(subscription), answer).boxed() })
+        let answers = unfold(Next::Greeting(subscription), answer).boxed();
+        Ok(Batches { partition_subject, answers, guard: Some(guard), is_greeted: false })
     }
 }
 

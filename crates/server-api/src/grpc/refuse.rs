@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::time::Duration;
 
-use http::{Request, Response};
+use http::Request;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -29,14 +29,15 @@ use crate::lifetime::Lifetime;
 pub(crate) const REFUSED_TIME: Duration = Duration::from_secs(5);
 /// The text of the refusal. Its status code is `UNAVAILABLE`: existing clients then ask another server, or the same
 /// one later. After `RESOURCE_EXHAUSTED` they would not.
-const REFUSAL: &str = "too many connections: close some, or raise `limits.connections` of the server";
+pub(super) const REFUSAL: &str = "too many connections: close some, or raise `limits.connections` of the server";
 /// The server reads only the headers of refused calls.
 const REFUSED_BOUNDS: Http2Bounds =
     Http2Bounds { streams_max: 128, stream_window_bytes: 64 * 1024, connection_window_bytes: 64 * 1024, ..BOUNDS };
 
-/// Answers every call on a connection with the refusal, and ends the connection after [`REFUSED_TIME`].
-pub(super) async fn refuse(connection: Connection, lifetime: Lifetime) {
-    let service = service_fn(|_: Request<Incoming>| ready(Ok::<_, Infallible>(refusal())));
+/// Answers every call on a connection with this text, and ends the connection after [`REFUSED_TIME`].
+pub(super) async fn refuse(connection: Connection, lifetime: Lifetime, text: &str) {
+    let service =
+        service_fn(|_: Request<Incoming>| ready(Ok::<_, Infallible>(Status::unavailable(text).into_http::<Body>())));
     let calls = TaskTracker::new();
     let builder = REFUSED_BOUNDS.server(&lifetime.tasks, &calls);
     let served = builder.serve_connection(TokioIo::new(connection), service);
@@ -55,8 +56,4 @@ pub(super) async fn refuse(connection: Connection, lifetime: Lifetime) {
         }
         () = time_is_over => {}
     }
-}
-
-fn refusal() -> Response<Body> {
-    Status::unavailable(REFUSAL).into_http()
 }

@@ -10,8 +10,11 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use liftbridge_broker::ConnectionId;
+use liftbridge_gate::{Door, Gate};
 use liftbridge_proto::api::api_server::ApiServer;
+use liftbridge_proto::v1::access_server::AccessServer;
 use liftbridge_proto::v1::admin_server::AdminServer;
+use liftbridge_proto::v1::auth_server::AuthServer;
 use liftbridge_proto::v1::batches_server::BatchesServer;
 use tokio_util::task::TaskTracker;
 use tonic::Code;
@@ -23,15 +26,17 @@ use tonic_health::server::HealthReporter;
 use tower::ServiceExt;
 use tracing::debug;
 
+use super::admission::log_in;
 use super::arriving_body::ArrivingBody;
+use super::auth::SASL_BYTES_MAX;
 use super::publish_async::PublishAsyncRoute;
 use super::read::{READ_PATH, serve_read};
-use super::refuse::refuse;
+use super::refuse::{REFUSAL, refuse};
 use super::request_body::CountedBody;
 use super::request_budget::RequestBudget;
 use super::socket::Socket;
 use super::subscribe::SubscribeRoute;
-use super::{ApiService, flatbuffers};
+use super::{ApiService, flatbuffers, status};
 use crate::connection::Connection;
 use crate::http2::Http2Bounds;
 use crate::lifetime::Lifetime;
@@ -57,6 +62,7 @@ const MESSAGE_SLACK_BYTES: usize = 4 * 1024 * 1024;
 /// Serves the API and its health service.
 #[derive(Clone)]
 pub(crate) struct GrpcServer {
+    gate: Gate,
     routes: Routes,
     /// The routes of calls whose messages are FlatBuffers.
     flatbuffers: Routes,
@@ -79,18 +85,20 @@ impl GrpcServer {
         let read = tower::service_fn(move |request: Request<_>| serve_read(reading.clone(), request.map(Body::new)));
         let flatbuffers = flatbuffers::routes(service.clone(), request_bytes_max);
         let admin = AdminServer::new(service.clone());
+        let (access, gate) = (AccessServer::new(service.clone()), service.gate.clone());
+        let auth = AuthServer::new(service.clone()).max_decoding_message_size(SASL_BYTES_MAX);
         let batches = BatchesServer::new(service.clone()).max_decoding_message_size(request_bytes_max);
         let api = ApiServer::new(service).max_decoding_message_size(request_bytes_max);
         let (health, health_service) = tonic_health::server::health_reporter();
         let health = Health(health);
         health.set(ServingStatus::NotServing).await;
-        let router =
-            Routes::new(api).add_service(admin).add_service(batches).add_service(health_service).into_axum_router();
+        let services = Routes::new(api).add_service(admin).add_service(batches).add_service(health_service);
+        let router = services.add_service(access).add_service(auth).into_axum_router();
         let path = PublishAsyncRoute::path();
         let router = router.route_service(&path, publish_async).route_service(&SubscribeRoute::path(), subscribe);
         let routes = Routes::from(router.route_service(READ_PATH, read)).prepare();
         let budget = RequestBudget::new(request_bytes_max);
-        Self { routes, flatbuffers, health, budget, publish_async: path.into(), connections: Arc::default() }
+        Self { gate, routes, flatbuffers, health, budget, publish_async: path.into(), connections: Arc::default() }
     }
 
     /// Sets whether the health service reports the server as ready.
@@ -113,7 +121,10 @@ impl Health {
 
 impl Serve for GrpcServer {
     async fn serve(&self, connection: Connection, lifetime: Lifetime) {
-        let identity = connection.identity();
+        let visitor = connection.visit(&self.gate, Door::Grpc);
+        if let Some(refusal) = visitor.refusal() {
+            return refuse(connection, lifetime, &refusal.to_string()).await;
+        }
         let budget = self.budget.connection();
         let connection_number = self.connections.fetch_add(1, Ordering::Relaxed);
         // Dropped when the connection ends.
@@ -122,7 +133,6 @@ impl Serve for GrpcServer {
         // lock.
         let stopping = lifetime.stopping.child_token();
         let service = service_fn(|mut request: Request<Incoming>| {
-            request.extensions_mut().insert(identity.clone());
             request.extensions_mut().insert(ConnectionId::new(connection_number, &open));
             // The messages of `PublishAsync` never arrive completely. That call handles the server's stop itself.
             let arrives = *request.uri().path() != *self.publish_async;
@@ -131,8 +141,15 @@ impl Serve for GrpcServer {
                 false => Body::new(CountedBody::counted(budget.share(), body)),
             });
             let routes = if flatbuffers::is_asked_for(request.headers()) { &self.flatbuffers } else { &self.routes };
-            let answered = routes.clone().oneshot(request);
-            async move { answered.await.map(blame_the_client_for_oversize) }
+            let (routes, visitor, (mut head, body)) = (routes.clone(), visitor.clone(), request.into_parts());
+            async move {
+                match log_in(&visitor, head.uri.path(), &head.headers).await {
+                    Ok(Some(caller)) => drop(head.extensions.insert(caller)),
+                    Ok(None) => drop(head.extensions.insert(visitor)),
+                    Err(refusal) => return Ok(status::refused(refusal).into_http()),
+                }
+                routes.oneshot(Request::from_parts(head, body)).await.map(blame_the_client_for_oversize)
+            }
         });
         let calls = TaskTracker::new();
         let (socket, flusher) = Socket::new(connection);
@@ -140,12 +157,12 @@ impl Serve for GrpcServer {
         let served = builder.serve_connection(TokioIo::new(socket), service);
         if let Err(error) = flusher.run(lifetime.until_stopped(served, &calls)).await {
             // Clients disconnect all the time, so this is not worth a warning.
-            debug!(%error, %identity, "connection broke");
+            debug!(%error, "connection broke");
         }
     }
 
     async fn refuse(&self, connection: Connection, lifetime: Lifetime) {
-        refuse(connection, lifetime).await;
+        refuse(connection, lifetime, REFUSAL).await;
     }
 }
 

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use liftbridge_broker::Broker;
-use liftbridge_proto::api;
+use liftbridge_gate::Gate;
 use liftbridge_proto::api::api_server::Api;
+use liftbridge_proto::{THROTTLED_MS, api};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::gate::Gate;
 use crate::lifetime::Lifetime;
 
 /// The answer type of a call that another service handles.
@@ -43,11 +44,23 @@ macro_rules! unary {
     ($self:ident.$handler:ident($request:ident) as $rpc:literal) => {{
         let deadline = $crate::grpc::deadline(&$request)?;
         let service = $self.answering_by(deadline);
-        $crate::gate::timed($rpc, deadline, service.$handler($request)).await.map(Response::new)
+        let call =
+            async { service.$handler($crate::grpc::admission::Call::in_turn($rpc, deadline, $request).await?).await };
+        $crate::grpc::admission::timed($rpc, deadline, call).await.map(Response::new)
     }};
 }
 
 pub(super) use unary;
+
+/// An answer that tells the client how long its quota has delayed the message.
+fn with_delay<T>(response: Response<(T, Duration)>) -> Response<T> {
+    let (message, delay) = response.into_inner();
+    let mut response = Response::new(message);
+    if !delay.is_zero() {
+        response.metadata_mut().insert(THROTTLED_MS, u64::try_from(delay.as_millis()).unwrap_or(u64::MAX).into());
+    }
+    response
+}
 
 #[tonic::async_trait]
 impl Api for ApiService {
@@ -102,7 +115,7 @@ impl Api for ApiService {
     }
 
     async fn publish(&self, request: Request<api::PublishRequest>) -> Result<Response<api::PublishResponse>, Status> {
-        unary!(self.on_publish(request) as "Publish")
+        unary!(self.on_publish(request) as "Publish").map(with_delay)
     }
 
     /// Never called: [`PublishAsyncRoute`](super::publish_async::PublishAsyncRoute) handles these requests.
@@ -117,7 +130,7 @@ impl Api for ApiService {
         &self,
         request: Request<api::PublishToSubjectRequest>,
     ) -> Result<Response<api::PublishToSubjectResponse>, Status> {
-        unary!(self.on_publish_to_subject(request) as "PublishToSubject")
+        unary!(self.on_publish_to_subject(request) as "PublishToSubject").map(with_delay)
     }
 
     async fn set_cursor(

@@ -2,15 +2,16 @@
 //!
 //! Each error type has one exhaustive match, so the compiler finds a new variant that is missing here.
 
+mod access;
 mod append;
 mod groups;
 
-use liftbridge_auth::Denied;
 use liftbridge_broker::{
     AckRefusal, ChangeStreamError, CreateStreamError, DescribeError, ElectLeaderError, ExplainError, GoOn,
     MetadataUnavailable, MoveReplicasError, PreferLeaderError, PublishError, RemoveMemberError, SubscribeError,
     SubscriptionEnd, TrimError,
 };
+use liftbridge_gate::Refusal;
 use liftbridge_proto::api::{PublishAsyncError, ack, publish_async_error};
 use liftbridge_proto::{DETAIL, GO_ON_AT, NOTHING_TO_READ, PAUSED, REASON};
 use tonic::metadata::MetadataValue;
@@ -18,13 +19,9 @@ use tonic::{Code, Status};
 
 use super::convert::InvalidRequest;
 
+pub(crate) use access::{access, refused};
 pub(crate) use append::{append, not_stored_yet, refused_for_good};
 pub(crate) use groups::{cursor, fetch_assignments, join_group, leave_group, report_coordinator};
-
-/// The status of a request that the access policy forbids.
-pub(crate) fn denied(error: &Denied) -> Status {
-    Status::permission_denied(error.to_string())
-}
 
 /// The status of an invalid request.
 pub(crate) fn invalid(error: &InvalidRequest) -> Status {
@@ -178,7 +175,7 @@ pub(crate) fn invalid_async(error: &InvalidRequest) -> PublishAsyncError {
 }
 
 /// The error for a message of `PublishAsync` that the access policy forbids.
-pub(crate) fn denied_async(error: &Denied) -> PublishAsyncError {
+pub(crate) fn denied_async(error: &Refusal) -> PublishAsyncError {
     async_error(publish_async_error::Code::PermissionDenied, error)
 }
 

@@ -11,15 +11,16 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use futures_util::Stream;
-use liftbridge_broker::{Delivery, Record, Subscription, SubscriptionEnd};
+use liftbridge_broker::{Delivery, Record, Subscription, SubscriptionEnd, record_bytes};
 use liftbridge_proto::{STARTS_AT, api};
 use liftbridge_types::Offset;
 use tokio_util::sync::ReusableBoxFuture;
 use tonic::{Code, Request, Response, Status};
 
+use super::admission::Call;
+use super::delivery_guard::DeliveryGuard;
 use super::service::unary;
 use super::{ApiService, convert, status};
-use crate::gate::identity_of;
 pub(super) use codec::RequestDecoder;
 pub(super) use message::{Delivered, Envelope};
 pub(super) use route::SubscribeRoute;
@@ -38,12 +39,11 @@ impl ApiService {
         Ok(subscribed)
     }
 
-    async fn on_subscribe(&self, request: Request<api::SubscribeRequest>) -> Result<Messages, Status> {
-        let identity = identity_of(&request);
+    async fn on_subscribe(&self, Call { caller, request }: Call<api::SubscribeRequest>) -> Result<Messages, Status> {
         let subscribe = convert::subscribe(request.into_inner()).map_err(|error| status::invalid(&error))?;
-        let subscribe = self.gate.admit(&identity, subscribe).map_err(|denied| status::denied(&denied))?;
+        let (guard, subscribe) = DeliveryGuard::admit(&caller, subscribe)?;
         let subscription = self.broker.subscribe(subscribe).await.map_err(|error| status::subscribe(&error))?;
-        Ok(Messages::new(subscription))
+        Ok(Messages::new(subscription, guard))
     }
 }
 
@@ -60,17 +60,35 @@ pub(crate) struct Messages {
     envelope: Arc<Envelope>,
     delivered: std::vec::IntoIter<Record>,
     /// `None` once the subscription has ended.
-    next: Option<ReusableBoxFuture<'static, Pulled>>,
+    running: Option<(ReusableBoxFuture<'static, Pulled>, DeliveryGuard)>,
 }
 
 impl Messages {
-    fn new(subscription: Subscription) -> Self {
+    fn new(subscription: Subscription, guard: DeliveryGuard) -> Self {
         Self {
             is_greeted: false,
             moved_to: subscription.moved_to(),
             envelope: Arc::new(Envelope::new(subscription.route())),
             delivered: Vec::new().into_iter(),
-            next: Some(ReusableBoxFuture::new(pull(subscription))),
+            running: Some((ReusableBoxFuture::new(pull(subscription)), guard)),
+        }
+    }
+
+    /// The next record, or the status with which the subscription ends.
+    fn poll_record(&mut self, context: &mut Context<'_>) -> Poll<Result<Record, Status>> {
+        let Some((next, guard)) = &mut self.running else { return Poll::Ready(Err(Status::ok(""))) };
+        ready!(guard.poll_turn(context))?;
+        loop {
+            if let Some(record) = self.delivered.next() {
+                guard.spend(record_bytes(&record));
+                return Poll::Ready(Ok(record));
+            }
+            // The check comes after the read, so that nothing is delivered that was stored after a revocation.
+            let pulled = next.poll(context);
+            guard.check(context)?;
+            let (subscription, pulled) = ready!(pulled);
+            self.delivered = pulled.map_err(|end| status::subscription_end(&end))?.into_iter();
+            next.set(pull(subscription));
         }
     }
 }
@@ -89,24 +107,13 @@ impl Stream for Messages {
             this.is_greeted = true;
             return Poll::Ready(Some(Ok(Delivered::Greeting)));
         }
-        loop {
-            if let Some(record) = this.delivered.next() {
-                return Poll::Ready(Some(Ok(Delivered::Record(record, Arc::clone(&this.envelope)))));
+        Poll::Ready(match ready!(this.poll_record(context)) {
+            Ok(record) => Some(Ok(Delivered::Record(record, Arc::clone(&this.envelope)))),
+            Err(status) => {
+                this.running = None;
+                (status.code() != Code::Ok).then_some(Err(status))
             }
-            let Some(next) = &mut this.next else { return Poll::Ready(None) };
-            let (subscription, pulled) = ready!(next.poll(context));
-            match pulled {
-                Ok(delivery) => {
-                    this.delivered = delivery.into_iter();
-                    next.set(pull(subscription));
-                }
-                Err(end) => {
-                    this.next = None;
-                    let status = status::subscription_end(&end);
-                    return Poll::Ready((status.code() != Code::Ok).then_some(Err(status)));
-                }
-            }
-        }
+        })
     }
 }
 

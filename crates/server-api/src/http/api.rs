@@ -16,7 +16,7 @@ use super::context::Api;
 use super::influx::{self, Version};
 use super::parameters::Known;
 use super::refusal::{Code, Refusal};
-use super::{browsers, publish, read};
+use super::{browsers, login, publish, read};
 
 const DESCRIPTION: &str = include_str!("openapi.json");
 
@@ -26,7 +26,7 @@ const CSV: &[&str] = &["delimiter", "decimal", "skip", "header", "columns", "typ
 const LINE_PROTOCOL: &[&str] = &["precision", "timestamp"];
 const JSON: &[&str] = &["split", "items", "as"];
 const RAW: &[&str] = &["lines"];
-const READ: &[&str] = &["partition", "from", "limit", "wait", "values", "last_event_id", "credit"];
+const READ: &[&str] = &["partition", "from", "limit", "wait", "values", "last_event_id", "credit", "access_token"];
 
 /// What a route does.
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +37,7 @@ enum Handler {
     InfluxWrite(Version),
     InfluxPing,
     InfluxQuery,
+    Token,
     Description,
 }
 
@@ -61,6 +62,7 @@ const ROUTES: &[Route] = &[
     ("/api/v3/write_lp", Handler::InfluxWrite(Version::Three), &[&["db", "precision", "no_sync", "accept_partial"]]),
     ("/ping", Handler::InfluxPing, &[]),
     ("/query", Handler::InfluxQuery, &[&["q"]]),
+    ("/v1/auth/token", Handler::Token, &[]),
     ("/openapi.json", Handler::Description, &[]),
 ];
 
@@ -70,7 +72,7 @@ impl Handler {
             // Vector checks its address with `HEAD`.
             Self::Publish(_) => &["POST", "HEAD"],
             Self::Read | Self::Description => &["GET"],
-            Self::InfluxWrite(_) => &["POST"],
+            Self::InfluxWrite(_) | Self::Token => &["POST"],
             Self::InfluxPing => &["GET", "HEAD"],
             Self::InfluxQuery => &["GET", "POST"],
         }
@@ -131,6 +133,7 @@ async fn answer(api: Arc<Api>, &(_, handler, known): &Route, request: Request) -
         Handler::Read => Box::pin(read::read(api, known, head)).await,
         Handler::InfluxPing => influx::ping(),
         Handler::InfluxQuery => Box::pin(influx::query(&api, known, &head, body)).await,
+        Handler::Token => Box::pin(login::token(&api, &head)).await.into_response(),
         Handler::Description => ([(header::CONTENT_TYPE, "application/json")], DESCRIPTION).into_response(),
     }
 }

@@ -17,8 +17,16 @@ use super::parameters::header_text;
 use super::refusal::{Code, Refusal, quoted};
 
 /// The request headers that a page may set, besides those that begin with `x-liftbridge-`.
-const ALLOWED_HEADERS: [&str; 7] =
-    ["accept", "authorization", "content-encoding", "content-type", "idempotency-key", "last-event-id", "prefer"];
+const ALLOWED_HEADERS: [&str; 8] = [
+    "accept",
+    "authorization",
+    "client-id",
+    "content-encoding",
+    "content-type",
+    "idempotency-key",
+    "last-event-id",
+    "prefer",
+];
 
 /// The origin of web pages, such as `https://example.com`, or `*` for every origin.
 #[derive(Clone, Debug, PartialEq, Eq)]

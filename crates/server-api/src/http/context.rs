@@ -5,19 +5,22 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use axum::http::request::Parts;
-use liftbridge_auth::{Action, Authorized, Identity};
+use liftbridge_auth::{Action, Limit};
 use liftbridge_broker::{Broker, StreamOutline};
+use liftbridge_gate::Need;
 use percent_encoding::percent_decode_str;
 use tokio::sync::{Semaphore, SetOnce};
 
 use super::body_room::BodyRoom;
 use super::browsers::{Browsers, Origin};
+use super::login::Asker;
 use super::refusal::Refusal;
-use crate::gate::{Gate, Governed};
 use crate::lifetime::Lifetime;
 
 /// How long a request waits for a broker that is starting, which usually takes milliseconds.
 const STARTING_PATIENCE: Duration = Duration::from_secs(1);
+/// How long a quota may delay a request. After that it gets a 503, which senders repeat.
+const DELAY_MAX: Duration = Duration::from_secs(1);
 /// How many readers may hold a whole read of the log, which has about 256 KiB. The others hold a few messages.
 const WHOLE_READS_MAX: usize = 128;
 /// Streams with the same hash share a counter of their turns.
@@ -32,17 +35,10 @@ pub struct HttpApiConfig {
     pub body_bytes_max: usize,
 }
 
-/// The broker, and the gate in front of it.
-#[derive(Clone, Debug)]
-pub(crate) struct Backend {
-    pub(crate) broker: Broker,
-    pub(crate) gate: Gate,
-}
-
 /// The state of the HTTP API.
 #[derive(Debug)]
 pub(crate) struct Api {
-    backend: Arc<SetOnce<Backend>>,
+    backend: Arc<SetOnce<Broker>>,
     pub(super) lifetime: Lifetime,
     pub(super) browsers: Browsers,
     pub(super) message_bytes_max: usize,
@@ -56,7 +52,7 @@ impl Api {
         config: HttpApiConfig,
         message_bytes_max: usize,
         is_on_loopback: bool,
-        backend: Arc<SetOnce<Backend>>,
+        backend: Arc<SetOnce<Broker>>,
         lifetime: Lifetime,
     ) -> Self {
         Self {
@@ -70,14 +66,20 @@ impl Api {
         }
     }
 
-    /// The broker for a client with this identity.
-    pub(super) async fn caller(&self, identity: Identity) -> Result<Caller, Refusal> {
+    /// The broker, once it takes requests.
+    pub(super) async fn started(&self) -> Result<&Broker, Refusal> {
         if self.lifetime.stopping.is_cancelled() {
             return Err(Refusal::stopping());
         }
         let started = tokio::time::timeout(STARTING_PATIENCE, self.backend.wait()).await;
-        let Backend { broker, gate } = started.map_err(|_| Refusal::unavailable("the server is starting"))?.clone();
-        Ok(Caller { broker, gate, identity })
+        started.map_err(|_| Refusal::unavailable("the server is starting"))
+    }
+
+    /// The broker for the client of a request, after its login.
+    pub(super) async fn caller(&self, asker: &Asker) -> Result<Caller, Refusal> {
+        let caller = Caller { broker: self.started().await?.clone(), gate: asker.log_in().await? };
+        caller.gate.wait_for_turn(Limit::Requests, 1, Some(DELAY_MAX)).await?;
+        Ok(caller)
     }
 
     /// The partition whose turn it is to get messages without a key. Read-only partitions have no turn.
@@ -93,13 +95,13 @@ impl Api {
 #[derive(Clone, Debug)]
 pub(super) struct Caller {
     pub(super) broker: Broker,
-    gate: Gate,
-    identity: Identity,
+    pub(super) gate: liftbridge_gate::Caller,
 }
 
 impl Caller {
-    pub(super) fn admit<T: Governed>(&self, request: T) -> Result<Authorized<T>, Refusal> {
-        Ok(self.gate.admit(&self.identity, request)?)
+    /// Waits until the client has no debt of this rate.
+    pub(super) async fn wait_for_turn(&self, limit: Limit) -> Result<(), Refusal> {
+        Ok(self.gate.wait_for_turn(limit, 0, Some(DELAY_MAX)).await.map(drop)?)
     }
 
     /// Refuses to go on with a stream that was deleted. A new one of its name may have other partitions.
@@ -109,14 +111,9 @@ impl Caller {
 
     /// The outline of a stream on which the client wants to do `action`.
     pub(super) async fn outline(&self, action: Action, name: &str) -> Result<StreamOutline, Refusal> {
-        let question = self.gate.admit_question(&self.identity, action, name)?;
+        let question = self.gate.ask(Need::on(action, name))?;
         self.broker.outline(&question, name).await.map_err(|error| Refusal::of_stream(name, &error))
     }
-}
-
-/// The identity that the request's connection has established.
-pub(super) fn identity_of(request: &Parts) -> Identity {
-    request.extensions.get::<Identity>().cloned().unwrap_or_default()
 }
 
 /// The name in a path that begins with `/v1/streams/{stream}`.

@@ -49,7 +49,7 @@ async fn readiness(state: &HttpState) -> Result<(), String> {
     if leaving.is_cancelled() {
         return Err("the server is stopping".to_owned());
     }
-    state.backend.get().ok_or("the broker is starting")?.broker.ready()
+    state.backend.get().ok_or("the broker is starting")?.ready()
 }
 
 fn answer(status: StatusCode, body: &Value) -> Response {

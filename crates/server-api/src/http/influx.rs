@@ -13,7 +13,8 @@ use liftbridge_types::{AckPolicy, SettingOverrides, StreamName, Subject};
 use serde::Serialize;
 use serde_json::json;
 
-use super::context::{Api, identity_of};
+use super::context::Api;
+use super::login::Asker;
 use super::parameters::{Known, Parameters};
 use super::publish::{Plan, RequestBody, ingest, precision};
 use super::refusal::{Code, Refusal, json_line, quoted};
@@ -125,8 +126,8 @@ async fn create_stream(api: &Api, head: &Parts, name: &str) -> Result<(), Refusa
         replication_factor: ReplicationFactor::Count(1),
         overrides: SettingOverrides::default(),
     };
-    let caller = api.caller(identity_of(head)).await?;
-    match caller.broker.create_stream(caller.admit(request)?).await {
+    let caller = api.caller(&Asker::of(head)).await?;
+    match caller.gate.change(request, |it| caller.broker.create_stream(it)).await? {
         Ok(()) | Err(CreateStreamError::Exists) => Ok(()),
         Err(error @ CreateStreamError::Reserved) => Err(invalid(error.to_string())),
         Err(error) => Err(Refusal::unavailable(error.to_string())),
@@ -136,6 +137,7 @@ async fn create_stream(api: &Api, head: &Parts, name: &str) -> Result<(), Refusa
 /// The answer for a refusal. Version 2 reads its own text as `message`, and versions 1 and 3 read `error`.
 fn refuse(refusal: &Refusal, error: &str) -> Response {
     let code = match refusal.code.status() {
+        StatusCode::UNAUTHORIZED => "unauthorized",
         StatusCode::FORBIDDEN => "forbidden",
         StatusCode::NOT_FOUND => "not found",
         StatusCode::PAYLOAD_TOO_LARGE => "request too large",

@@ -1,26 +1,43 @@
 //! The metrics page for Prometheus.
 
 use axum::extract::State;
+use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use liftbridge_auth::Action;
+use liftbridge_gate::Need;
 
 use super::HttpState;
+use super::login::Asker;
+use super::refusal::Refusal;
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// All metrics, and the values that the broker reads for this page.
-pub(super) async fn metrics(State(state): State<HttpState>) -> Response {
+pub(super) async fn metrics(State(state): State<HttpState>, head: Parts) -> Response {
+    // Labels name streams. A server that has not opened its metadata has no such labels yet.
+    if !state.are_metrics_open
+        && state.gate.is_attached()
+        && let Err(refusal) = admit(&head).await
+    {
+        return refusal.into_response();
+    }
     let Ok(permit) = state.rendering.clone().acquire_owned().await else {
         return StatusCode::SERVICE_UNAVAILABLE.into_response();
     };
     // Rendering thousands of partitions takes long enough to delay other requests, so it runs in its own thread.
     let rendered = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let Some(backend) = state.backend.get() else { return state.page.render() };
-        state.page.render_with(|| backend.broker.show_metrics())
+        let Some(broker) = state.backend.get() else { return state.page.render() };
+        state.page.render_with(|| broker.show_metrics())
     });
     match rendered.await {
         Ok(page) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], page).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
+}
+
+async fn admit(head: &Parts) -> Result<(), Refusal> {
+    Asker::of(head).log_in().await?.ask(Need::on_cluster(Action::ViewMetrics))?;
+    Ok(())
 }

@@ -17,13 +17,14 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use liftbridge_auth::Action;
+use liftbridge_auth::{Action, Limit};
 use liftbridge_ingest_formats::{Format, Parser, Reach};
 use liftbridge_types::AckPolicy;
 use metrics::counter;
 use tokio::task::coop::consume_budget;
 
-use super::context::{Api, Caller, identity_of, stream_of};
+use super::context::{Api, Caller, stream_of};
+use super::login::Asker;
 use super::parameters::{Known, header_text};
 use super::refusal::{Code, Refusal, json_line};
 use crate::metrics::HTTP_ROWS;
@@ -43,7 +44,7 @@ const PAUSE_TIME: Duration = Duration::from_millis(20);
 
 /// Answers `HEAD`: whether the stream is there.
 pub(super) async fn check(api: &Api, head: &Parts) -> Result<(), Refusal> {
-    api.caller(identity_of(head)).await?.outline(Action::Publish, &stream_of(head)).await.map(drop)
+    api.caller(&Asker::of(head)).await?.outline(Action::Publish, &stream_of(head)).await.map(drop)
 }
 
 /// Answers `POST`. `format` is that of the path.
@@ -83,9 +84,10 @@ pub(super) async fn ingest(
     body: &mut RequestBody,
 ) -> Result<Report, Refusal> {
     let _server_waits = api.lifetime.publishes.token();
-    let caller: Caller = api.caller(identity_of(head)).await?;
+    let caller: Caller = api.caller(&Asker::of(head)).await?;
     let stream = caller.outline(Action::Publish, stream).await?;
     plan.check_against(&stream)?;
+    caller.wait_for_turn(Limit::Produce).await?;
     let mut held = HeldBody::read(api, body).await?;
     plan.check_start(&held)?;
     let count_rows = |outcome, count| {
@@ -97,7 +99,7 @@ pub(super) async fn ingest(
         let checked = check_rows(plan, routing, &held).await;
         checked.inspect_err(|refusal| count_rows("bad", u64::from(refusal.code == Code::BadRow)))?;
     }
-    let mut storing = Storing::new(api, &caller, &stream, plan);
+    let mut storing = Storing::new(api, &caller, &stream, plan, held.is_whole);
     let mut parser = Parser::new(plan.options.clone());
     let passed = pass_rows(&mut parser, routing, &mut held, body, &mut storing).await;
     let (mut report, failure) = storing.finish().await;

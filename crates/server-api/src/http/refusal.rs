@@ -5,8 +5,8 @@
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use liftbridge_auth::Denied;
 use liftbridge_broker::{FetchError, PublishError};
+use liftbridge_gate::RefusalKind;
 use liftbridge_ingest_formats::{BadRow, DecompressError, Place, Reach};
 use serde::Serialize;
 
@@ -21,6 +21,7 @@ pub(super) enum Code {
     BadParameter,
     BadBody,
     EmptyBody,
+    Unauthorized,
     Forbidden,
     /// A 403, because Telegraf then keeps its data, and the stream can become writable.
     Readonly,
@@ -39,6 +40,7 @@ impl Code {
     pub(super) const fn status(self) -> StatusCode {
         match self {
             Self::BadRow | Self::BadParameter | Self::BadBody | Self::EmptyBody => StatusCode::BAD_REQUEST,
+            Self::Unauthorized => StatusCode::UNAUTHORIZED,
             Self::Forbidden | Self::Readonly => StatusCode::FORBIDDEN,
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
@@ -143,6 +145,7 @@ impl Refusal {
         let mut answer = json_line(self.code.status(), body);
         let (name, value) = match self.code {
             Code::Unavailable => (header::RETRY_AFTER, "1"),
+            Code::Unauthorized => (header::WWW_AUTHENTICATE, r#"Basic realm="liftbridge", Bearer"#),
             Code::UnsupportedEncoding => (header::ACCEPT_ENCODING, "gzip, zstd, deflate, snappy"),
             _ => return answer,
         };
@@ -157,9 +160,15 @@ impl IntoResponse for Refusal {
     }
 }
 
-impl From<Denied> for Refusal {
-    fn from(denied: Denied) -> Self {
-        Self::new(Code::Forbidden, denied.to_string())
+impl From<liftbridge_gate::Refusal> for Refusal {
+    fn from(refusal: liftbridge_gate::Refusal) -> Self {
+        // A quota gives no 429, because Telegraf's output for InfluxDB 1 drops its data at any 4xx.
+        let code = match refusal.kind() {
+            RefusalKind::Unauthenticated => Code::Unauthorized,
+            RefusalKind::Denied => Code::Forbidden,
+            RefusalKind::Unavailable => Code::Unavailable,
+        };
+        Self::new(code, refusal.to_string())
     }
 }
 

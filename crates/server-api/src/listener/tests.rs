@@ -78,7 +78,7 @@ async fn a_client_too_many_is_told_and_a_place_that_is_given_up_is_free() {
     // The place is free once the server has noticed that the client is gone. So try until the server accepts the
     // client.
     loop {
-        if greeting(fixture.connect().await).await == Some(Identity::Anonymous.to_string()) {
+        if greeting(fixture.connect().await).await == Some(Identity::anonymous().to_string()) {
             break;
         }
         tokio::task::yield_now().await;

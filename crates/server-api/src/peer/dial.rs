@@ -190,7 +190,7 @@ impl Dialer {
         let (requests, ended, shown) = match &self.tls {
             None => {
                 let (requests, ended) = self.speak_http2(stream).await?;
-                (requests, ended, Identity::Anonymous)
+                (requests, ended, Identity::anonymous())
             }
             Some(tls) => {
                 let (host, _port) = address.rsplit_once(':').ok_or(DialError::Address)?;
@@ -198,7 +198,7 @@ impl Dialer {
                 let name = ServerName::try_from(host).map_err(|_| DialError::Address)?;
                 let stream = tls.connector().connect(name, stream).await.map_err(DialError::Tls)?;
                 let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                let shown = leaf.map_or(Identity::Anonymous, |leaf| Identity::of_certificate(leaf));
+                let shown = leaf.map_or_else(Identity::anonymous, |leaf| Identity::of_server_certificate(leaf));
                 let (requests, ended) = self.speak_http2(stream).await?;
                 (requests, ended, shown)
             }

@@ -100,6 +100,11 @@ impl Inbox {
         convert::wire_join_answer(answer)
     }
 
+    /// What this server decides access by. `None` while it has no broker.
+    pub(crate) async fn access_standing(&self, version_min: u64) -> Option<v1::AccessStanding> {
+        Some(crate::grpc::convert::access_standing(self.broker.get()?.access_standing(version_min).await))
+    }
+
     /// Handles the heartbeat of a broker.
     pub(crate) async fn heartbeat(&self, from: &BrokerId, request: &v1::HeartbeatRequest) -> v1::HeartbeatAnswer {
         let answer = match (self.broker.get(), convert::heartbeat(from, request)) {

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_broker::{
-    Command, CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, FrameInbox, Heartbeat, HeartbeatAnswer,
-    Join, JoinAnswer, PartitionExtent, PartitionLinks, PartitionMessage, PeerCall, PeerError, PeerFrames, PeerInbox,
-    Peers, PositionCorrection, ProposeAnswer, Publish, PublishError, PublishReply, ReplicaMessageBody as Body,
-    SetCursor, StoredPosition, UnreadPartitions,
+    ACCESS_PATIENCE, AccessStanding, Command, CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor,
+    FrameInbox, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, PartitionExtent, PartitionLinks, PartitionMessage,
+    PeerCall, PeerError, PeerFrames, PeerInbox, Peers, PositionCorrection, ProposeAnswer, Publish, PublishError,
+    PublishReply, ReplicaMessageBody as Body, SetCursor, StoredPosition, UnreadPartitions,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::link_message::Message;
@@ -215,6 +215,19 @@ impl Peers for LinkedPeers {
             let told = client.tell_unread(patient(convert::wire_unread(&unread), UNREAD_PATIENCE));
             within(UNREAD_PATIENCE, connection.id.as_str(), told).await?;
             Ok(())
+        })
+    }
+
+    fn access_standing(&self, to: &BrokerId, version_min: u64) -> PeerCall<'_, AccessStanding> {
+        let connection = self.connection(to);
+        Box::pin(async move {
+            let connection = connection?;
+            let mut client = connection.client.clone();
+            let asked =
+                client.fetch_access_standing(patient(v1::AccessStandingRequest { version_min }, ACCESS_PATIENCE));
+            let answer = within(ACCESS_PATIENCE, connection.id.as_str(), asked).await?;
+            let v1::AccessStanding { version, policy_file, audit_trouble } = answer.into_inner();
+            Ok(AccessStanding { version, policy_file, audit_trouble })
         })
     }
 

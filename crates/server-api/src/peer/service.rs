@@ -113,6 +113,15 @@ impl Peer for PeerService {
         Ok(Response::new(v1::UnreadAnswer {}))
     }
 
+    async fn fetch_access_standing(
+        &self,
+        request: Request<v1::AccessStandingRequest>,
+    ) -> Result<Response<v1::AccessStanding>, Status> {
+        caller(&request)?;
+        let standing = self.inbox.access_standing(request.into_inner().version_min).await;
+        Ok(Response::new(standing.ok_or_else(|| Status::unavailable("the server is starting"))?))
+    }
+
     async fn publish(&self, request: Request<Streaming<v1::ForwardedPublish>>) -> Result<Response<Outcomes>, Status> {
         caller(&request)?;
         let taken_in = take_in(self.inbox.clone(), request.into_inner(), self.stopping.clone());

@@ -163,7 +163,7 @@ impl Session {
 
 /// Whether the identity from the handshake is a certificate of the server `id`.
 pub(crate) fn names(shown: &Identity, id: &BrokerId) -> bool {
-    matches!(shown, Identity::Certificate(name) if **name == *id.as_str())
+    !shown.is_anonymous() && *shown.name == *id.as_str()
 }
 
 #[cfg(test)]
@@ -222,9 +222,14 @@ mod tests {
         let nonce = Nonce::fresh().unwrap();
         let open = Trust::default();
         let sound = hello(&nonce);
-        check_hello(&sound, &open, Identity::Anonymous, None);
-        check_hello(&v1::PeerHello { cluster_id: "cluster".into(), ..sound.clone() }, &open, Identity::Anonymous, None);
-        let refused = |hello: v1::PeerHello, error| check_hello(&hello, &open, Identity::Anonymous, Some(error));
+        check_hello(&sound, &open, Identity::anonymous(), None);
+        check_hello(
+            &v1::PeerHello { cluster_id: "cluster".into(), ..sound.clone() },
+            &open,
+            Identity::anonymous(),
+            None,
+        );
+        let refused = |hello: v1::PeerHello, error| check_hello(&hello, &open, Identity::anonymous(), Some(error));
         refused(
             v1::PeerHello { broker_id: "a/b".into(), ..sound.clone() },
             GreetingError::BrokerId(InvalidName::Character { character: '/' }),
@@ -245,8 +250,8 @@ mod tests {
     fn a_certificate_speaks_for_the_server_it_names_and_no_other() {
         let nonce = Nonce::fresh().unwrap();
         let trust = Trust { secret: None, certificates: true };
-        check_hello(&hello(&nonce), &trust, Identity::Certificate("a".into()), None);
-        for shown in [Identity::Certificate("c".into()), Identity::Anonymous, Identity::Internal] {
+        check_hello(&hello(&nonce), &trust, Identity::new(liftbridge_auth::Source::Certificate, "a"), None);
+        for shown in [Identity::new(liftbridge_auth::Source::Certificate, "c"), Identity::anonymous()] {
             let error = GreetingError::WrongCertificate { certificate: shown.clone(), claimed: id("a") };
             check_hello(&hello(&nonce), &trust, shown, Some(error));
         }
@@ -255,7 +260,7 @@ mod tests {
     #[test]
     fn the_secret_is_proven_once_and_on_the_connection_it_was_asked_for() {
         let (nonce, trust, local) = (Nonce::fresh().unwrap(), with_secret(TEXT), local());
-        let session = Session::new(Identity::Anonymous);
+        let session = Session::new(Identity::anonymous());
         let answer = session.on_hello(&local, &trust, &hello(&nonce), Nonce::fresh().unwrap()).unwrap();
         assert_eq!(session.caller(), None, "a greeting alone proves nothing");
         let own = proof(Side::Called, TEXT, &nonce, &answer);
@@ -265,9 +270,9 @@ mod tests {
         assert_eq!(session.on_proof(&local, &trust, &proof), Err(GreetingError::OutOfOrder));
 
         // An attacker has recorded the greeting and repeats it on another connection.
-        let replayed = Session::new(Identity::Anonymous);
+        let replayed = Session::new(Identity::anonymous());
         assert_eq!(replayed.on_proof(&local, &trust, &proof), Err(GreetingError::OutOfOrder));
-        let replayed = Session::new(Identity::Anonymous);
+        let replayed = Session::new(Identity::anonymous());
         replayed.on_hello(&local, &trust, &hello(&nonce), Nonce::fresh().unwrap()).unwrap();
         assert_eq!(replayed.on_proof(&local, &trust, &proof), Err(wrong_proof()));
         assert_eq!(replayed.caller(), None);
@@ -276,7 +281,7 @@ mod tests {
     #[test]
     fn a_wrong_proof_is_the_last_of_its_connection() {
         let (nonce, trust, local) = (Nonce::fresh().unwrap(), with_secret(TEXT), local());
-        let session = Session::new(Identity::Anonymous);
+        let session = Session::new(Identity::anonymous());
         let answer = session.on_hello(&local, &trust, &hello(&nonce), Nonce::fresh().unwrap()).unwrap();
         let wrong = proof(Side::Caller, "another horse battery staple", &nonce, &answer);
         assert_eq!(session.on_proof(&local, &trust, &wrong), Err(wrong_proof()));
@@ -288,7 +293,7 @@ mod tests {
     #[test]
     fn the_proof_of_the_called_server_is_no_proof_of_the_caller() {
         let (nonce, trust, local) = (Nonce::fresh().unwrap(), with_secret(TEXT), local());
-        let session = Session::new(Identity::Anonymous);
+        let session = Session::new(Identity::anonymous());
         let answer = session.on_hello(&local, &trust, &hello(&nonce), Nonce::fresh().unwrap()).unwrap();
         let called = proof(Side::Called, TEXT, &nonce, &answer);
         assert_eq!(session.on_proof(&local, &trust, &called), Err(wrong_proof()));
@@ -298,7 +303,7 @@ mod tests {
     fn a_peer_that_has_proven_nothing_learns_nothing_that_depends_on_the_secret() {
         let (nonce, fresh) = (Nonce::fresh().unwrap(), Nonce::fresh().unwrap());
         let [one, other] = [TEXT, "another horse battery staple"].map(|text| {
-            let session = Session::new(Identity::Anonymous);
+            let session = Session::new(Identity::anonymous());
             session.on_hello(&local(), &with_secret(text), &hello(&nonce), fresh).unwrap()
         });
         assert_eq!(one, other);
@@ -306,7 +311,7 @@ mod tests {
 
     #[test]
     fn no_peer_is_greeted_before_the_server_knows_its_own_id() {
-        let session = Session::new(Identity::Anonymous);
+        let session = Session::new(Identity::anonymous());
         let local = LocalPeer::new("n".to_owned());
         let answer =
             session.on_hello(&local, &Trust::default(), &hello(&Nonce::fresh().unwrap()), Nonce::fresh().unwrap());

@@ -123,6 +123,10 @@ impl PeerInbox for Notebook {
         Box::pin(std::future::ready(Err(FetchError::NotFound)))
     }
 
+    fn access_standing(&self, version: u64) -> PeerAnswer<'_, liftbridge_broker::AccessStanding> {
+        Box::pin(std::future::ready(liftbridge_broker::AccessStanding { version, ..Default::default() }))
+    }
+
     fn on_unread(&self, _: UnreadPartitions) {}
 
     /// Never answers proposals about feature levels, and answers all others at once.

@@ -97,8 +97,9 @@ pub(crate) fn is_disbelief(error: &io::Error) -> bool {
 fn check(files: &TlsFiles, credentials: &Credentials, id: Option<&BrokerId>) -> Result<(), TlsError> {
     check_trust(files, credentials)?;
     let Some(id) = id else { return Ok(()) };
-    match credentials.pair.chain().first().map_or(Identity::Anonymous, |own| Identity::of_certificate(own)) {
-        Identity::Certificate(name) if *name == *id.as_str() => Ok(()),
+    match credentials.pair.chain().first().map_or_else(Identity::anonymous, |own| Identity::of_server_certificate(own))
+    {
+        own if super::session::names(&own, id) => Ok(()),
         other => {
             let reason = format!(
                 "the certificate is `{other}`'s, and this server is `{id}`: the subject must be `CN={id}`, as with `-subj /CN={id}`"

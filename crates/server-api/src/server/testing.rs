@@ -19,6 +19,12 @@ use super::*;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 
+/// Lets a server answer for a broker, behind an open gate.
+pub(crate) async fn serve_broker(server: &mut Server, broker: &Broker) {
+    server.config.gate.attach(broker, liftbridge_audit::AuditLog::off());
+    server.serve(broker.clone()).await;
+}
+
 pub(crate) struct Fixture {
     pub(crate) server: Server,
     pub(crate) broker: Broker,
@@ -41,7 +47,7 @@ impl Fixture {
         };
         change(&mut config);
         let broker = Broker::start(config).await.unwrap();
-        server.serve(broker.clone(), Authorizer::allow_all()).await;
+        serve_broker(&mut server, &broker).await;
         let channel = channel(&server).await;
         let client = ApiClient::new(channel.clone());
         Self { server, broker, client, channel }
@@ -99,6 +105,9 @@ pub(crate) async fn bind_with(tls: Option<Arc<Tls>>) -> Server {
         connections_max: 16,
         message_bytes_max: MESSAGE_BYTES_MAX,
         metrics: MetricsPage::detached(),
+        are_metrics_open: false,
+        gate: Gate::new(liftbridge_gate::GateConfig::default()),
+        local_socket: None,
     };
     Server::bind(config).await.unwrap()
 }

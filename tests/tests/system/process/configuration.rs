@@ -89,9 +89,12 @@ async fn an_address_that_cannot_be_is_refused() {
 }
 
 #[tokio::test]
-async fn keys_of_later_features_are_refused_by_name_not_ignored() {
-    for config in ["tls.client.authz.enabled: true"] {
-        let key = config.split(':').next().unwrap_or_default();
+async fn settings_of_the_gate_that_cannot_work_are_refused_by_name() {
+    for (config, key) in [
+        ("tls.client.authz.enabled: true", "tls.client.authz"),
+        ("auth.superusers: [root]", "auth.superusers"),
+        ("auth.token.lifetime: 1ms", "auth.token.lifetime"),
+    ] {
         assert_says(&refused(config).await, &[key]);
     }
 }

@@ -22,17 +22,6 @@ pub(super) const fn unset(name: &'static str, kind: Kind, about: &'static str) -
     Key { name, kind, default: None, status: Status::Works, about }
 }
 
-/// A setting of a feature that this version does not have.
-pub(super) const fn later(
-    name: &'static str,
-    kind: Kind,
-    default: Option<&'static str>,
-    feature: &'static str,
-    about: &'static str,
-) -> Key {
-    Key { name, kind, default, status: Status::Later(feature), about }
-}
-
 /// A setting that is accepted and has no effect. `status` says why.
 pub(super) const fn idle(
     name: &'static str,

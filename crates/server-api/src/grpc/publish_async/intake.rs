@@ -7,8 +7,8 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, Stream, StreamExt};
-use liftbridge_auth::Identity;
 use liftbridge_broker::{Publish, PublishReply, Publisher, ReplyQueue, Waiting};
+use liftbridge_gate::{Delay, Pass};
 use liftbridge_proto::MESSAGES_TAKEN;
 use liftbridge_types::{AckPolicy, Compression};
 use slab::Slab;
@@ -19,7 +19,6 @@ use tonic::{Code, Status};
 use super::WINDOW_MESSAGES;
 use super::answer::Answer;
 use super::message::{CorrelationId, PublishMessage};
-use crate::gate::Gate;
 use crate::grpc::convert::InvalidRequest;
 use crate::grpc::{convert, status};
 use crate::metrics::{PUBLISH_ASYNC, request_finished};
@@ -47,8 +46,9 @@ pub(super) struct Intake<S> {
     pub(super) publisher: Publisher,
     /// What the intake has to wait for before it accepts the next message.
     pub(super) waiting: Option<Waiting>,
-    pub(super) gate: Gate,
-    pub(super) identity: Identity,
+    pub(super) pass: Pass,
+    /// While the client is over its quota, no message is read. HTTP/2 then holds the client back.
+    pub(super) delay: Option<Delay>,
     /// The compression that the publisher chose. It applies to streams that leave the choice to publishers.
     pub(super) compression: Compression,
     pub(super) replies: ReplyQueue,
@@ -104,7 +104,8 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
                 return Poll::Pending;
             }
             // Check for messages first, so that a busy call does not check each time whether the server is stopping.
-            let received = match pending.len() + refused.len() < WINDOW_MESSAGES {
+            self.delay.take_if(|delay| delay.poll_unpin(context).is_ready());
+            let received = match self.delay.is_none() && pending.len() + refused.len() < WINDOW_MESSAGES {
                 true => self.messages.poll_next_unpin(context),
                 false => Poll::Pending,
             };
@@ -155,6 +156,7 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
             Ok(policy) => policy,
             Err(error) => return refuse(Code::InvalidArgument, status::invalid_async(&error), correlation_id),
         };
+        self.delay = self.pass.spend(message.payload_bytes());
         let publish = Publish {
             stream,
             partition,
@@ -165,7 +167,7 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
             ack_policy,
             expected_offset,
         };
-        match self.gate.admit(&self.identity, publish) {
+        match self.pass.admit(publish) {
             Ok(publish) => {
                 let ticket = pending.insert(PendingReply { correlation_id, ack_policy, arrived_at });
                 let reply = PublishReply::queued(self.replies.clone(), ticket);

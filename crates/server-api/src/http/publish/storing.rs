@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use bytes::Bytes;
+use liftbridge_auth::Limit;
 use liftbridge_broker::{Publish, PublishReply, Publisher, QueuedOutcome, ReplyQueue, StreamOutline, Waiting};
+use liftbridge_gate::{Meter, Pass};
 use liftbridge_ingest_formats::{BadRow, Reach};
 use liftbridge_types::{AckPolicy, Compression, Message};
 
@@ -30,6 +32,10 @@ pub(super) struct Storing<'a> {
     stream: &'a StreamOutline,
     name: Arc<str>,
     plan: &'a Plan,
+    pass: Pass,
+    meter: Meter,
+    /// A whole body passes at once and is paid for afterwards. Its sender would otherwise time out and send it again.
+    is_whole: bool,
     publisher: Publisher,
     replies: ReplyQueue,
     outcomes: VecDeque<QueuedOutcome>,
@@ -45,7 +51,13 @@ pub(super) struct Storing<'a> {
 }
 
 impl<'a> Storing<'a> {
-    pub(super) fn new(api: &'a Api, caller: &'a Caller, stream: &'a StreamOutline, plan: &'a Plan) -> Self {
+    pub(super) fn new(
+        api: &'a Api,
+        caller: &'a Caller,
+        stream: &'a StreamOutline,
+        plan: &'a Plan,
+        is_whole: bool,
+    ) -> Self {
         let report = Report {
             stream: stream.name.as_str().to_owned(),
             partitions: (plan.ack_policy != AckPolicy::None).then(BTreeMap::new),
@@ -58,6 +70,9 @@ impl<'a> Storing<'a> {
             stream,
             name: stream.name.as_str().into(),
             plan,
+            pass: caller.gate.pass(),
+            meter: caller.gate.meter(Limit::Produce),
+            is_whole,
             publisher: Publisher::new(caller.broker.answering_within(plan.timeout)),
             replies: ReplyQueue::new(),
             outcomes: VecDeque::new(),
@@ -92,6 +107,9 @@ impl<'a> Storing<'a> {
     /// Hands the gathered rows over, and takes outcomes until there is room for more rows.
     pub(super) async fn pass_on(&mut self) {
         self.hand_over().await;
+        if let Some(delay) = self.meter.settle().filter(|_| !self.is_whole) {
+            self.api.lifetime.stopping.run_until_cancelled(delay).await;
+        }
         self.wait_for_outcomes(self.window()).await;
     }
 
@@ -124,6 +142,7 @@ impl<'a> Storing<'a> {
         if let Err(refusal) = self.caller.check_exists(self.stream) {
             self.fail(refusal);
         }
+        self.meter.owe(self.gathered_bytes as u64);
         let mut gathered = std::mem::take(&mut self.gathered);
         if self.stream.partition_count > 1 {
             gathered.sort_by_key(|(partition, ..)| *partition);
@@ -135,7 +154,7 @@ impl<'a> Storing<'a> {
             let mut publish = publish_of(&self.name, partition, message, self.plan.ack_policy);
             let expected = self.plan.expected_offset.map(|first| first.saturating_add(number as u64));
             publish.expected_offset = expected.map_or(ANY_OFFSET, |offset| offset.try_into().unwrap_or(i64::MAX));
-            match self.caller.admit(publish) {
+            match self.pass.admit(publish) {
                 Ok(publish) => {
                     self.under_way += 1;
                     if let Some(waiting) =
@@ -144,7 +163,7 @@ impl<'a> Storing<'a> {
                         self.wait_for_admission(waiting).await;
                     }
                 }
-                Err(refusal) => self.fail(refusal),
+                Err(refusal) => self.fail(refusal.into()),
             }
         }
         (self.gathered, self.gathered_bytes) = (gathered, 0);

@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Fuse, OptionFuture};
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
-use liftbridge_auth::Action;
-use liftbridge_broker::{FetchGoal, Fetched, StartPosition, record_copy, record_memory_bytes};
+use liftbridge_auth::{Action, Limit};
+use liftbridge_broker::{FetchGoal, Fetched, StartPosition, record_bytes, record_copy, record_memory_bytes};
+use liftbridge_gate::{Meter, Need, Slot};
 use liftbridge_types::Offset;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
@@ -32,6 +33,10 @@ pub(super) struct Reader {
     source: Arc<Source>,
     position: Position,
     writer: ItemWriter,
+    meter: Meter,
+    /// Resolves when the client loses its right or its login.
+    refused: Fuse<BoxFuture<'static, liftbridge_gate::Refusal>>,
+    _slot: Option<Slot>,
     /// What was read and is not taken yet: the index, the item, and the offset after it.
     at_hand: VecDeque<(usize, Item, Offset)>,
     whole_reads: Arc<Semaphore>,
@@ -49,8 +54,11 @@ pub(super) struct Reader {
 impl Reader {
     /// Finds the start in each partition.
     pub(super) async fn open(api: &Api, request: &ReadRequest) -> Result<Self, Refusal> {
-        let caller = api.caller(request.identity.clone()).await?;
+        let caller = api.caller(&request.asker).await?;
         let stream = caller.outline(Action::Subscribe, &request.stream).await?;
+        let slot = caller.gate.open_subscription()?;
+        caller.wait_for_turn(Limit::Fetch).await?;
+        let refused = caller.gate.until_refused(&Need::on(Action::Subscribe, &request.stream)).fuse();
         let (count, created_at) = (stream.partition_count, stream.created_at);
         let partitions = match (request.partition, &request.start) {
             (Some(partition), _) if partition >= count => return Err(Refusal::no_partition(partition, count)),
@@ -81,6 +89,9 @@ impl Reader {
         Ok(Self {
             at_hand: offsets.iter().enumerate().filter(|_| is_new_stream).map(gap).collect(),
             position: Position { created_at, first_partition: partitions.start, offsets },
+            meter: source.caller.gate.meter(Limit::Fetch),
+            refused,
+            _slot: slot,
             source,
             writer,
             whole_reads: Arc::clone(&api.whole_reads),
@@ -120,6 +131,7 @@ impl Reader {
     /// Takes the next item, and writes it as JSON on one line.
     pub(super) fn take(&mut self, json: &mut Vec<u8>) {
         if let Some((index, item, next)) = self.at_hand.pop_front() {
+            self.meter.owe(if let Item::Message(record) = &item { record_bytes(record) as u64 } else { 0 });
             self.writer.write(index, &item, json);
             self.position.offsets[index] = next;
         }
@@ -135,8 +147,12 @@ impl Reader {
                 let Some(index) = self.due.pop_front() else { return Ok(false) };
                 let (source, partition, start) =
                     (Arc::clone(&self.source), self.partition(index), at(self.position.offsets[index]));
-                self.fetching =
-                    Some((index, async move { source.fetch(partition, start, FetchGoal::Records).await }.boxed()));
+                let delay = self.meter.settle();
+                let fetching = async move {
+                    OptionFuture::from(delay).await;
+                    source.fetch(partition, start, FetchGoal::Records).await
+                };
+                self.fetching = Some((index, fetching.boxed()));
             }
             let Some((index, fetching)) = &mut self.fetching else { continue };
             let (index, fetched) = (*index, fetching.await);
@@ -155,6 +171,7 @@ impl Reader {
 
     /// Waits until an item is at hand.
     pub(super) async fn wait(&mut self) -> Result<(), Refusal> {
+        (&mut self.refused).now_or_never().map_or(Ok(()), Err)?;
         loop {
             // A partition with news gets its turn also while others never reach their end.
             while let Some(Some(index)) = self.waiting.next().now_or_never() {
@@ -169,8 +186,10 @@ impl Reader {
 
     /// Waits until a partition is worth reading again.
     pub(super) async fn wait_for_news(&mut self) -> Result<(), Refusal> {
-        let Some(index) = self.waiting.next().await else { return std::future::pending().await };
-        self.due.push_back(index?);
+        tokio::select! {
+            Some(index) = self.waiting.next() => self.due.push_back(index?),
+            refusal = &mut self.refused => return Err(refusal.into()),
+        }
         Ok(())
     }
 

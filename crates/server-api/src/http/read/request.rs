@@ -4,12 +4,12 @@ use std::time::{Duration, SystemTime};
 
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use liftbridge_auth::Identity;
 use liftbridge_broker::StartPosition;
 use liftbridge_types::parse_time;
 
 use super::position::Position;
-use crate::http::context::{identity_of, stream_of};
+use crate::http::context::stream_of;
+use crate::http::login::Asker;
 use crate::http::parameters::{Known, Parameters, header_text};
 use crate::http::refusal::Refusal;
 
@@ -60,7 +60,7 @@ pub(super) enum Start {
 /// The parameters of a read.
 #[derive(Clone, Debug)]
 pub(super) struct ReadRequest {
-    pub(super) identity: Identity,
+    pub(super) asker: Asker,
     pub(super) stream: String,
     /// `None` = all partitions.
     pub(super) partition: Option<u32>,
@@ -78,6 +78,7 @@ pub(super) struct ReadRequest {
 impl ReadRequest {
     pub(super) fn parse(way: Way, known: Known, head: &Parts) -> Result<Self, Refusal> {
         let mut parameters = Parameters::parse(head.uri.query(), known)?;
+        parameters.text("access_token");
         let from = parameters.value(
             "from",
             "`earliest`, `latest`, `new`, an offset, a time in RFC 3339, or a `next`",
@@ -92,7 +93,7 @@ impl ReadRequest {
         let usual =
             if matches!(way, Way::Page | Way::Export) { StartPosition::Earliest } else { StartPosition::NewOnly };
         let mut request = Self {
-            identity: identity_of(head),
+            asker: Asker::of(head),
             stream: stream_of(head),
             partition: parameters.partition()?,
             start: resumed.or(from).unwrap_or(Start::At(usual)),

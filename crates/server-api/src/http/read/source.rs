@@ -34,7 +34,8 @@ impl Source {
     ) -> Result<Fetched, Refusal> {
         let StreamOutline { name, id, partition_count, .. } = &self.stream;
         let known = PartitionId::new(partition).ok_or_else(|| Refusal::no_partition(partition, *partition_count))?;
-        let fetch = self.caller.admit(Fetch { stream: name.clone(), stream_id: *id, partition: known, start, goal })?;
+        let fetch =
+            self.caller.gate.admit(Fetch { stream: name.clone(), stream_id: *id, partition: known, start, goal })?;
         self.caller.broker.fetch(fetch).await.map_err(|error| match error {
             FetchError::NotFound => Refusal::deleted(),
             FetchError::Unavailable { reason } => {

@@ -58,7 +58,7 @@ fn halves() -> Vec<(To, Vec<u8>, Duration)> {
 async fn serve(tls: Option<Arc<Tls>>) -> Server {
     let mut server = bind_with(tls).await;
     let config = BrokerConfig::new(Arc::new(MemoryVolume::new()), BrokerId::new("a").unwrap());
-    server.serve(Broker::start(config).await.unwrap(), Authorizer::allow_all()).await;
+    crate::server::testing::serve_broker(&mut server, &Broker::start(config).await.unwrap()).await;
     server
 }
 

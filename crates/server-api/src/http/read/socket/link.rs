@@ -46,7 +46,7 @@ impl Close {
     pub(super) fn refused(refusal: Refusal) -> Self {
         let code = match refusal.code {
             Code::Unavailable => TRY_AGAIN_LATER,
-            Code::Forbidden => FORBIDDEN,
+            Code::Unauthorized | Code::Forbidden => FORBIDDEN,
             Code::NotFound => NOT_FOUND,
             _ => INVALID,
         };

@@ -7,6 +7,7 @@ use std::task::Poll;
 
 use futures_util::FutureExt as _;
 use liftbridge_broker::{PublishReply, Publisher, QueuedOutcome, ReplyQueue, Waiting};
+use liftbridge_gate::{Delay, Pass};
 use liftbridge_ingest_formats::JsonMessage;
 use liftbridge_types::AckPolicy;
 use serde::Deserialize;
@@ -34,6 +35,9 @@ pub(super) struct Publishes<'a> {
     partition: Option<u32>,
     /// The partition of messages without a key, once there was one. It stays the same, so that they stay in order.
     keyless_partition: Option<u32>,
+    pass: Pass,
+    /// While the client is over its quota, no frame is read.
+    delay: Option<Delay>,
     publisher: Publisher,
     /// What must end before the publisher is used again.
     waiting: Option<Waiting>,
@@ -48,10 +52,13 @@ pub(super) struct Publishes<'a> {
 
 impl<'a> Publishes<'a> {
     pub(super) fn new(api: &'a Api, source: Arc<Source>, partition: Option<u32>) -> Self {
+        let mut pass = source.caller.gate.pass();
         Self {
             api,
             name: source.stream.name.as_str().into(),
             publisher: Publisher::new(source.caller.broker.clone()),
+            delay: pass.first_delay(),
+            pass,
             source,
             partition,
             keyless_partition: None,
@@ -65,7 +72,7 @@ impl<'a> Publishes<'a> {
 
     /// Whether [`Publishes::add`] may be called.
     pub(super) fn has_room(&self) -> bool {
-        self.waiting.is_none() && self.pending.len() + self.refused.len() < WINDOW_MESSAGES
+        self.waiting.is_none() && self.delay.is_none() && self.pending.len() + self.refused.len() < WINDOW_MESSAGES
     }
 
     pub(super) fn has_unanswered(&self) -> bool {
@@ -97,6 +104,7 @@ impl<'a> Publishes<'a> {
         let mut outcomes = VecDeque::new();
         poll_fn(|context| {
             let has_waited = self.waiting.take_if(|waiting| waiting.poll_unpin(context).is_ready()).is_some();
+            let has_waited = self.delay.take_if(|delay| delay.poll_unpin(context).is_ready()).is_some() || has_waited;
             let has_outcomes = self.replies.poll_take(context, &mut outcomes).is_ready();
             if has_waited || has_outcomes || !self.refused.is_empty() { Poll::Ready(()) } else { Poll::Pending }
         })
@@ -138,7 +146,8 @@ impl<'a> Publishes<'a> {
         let partition = partition.or_else(|| partition_of_key(&message, stream));
         let partition =
             partition.unwrap_or_else(|| *self.keyless_partition.get_or_insert_with(|| self.api.next_partition(stream)));
-        let publish = self.source.caller.admit(publish_of(&self.name, partition, message, policy))?;
+        self.delay = self.pass.spend(message.payload_bytes());
+        let publish = self.pass.admit(publish_of(&self.name, partition, message, policy))?;
         let ticket = self.pending.insert((id.to_owned(), policy));
         self.server_waits.get_or_insert_with(|| self.api.lifetime.publishes.token());
         self.waiting = self.publisher.publish(publish, PublishReply::queued(self.replies.clone(), ticket));

@@ -1,0 +1,34 @@
+//! What a listener knows about a new connection.
+
+use std::net::SocketAddr;
+
+/// The protocol of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Door {
+    /// gRPC.
+    Grpc,
+    /// HTTP and WebSocket.
+    Http,
+    /// The NATS endpoint.
+    Nats,
+}
+
+/// How a client is connected.
+#[derive(Clone, Copy, Debug)]
+pub enum Transport<'a> {
+    /// By TCP without encryption, from this address.
+    Plain(SocketAddr),
+    /// By TLS from this address, with its verified certificate if it has one.
+    Tls(SocketAddr, Option<&'a [u8]>),
+    /// By the socket in the data directory. A process that can open it can also read the files beside it.
+    Local,
+}
+
+/// A new connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Arrival<'a> {
+    /// Its protocol.
+    pub door: Door,
+    /// How its client is connected.
+    pub transport: Transport<'a>,
+}

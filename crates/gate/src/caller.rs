@@ -1,0 +1,256 @@
+//! A client with its identity: decides its requests, and records each decision.
+
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use arc_swap::ArcSwap;
+use liftbridge_audit::{Actor, Class, Counter, Event};
+use liftbridge_auth::{AccessMode, Action, Authorized, Identity, InvalidToken, Resource};
+use metrics::counter;
+
+use crate::arrival::Door;
+use crate::clock::now;
+use crate::gate::{Gate, Shared};
+use crate::logins::Login;
+use crate::metrics::DENIED;
+use crate::needs::{Governed, Need, shortened};
+use crate::refusal::Refusal;
+use crate::standing::{Standing, forges_audit};
+
+/// A client with its identity. Cheap to clone. It follows changes of the rules for as long as it is kept.
+#[derive(Clone, Debug)]
+pub struct Caller(pub(crate) Arc<Client>);
+
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) gate: Gate,
+    pub(crate) door: Door,
+    pub(crate) actor: Actor,
+    pub(crate) login: Login,
+    pub(crate) client_id: Option<Arc<str>>,
+    standing: ArcSwap<Standing>,
+}
+
+/// The counters of a request that has passed. A call keeps them for further requests of the same kind.
+#[derive(Debug, Default)]
+pub(crate) struct Tally {
+    passed: Option<Counter>,
+    /// Set if the request has passed only because the mode is `observe`.
+    observed: Option<(Arc<AtomicU64>, metrics::Counter)>,
+}
+
+impl Tally {
+    #[inline]
+    pub(crate) fn count(&self) {
+        self.passed.as_ref().inspect(|passed| passed.add(1));
+        self.count_denial();
+    }
+
+    #[inline]
+    pub(crate) fn count_denial(&self) {
+        if let Some((listed, metric)) = &self.observed {
+            listed.fetch_add(1, Ordering::Relaxed);
+            metric.increment(1);
+        }
+    }
+}
+
+impl Caller {
+    pub(crate) fn new(gate: Gate, door: Door, actor: Actor, login: Login, client_id: Option<Arc<str>>) -> Self {
+        let standing = ArcSwap::from_pointee(standing_of(&gate.0, &actor, &login, client_id.as_deref()));
+        Self(Arc::new(Client { gate, door, actor, login, client_id, standing }))
+    }
+
+    /// The client's name and its source.
+    pub fn identity(&self) -> &Identity {
+        &self.0.actor.identity
+    }
+
+    /// Whether the client passes every rule.
+    pub fn is_superuser(&self) -> bool {
+        self.standing().is_superuser
+    }
+
+    /// The roles of the client.
+    pub fn roles(&self) -> Vec<String> {
+        self.standing().view.policy.roles_of(self.identity()).iter().map(ToString::to_string).collect()
+    }
+
+    /// Lets a request pass, and records the decision.
+    ///
+    /// # Errors
+    /// When the login has ended, or the client lacks a right.
+    pub fn admit<T: Governed>(&self, request: T) -> Result<Authorized<T>, Refusal> {
+        self.decide(&self.standing(), &request)?.count();
+        Ok(Authorized::by_gate(request))
+    }
+
+    /// Lets a question pass that needs one right.
+    ///
+    /// # Errors
+    /// See [`Self::admit`].
+    pub fn ask(&self, need: Need<'_>) -> Result<Authorized<()>, Refusal> {
+        self.admit(need).map(|_| Authorized::by_gate(()))
+    }
+
+    /// Whether [`Self::ask`] would succeed. Nothing is recorded, so this is for choosing what an answer contains.
+    pub fn may(&self, need: Need<'_>) -> bool {
+        let standing = self.standing();
+        !self.is_checked(&standing) || standing.view.mode == AccessMode::Observe || standing.allows(need)
+    }
+
+    /// Whether a rule that denies would refuse this. Nothing is recorded.
+    pub fn is_denied(&self, need: Need<'_>) -> bool {
+        let standing = self.standing();
+        standing.view.mode == AccessMode::Enforce && standing.denies(need)
+    }
+
+    /// Whether the login still holds.
+    pub fn is_logged_in(&self) -> bool {
+        self.check_login(&self.standing()).is_ok()
+    }
+
+    /// Whether the client may learn that a resource exists.
+    pub fn sees(&self, resource: Resource<'_>) -> bool {
+        self.standing().sees(resource)
+    }
+
+    /// Resolves when the login has ended, or the client has lost a right of this request. A subscription then ends.
+    pub fn until_refused<T: Governed>(&self, request: &T) -> Pin<Box<dyn Future<Output = Refusal> + Send>> {
+        let by_file = self.standing().view.file.is_some();
+        let owned = |need: Need<'_>| (need.action, need.resource.kind, Box::<str>::from(need.resource.name));
+        let needs: Vec<_> = request.needs(by_file).map(owned).collect();
+        Box::pin(self.clone().until(move |caller, standing| {
+            let mut needs = needs
+                .iter()
+                .map(|(action, kind, name)| Need { action: *action, resource: Resource { kind: *kind, name } });
+            // Only a lost right is recorded. The right itself was recorded when the request passed.
+            needs.find(|need| !caller.may(*need)).and_then(|need| caller.decide(standing, &need).err())
+        }))
+    }
+
+    /// Resolves when the login has ended.
+    pub fn until_logged_out(&self) -> impl Future<Output = Refusal> + Send + use<> {
+        self.clone().until(|_, _| None)
+    }
+
+    async fn until(self, refusal_of: impl Fn(&Self, &Standing) -> Option<Refusal>) -> Refusal {
+        let mut changes = self.gate().changes.subscribe();
+        let mut expired = pin!(async {
+            match self.0.login.expires_at {
+                Some(end) => Box::pin(tokio::time::sleep(end.since(now()))).await,
+                None => std::future::pending().await,
+            }
+        });
+        loop {
+            let standing = self.standing();
+            if let Some(refusal) = standing.ended.clone().or_else(|| refusal_of(&self, &standing)) {
+                return refusal;
+            }
+            // An idle subscription must not keep old rules in memory.
+            drop(standing);
+            tokio::select! {
+                () = &mut expired => return InvalidToken::EXPIRED.into(),
+                _ = changes.changed() => {}
+            }
+        }
+    }
+
+    pub(crate) fn gate(&self) -> &Shared {
+        &self.0.gate.0
+    }
+
+    /// The standing under the present view.
+    pub(crate) fn standing(&self) -> Arc<Standing> {
+        let standing = self.0.standing.load_full();
+        if standing.view.generation >= self.gate().generation() {
+            return standing;
+        }
+        let Client { actor, login, client_id, .. } = &*self.0;
+        let standing = Arc::new(standing_of(self.gate(), actor, login, client_id.as_deref()));
+        // Another thread may store an older one after this. The next request then sees that it is older.
+        self.0.standing.store(Arc::clone(&standing));
+        standing
+    }
+
+    #[inline]
+    pub(crate) fn check_login(&self, standing: &Standing) -> Result<(), Refusal> {
+        if self.0.login.expires_at.is_some_and(|end| end <= now()) {
+            return Err(InvalidToken::EXPIRED.into());
+        }
+        standing.ended.clone().map_or(Ok(()), Err)
+    }
+
+    /// Whether rules apply. Casbin files say nothing about the NATS endpoint, which has its own permissions.
+    fn is_checked(&self, standing: &Standing) -> bool {
+        standing.view.mode != AccessMode::Open && !(self.0.door == Door::Nats && standing.view.file.is_some())
+    }
+
+    /// Decides a request. Records it if it is denied. If it passes, the caller counts it.
+    pub(crate) fn decide(&self, standing: &Standing, request: &impl Governed) -> Result<Tally, Refusal> {
+        self.check_login(standing)?;
+        let need = request.need();
+        if forges_audit(self.gate(), need) {
+            return Err(self.refuse(standing, need));
+        }
+        let observed = if self.is_checked(standing) { self.check_rights(standing, request)? } else { None };
+        let audit = self.gate().audit().filter(|audit| audit.records(Class::Data));
+        Ok(Tally {
+            passed: audit.map(|audit| audit.counter(&self.0.actor, need.action.name(), need.resource)),
+            observed,
+        })
+    }
+
+    fn check_rights(
+        &self,
+        standing: &Standing,
+        request: &impl Governed,
+    ) -> Result<Option<(Arc<AtomicU64>, metrics::Counter)>, Refusal> {
+        let subject = request.further_subjects().find(|it| standing.denies(Need::on(Action::AttachSubject, it)));
+        let lacking = request.needs(standing.view.file.is_some()).filter(|need| !standing.allows(*need));
+        let mut observed = None;
+        // In `observe`, every right that is lacking is listed. Otherwise operators would find them one by one.
+        for need in lacking.chain(subject.as_deref().map(|subject| Need::on(Action::AttachSubject, subject))) {
+            if standing.view.mode == AccessMode::Enforce {
+                return Err(self.refuse(standing, need));
+            }
+            Tally { passed: None, observed: observed.replace(self.record_denial(standing, need, "observed")) }.count();
+        }
+        Ok(observed)
+    }
+
+    fn refuse(&self, standing: &Standing, need: Need<'_>) -> Refusal {
+        Tally { passed: None, observed: Some(self.record_denial(standing, need, "denied")) }.count();
+        let name = need.resource.name;
+        match self.identity().is_anonymous() && standing.view.mode == AccessMode::Enforce {
+            true => Refusal::NoCredentials,
+            false => Refusal::Denied { action: need.action, resource: shortened(name).to_owned() },
+        }
+    }
+
+    fn record_denial(
+        &self,
+        standing: &Standing,
+        need: Need<'_>,
+        outcome: &'static str,
+    ) -> (Arc<AtomicU64>, metrics::Counter) {
+        let (rule, call) = (standing.denying_rule(need).map(|rule| rule.to_string()), need.action.name());
+        let (actor, on) = (Some(&self.0.actor), Some(need.resource));
+        self.gate().record(&Event { actor, on, outcome, rule: rule.as_deref(), ..Event::new(Class::Denied, call) });
+        (self.gate().denials.counter(self.identity(), need, rule), counter!(DENIED, "action" => call))
+    }
+}
+
+fn standing_of(gate: &Shared, actor: &Actor, login: &Login, client_id: Option<&str>) -> Standing {
+    let view = gate.view();
+    let ended = (!gate.is_current(&view.state, login)).then_some(Refusal::LoginEnded);
+    let allowances = gate.accounts.allowances(
+        &view.state,
+        &actor.identity,
+        client_id,
+        actor.from.map(|from| from.ip()),
+        gate.uptime(),
+    );
+    Standing { ended, allowances, ..Standing::new(gate, view, actor.identity.clone()) }
+}

@@ -1,0 +1,47 @@
+//! What every request passes before the broker gets it: login, the access check, quotas and the audit log.
+//!
+//! A listener makes a [`Visitor`] of each connection. With a request's credentials the visitor gives a [`Caller`], and
+//! only a caller gives the `Authorized` request that the broker takes. A call with many messages keeps a [`Pass`],
+//! which remembers its last decision. The rules themselves are in `liftbridge-auth`. This crate adds the clock, the
+//! caches and the waiting, and knows no protocol.
+
+mod accounts;
+mod administration;
+mod arrival;
+mod audit_stream;
+mod caller;
+mod change;
+mod clock;
+mod config;
+mod credentials;
+mod denials;
+mod gate;
+mod login;
+mod logins;
+mod meter;
+mod metrics;
+mod needs;
+mod pass;
+mod refusal;
+mod standing;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+mod visitor;
+
+pub use accounts::{AppliedLimit, Slot};
+pub use administration::{AccessError, Changed, Explained};
+pub use arrival::{Arrival, Door, Transport};
+pub use caller::Caller;
+pub use config::GateConfig;
+pub use credentials::Credentials;
+pub use denials::Denial;
+pub use gate::Gate;
+pub use login::{SaslStep, ScramRound, Token};
+pub use logins::Login;
+pub use meter::{Delay, Meter};
+pub use metrics::describe_metrics;
+pub use needs::{Change, Governed, Need};
+pub use pass::Pass;
+pub use refusal::{Refusal, RefusalKind};
+pub use visitor::Visitor;

@@ -1,0 +1,95 @@
+//! How a visitor logs in: by a password, by SASL or by a token. Each outcome is recorded.
+
+mod passwords;
+mod sasl;
+mod tokens;
+
+use liftbridge_audit::{Actor, Class, Event};
+use liftbridge_auth::{AccessState, Identity, Source};
+use metrics::counter;
+
+pub use sasl::{SaslStep, ScramRound};
+pub use tokens::Token;
+
+use crate::credentials::Credentials;
+use crate::gate::Shared;
+use crate::logins::Login;
+use crate::metrics::LOGINS;
+use crate::needs::shortened;
+use crate::refusal::Refusal;
+use crate::visitor::Visitor;
+
+impl Shared {
+    /// Whether the user still exists, with the password of the login.
+    pub(crate) fn is_current(&self, state: &AccessState, Login { identity, user_version, .. }: &Login) -> bool {
+        match identity.source {
+            Source::Anonymous | Source::Certificate | Source::Nats | Source::Local | Source::Oidc => true,
+            Source::Agreed => state.users.get(&identity.name).is_some_and(|user| user.version == *user_version),
+            Source::File | Source::Ldap | Source::Sql => {
+                self.store(identity.source).is_some_and(|store| store.is_current(&identity.name, *user_version))
+            }
+        }
+    }
+}
+
+impl Visitor {
+    /// Checks credentials, and records the outcome.
+    ///
+    /// # Errors
+    /// When they are wrong or came without encryption, or a store cannot be reached.
+    pub async fn log_in(&self, credentials: &Credentials) -> Result<Login, Refusal> {
+        self.check_way(credentials.name())?;
+        let login = match credentials {
+            Credentials::Password(name, password) => {
+                self.check_password(name, password, self.gate().logins.fingerprint(credentials)).await?
+            }
+            Credentials::Token(token) => self.check_token(token).await?,
+            Credentials::Malformed(reason) => {
+                return Err(self.fail(None, "failed", reason, Refusal::Malformed(reason)));
+            }
+        };
+        Ok(self.succeed(login))
+    }
+
+    /// Records a login that a door has refused by its own list of users.
+    pub fn record_failed_login(&self, name: Option<&str>, reason: &str) {
+        self.fail(name, "failed", reason, Refusal::WrongPassword);
+    }
+
+    /// The login of a client that needs no check here.
+    pub(crate) fn log_in_as(&self, identity: Identity) -> Login {
+        if identity.is_anonymous() { Login::of(identity) } else { self.succeed(Login::of(identity)) }
+    }
+
+    /// Refuses a login over a connection that others can read, and one that the audit log cannot record.
+    fn check_way(&self, name: Option<&str>) -> Result<(), Refusal> {
+        if !self.actor().tls && !self.address().is_loopback() && !self.gate().config.allows_plaintext {
+            return Err(self.fail(
+                name,
+                "failed",
+                "the credentials were exposed: they came without TLS",
+                Refusal::Plaintext,
+            ));
+        }
+        self.gate().check_audit()
+    }
+
+    fn succeed(&self, login: Login) -> Login {
+        counter!(LOGINS, "result" => "ok", "store" => login.identity.source.name()).increment(1);
+        let actor = Actor { identity: login.identity.clone(), ..self.actor().clone() };
+        let event =
+            Event { actor: Some(&actor), token_id: login.token_id.as_deref(), ..Event::new(Class::Login, "Login") };
+        self.gate().record(&event);
+        login
+    }
+
+    /// Records the true reason of a failure. The client gets only `refusal`.
+    fn fail(&self, name: Option<&str>, result: &'static str, reason: &str, refusal: Refusal) -> Refusal {
+        counter!(LOGINS, "result" => result, "store" => "none").increment(1);
+        let identity = name.map(|name| Identity::new(Source::Anonymous, shortened(name))).unwrap_or_default();
+        let actor = Actor { identity, ..self.actor().clone() };
+        let (actor, reason) = (Some(&actor), Some(reason));
+        self.gate().record(&Event { actor, reason, outcome: "failed", ..Event::new(Class::Login, "Login") });
+        refusal
+    }
+}

@@ -1,0 +1,95 @@
+//! The rounds of a SASL login: PLAIN (RFC 4616) or SCRAM.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use liftbridge_auth::{Found, ScramError, ScramHash, ScramServer, ScramStart};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::passwords::{Failure, Record, UNKNOWN_USER, WRONG_PASSWORD};
+use crate::credentials::Credentials;
+use crate::logins::Login;
+use crate::refusal::Refusal;
+use crate::visitor::Visitor;
+
+/// The outcome of a client's first message.
+#[derive(Debug)]
+pub enum SaslStep {
+    /// The client is logged in.
+    Done(Login),
+    /// The client gets these bytes, and must answer them.
+    Challenge(Box<ScramRound>, Vec<u8>),
+}
+
+/// A SCRAM login that waits for the client's proof.
+#[derive(Debug)]
+pub struct ScramRound {
+    visitor: Visitor,
+    name: String,
+    server: ScramServer,
+    login: Login,
+    /// What the audit log says if the proof is wrong.
+    reason: &'static str,
+    _place: OwnedSemaphorePermit,
+}
+
+impl Visitor {
+    /// Takes a client's first message.
+    ///
+    /// # Errors
+    /// When the login has failed.
+    pub async fn begin_sasl(&self, mechanism: &str, message: &[u8]) -> Result<SaslStep, Refusal> {
+        self.gate().broker()?;
+        let Some(hash) = ScramHash::of_mechanism(mechanism) else {
+            let other = Credentials::Malformed("the mechanism is PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512");
+            return self.log_in(&if mechanism == "PLAIN" { plain(message) } else { other }).await.map(SaslStep::Done);
+        };
+        self.check_way(None)?;
+        let start = ScramStart::read(message).map_err(|error| self.break_off(None, error))?;
+        let (name, place) = (start.user().to_owned(), self.gate().logins.exchanges.take(self.network()).await?);
+        let Record { found, login } = self.look_up(&name, None).await?;
+        let (verifier, reason) = match found {
+            Found::Verifiers(verifiers) if verifiers.get(hash).is_some() => {
+                (verifiers.get(hash).cloned(), WRONG_PASSWORD)
+            }
+            Found::Unknown => (None, UNKNOWN_USER),
+            _ => (None, "the user's store has no verifier for this mechanism"),
+        };
+        let verifier = verifier.unwrap_or_else(|| self.gate().decoy(&name, hash));
+        let (server, challenge) = start.challenge(verifier, &STANDARD.encode(rand::random::<[u8; 18]>()));
+        let round = ScramRound { visitor: self.clone(), name, server, login, reason, _place: place };
+        Ok(SaslStep::Challenge(Box::new(round), challenge.into_bytes()))
+    }
+
+    fn break_off(&self, name: Option<&str>, error: ScramError) -> Refusal {
+        self.fail(name, "failed", &error.to_string(), Refusal::Scram(error))
+    }
+}
+
+impl ScramRound {
+    /// Takes the client's proof. Returns the login and the server's last message.
+    ///
+    /// # Errors
+    /// When the login has failed.
+    pub async fn finish(self, message: &[u8]) -> Result<(Login, Vec<u8>), Refusal> {
+        let Self { visitor, name, server, login, reason, _place } = self;
+        drop(_place);
+        let reason = match (visitor.check_lockout(&name), server.finish(message)) {
+            (Err(Failure::Wrong(reason)), _) => reason,
+            (Err(Failure::Undecided(refusal)), _) => return Err(refusal),
+            (Ok(()), Err(ScramError::WrongProof)) => reason,
+            (Ok(()), Err(error)) => return Err(visitor.break_off(Some(&name), error)),
+            (Ok(()), Ok(signature)) => {
+                visitor.gate().logins.failures.lock().on_success(&name, visitor.network());
+                return Ok((visitor.succeed(login), signature.into_bytes()));
+            }
+        };
+        Err(visitor.fail_slowly(&name, reason).await)
+    }
+}
+
+fn plain(message: &[u8]) -> Credentials {
+    match std::str::from_utf8(message).unwrap_or_default().splitn(3, '\0').collect::<Vec<_>>()[..] {
+        [acts_as, name, password] if acts_as.is_empty() || acts_as == name => Credentials::password(name, password),
+        _ => Credentials::Malformed("PLAIN takes a zero byte, the name, a zero byte and the password"),
+    }
+}

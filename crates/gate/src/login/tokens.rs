@@ -1,0 +1,109 @@
+//! Gives tokens, and checks those of the cluster's servers and of an issuer.
+
+use std::fmt;
+use std::time::Duration;
+
+use liftbridge_auth::{AccessChange, AccessState, Authorized, Claims, DecoyKey, InvalidToken, Jws, Source, TokenKey};
+use liftbridge_types::Timestamp;
+
+use crate::clock::now;
+use crate::gate::Shared;
+use crate::logins::Login;
+use crate::refusal::Refusal;
+use crate::visitor::Visitor;
+
+/// How long a server waits for a key or a password that a token's server already has.
+const CATCH_UP_TIME: Duration = Duration::from_secs(1);
+
+/// A token for `Authorization: Bearer`.
+pub struct Token {
+    /// Its text.
+    pub text: String,
+    /// Its end, in seconds since 1970.
+    pub expires_at: i64,
+}
+
+impl fmt::Debug for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Token").field("expires_at", &self.expires_at).finish_non_exhaustive()
+    }
+}
+
+impl Shared {
+    /// Makes this server's public key known to the cluster, unless it is.
+    pub(crate) async fn register_token_key(&self) -> Result<(), Refusal> {
+        let (broker, key) = (self.broker()?, self.logins.signing_key.public());
+        if self.view().state.token_keys.iter().any(|known| known.key == key && known.until.is_none()) {
+            return Ok(());
+        }
+        broker.ready().map_err(Refusal::Unavailable)?;
+        let key =
+            TokenKey { server: broker.id().as_str().into(), key, lifetime: self.config.token_lifetime, until: None };
+        let change = AccessChange::PutTokenKey { key, decoy_key: DecoyKey(rand::random()), at: now() };
+        let registered = broker.change_access(Authorized::internal(change)).await;
+        registered
+            .map(drop)
+            .map_err(|error| Refusal::Unavailable(format!("this server cannot give tokens yet: {error}")))
+    }
+
+    fn own_login(&self, state: &AccessState, token: &Jws<'_>, cluster_id: &str) -> Result<Login, InvalidToken> {
+        let Claims { identity, user_version, id, expires_at } = token.own_claims(state, cluster_id, now())?;
+        let login = Login { user_version, expires_at: Some(expires_at), token_id: Some(id), ..Login::of(identity) };
+        match self.is_current(state, &login) {
+            true => Ok(login),
+            // The version of an agreed user is an index in the metadata log.
+            false if login.identity.source == Source::Agreed && user_version > state.version => {
+                Err(InvalidToken::UNKNOWN_KEY)
+            }
+            false => Err(InvalidToken("the token's user was removed or has a new password")),
+        }
+    }
+}
+
+impl Visitor {
+    /// A token for a login by password. A token gives no further token, or it would never end.
+    ///
+    /// # Errors
+    /// When the login was by a token, or the cluster does not know this server's key.
+    pub async fn token_for(&self, login: &Login) -> Result<Token, Refusal> {
+        if login.expires_at.is_some() {
+            return Err(Refusal::Malformed("a token is given for a name and a password"));
+        }
+        let gate = self.gate();
+        gate.register_token_key().await?;
+        let (expires_at, id) = (now().plus(gate.config.token_lifetime), format!("{:016x}", rand::random::<u64>()));
+        let claims = Claims { identity: login.identity.clone(), user_version: login.user_version, id, expires_at };
+        let text = gate.logins.signing_key.sign(&gate.broker()?.cluster_id(), &claims);
+        Jws::split(&text)
+            .map_err(|_| Refusal::Malformed("the user has too many groups for a token: send the password"))?;
+        let expires_at = expires_at.since(Timestamp::EPOCH).as_secs().try_into().unwrap_or(i64::MAX);
+        Ok(Token { text, expires_at })
+    }
+
+    pub(super) async fn check_token(&self, token: &str) -> Result<Login, Refusal> {
+        let checked = match (Jws::split(token), &self.gate().config.issuer) {
+            (Ok(token), _) if token.is_own() => self.check_own_token(&token).await?,
+            (Ok(token), Some(issuer)) => {
+                let verified = issuer.verify(&token, now()).await;
+                let verified = verified.map_err(|error| self.store_is_away(Source::Oidc, None, &error))?;
+                verified.map(|(identity, end)| Login { expires_at: Some(end), ..Login::of(identity) })
+            }
+            (Ok(_), None) => Err(InvalidToken("the token is not from this cluster, and no issuer is configured")),
+            (Err(invalid), _) => Err(invalid),
+        };
+        checked.map_err(|invalid| self.fail(None, "failed", invalid.0, invalid.into()))
+    }
+
+    async fn check_own_token(&self, token: &Jws<'_>) -> Result<Result<Login, InvalidToken>, Refusal> {
+        let gate = self.gate();
+        let (cluster_id, mut changes) = (gate.broker()?.cluster_id(), gate.changes.subscribe());
+        let end = tokio::time::Instant::now() + CATCH_UP_TIME;
+        loop {
+            let checked = gate.own_login(&gate.view().state, token, &cluster_id);
+            let may_be_behind = checked.as_ref().is_err_and(|invalid| *invalid == InvalidToken::UNKNOWN_KEY);
+            if !may_be_behind || tokio::time::timeout_at(end, changes.changed()).await.is_err() {
+                return Ok(checked);
+            }
+        }
+    }
+}

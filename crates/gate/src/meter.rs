@@ -1,0 +1,206 @@
+//! Holds a client to its quotas: delays it when it is over a rate, and counts its subscriptions.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use liftbridge_auth::{Limit, Ticket};
+
+use crate::accounts::{Account, AppliedLimit, Slot};
+use crate::caller::Caller;
+use crate::refusal::Refusal;
+
+/// A call settles with its account each time it has used this part of a second's rate. So most messages need no lock
+/// and no clock.
+const SETTLEMENTS_PER_SECOND: u64 = 200;
+
+/// Counts what a call with many messages uses of one rate. A message passes first and is paid for afterwards.
+#[derive(Debug)]
+pub struct Meter {
+    caller: Caller,
+    limit: Limit,
+    /// The generation of the view that `step` is from.
+    generation: u64,
+    /// How much the call may owe. `None` = no quota applies.
+    step: Option<u64>,
+    owed: u64,
+}
+
+/// The time that a client has to wait. It gets shorter when the quota is raised.
+#[must_use = "the client is not slowed down unless the call waits"]
+pub struct Delay(Pin<Box<dyn Future<Output = ()> + Send + Sync>>);
+
+impl Caller {
+    /// The limits that apply to the client, and their use on this server.
+    pub fn quotas(&self) -> Vec<AppliedLimit> {
+        self.standing().allowances.applied(self.gate().uptime())
+    }
+
+    /// Counts a subscription for as long as the result is kept.
+    ///
+    /// # Errors
+    /// When the client has as many as its quota allows.
+    pub fn open_subscription(&self) -> Result<Option<Slot>, Refusal> {
+        self.standing()
+            .allowances
+            .get(Limit::Subscriptions)
+            .map(|allowance| allowance.open(&self.gate().accounts))
+            .transpose()
+    }
+
+    /// A meter for one call.
+    pub fn meter(&self, limit: Limit) -> Meter {
+        Meter { caller: self.clone(), limit, generation: 0, step: None, owed: 0 }
+    }
+
+    /// Waits until a request may use this amount. Returns how long it has waited. If the client leaves first, the
+    /// amount is given back.
+    ///
+    /// # Errors
+    /// When the wait would be longer than `patience`. The refusal comes after `patience`, because some clients try
+    /// again at once.
+    pub async fn wait_for_turn(
+        &self,
+        limit: Limit,
+        amount: u64,
+        patience: Option<Duration>,
+    ) -> Result<Duration, Refusal> {
+        let Some(account) = self.account(limit) else { return Ok(Duration::ZERO) };
+        let began = self.gate().uptime();
+        let (ticket, wait) = {
+            let mut usage = account.usage.lock();
+            let ticket = usage.take(amount, began);
+            (ticket, usage.bucket.delay(ticket, began))
+        };
+        if wait.is_zero() {
+            return Ok(wait);
+        }
+        let mut unused = Unused { account: &account, amount };
+        if let Some(patience) = patience.filter(|patience| wait > *patience) {
+            drop(unused);
+            self.gate().accounts.count_refusal(&account);
+            Box::pin(tokio::time::sleep(patience)).await;
+            return Err(Refusal::Throttled { limit, wait: wait - patience });
+        }
+        self.clone().delay(Arc::clone(&account), ticket).await;
+        unused.amount = 0;
+        Ok(self.gate().uptime() - began)
+    }
+
+    fn account(&self, limit: Limit) -> Option<Arc<Account>> {
+        self.standing().allowances.get(limit).map(|allowance| Arc::clone(&allowance.account))
+    }
+
+    fn delay(self, account: Arc<Account>, ticket: Ticket) -> Delay {
+        Delay(Box::pin(async move {
+            let _counted = Counted { caller: &self, account: &account, began: self.gate().uptime() };
+            let mut changes = self.gate().changes.subscribe();
+            // Asking for the account gives it the newest rate. If another quota applies now, the old debt is over.
+            while self.account(account.limit).is_some_and(|present| Arc::ptr_eq(&present, &account)) {
+                let wait = account.usage.lock().bucket.delay(ticket, self.gate().uptime());
+                if wait.is_zero() {
+                    break;
+                }
+                let _ = tokio::time::timeout(wait, changes.changed()).await;
+            }
+        }))
+    }
+}
+
+/// Adds a delay to the metrics when it is dropped. So a delay also counts if a door ends it early.
+struct Counted<'a> {
+    caller: &'a Caller,
+    account: &'a Account,
+    began: Duration,
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        let gate = self.caller.gate();
+        gate.accounts.count_delay(self.account, gate.uptime() - self.began);
+    }
+}
+
+/// Gives an amount back when it is dropped.
+struct Unused<'a> {
+    account: &'a Account,
+    amount: u64,
+}
+
+impl Drop for Unused<'_> {
+    fn drop(&mut self) {
+        self.account.usage.lock().bucket.give_back(self.amount);
+    }
+}
+
+impl Meter {
+    /// Counts an amount that has passed. Nothing more may pass until the delay is over.
+    #[inline]
+    pub fn spend(&mut self, amount: u64) -> Option<Delay> {
+        if self.generation < self.caller.gate().generation() {
+            self.follow_quotas();
+        }
+        let step = self.step?;
+        self.owed += amount;
+        if self.owed < step { None } else { self.settle() }
+    }
+
+    /// Counts an amount without a delay. The next [`Self::settle`] has the delay, or the client's next call.
+    pub fn owe(&mut self, amount: u64) {
+        self.owed += amount;
+    }
+
+    /// Pays what the call owes. Returns the delay if the client is in debt, by this call or by others.
+    pub fn settle(&mut self) -> Option<Delay> {
+        let (owed, now) = (std::mem::take(&mut self.owed), self.caller.gate().uptime());
+        let account = self.caller.account(self.limit)?;
+        let ticket = {
+            let mut usage = account.usage.lock();
+            usage.take(owed, now);
+            let ticket = usage.bucket.take(0, now);
+            (!usage.bucket.delay(ticket, now).is_zero()).then_some(ticket)?
+        };
+        Some(self.caller.clone().delay(account, ticket))
+    }
+
+    fn follow_quotas(&mut self) {
+        let standing = self.caller.standing();
+        self.generation = standing.view.generation;
+        self.step = standing.allowances.get(self.limit).map(|allowance| allowance.value / SETTLEMENTS_PER_SECOND);
+    }
+}
+
+impl Drop for Meter {
+    fn drop(&mut self) {
+        if self.owed > 0 {
+            // The client's next call waits for it.
+            drop(self.settle());
+        }
+    }
+}
+
+impl Delay {
+    #[inline]
+    pub(crate) fn both(one: Option<Self>, other: Option<Self>) -> Option<Self> {
+        match (one, other) {
+            (Some(one), Some(other)) => Some(Self(Box::pin(async move { _ = tokio::join!(one, other) }))),
+            (one, other) => one.or(other),
+        }
+    }
+}
+
+impl Future for Delay {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        self.0.as_mut().poll(context)
+    }
+}
+
+impl fmt::Debug for Delay {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Delay")
+    }
+}

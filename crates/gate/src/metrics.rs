@@ -1,0 +1,23 @@
+//! The names, meanings and labels of all metrics of this crate.
+
+use metrics::{Unit, describe_counter, describe_gauge};
+
+/// Labels: `result`, which is `ok`, `failed`, `locked_out` or `unavailable`; `store`.
+pub(crate) const LOGINS: &str = "liftbridge_logins_total";
+/// Label: `action`. It includes requests that `observe` has let pass.
+pub(crate) const DENIED: &str = "liftbridge_denied_total";
+pub(crate) const POLICY_VERSION: &str = "liftbridge_policy_version";
+/// Labels of these three: `limit`; `user`, which is the holder, or `other` after the first hundred.
+pub(crate) const QUOTA_DELAYED: &str = "liftbridge_quota_delayed_total";
+pub(crate) const QUOTA_DELAYED_SECONDS: &str = "liftbridge_quota_delayed_seconds_total";
+pub(crate) const QUOTA_REFUSED: &str = "liftbridge_quota_refused_total";
+
+/// Registers a description of each metric.
+pub fn describe_metrics() {
+    describe_counter!(LOGINS, "Logins, by result and store.");
+    describe_counter!(DENIED, "Requests that the rules deny, by action.");
+    describe_gauge!(POLICY_VERSION, "The version of the agreed rules, users and quotas that this server uses.");
+    describe_counter!(QUOTA_DELAYED, "Delays by a quota, by limit and holder.");
+    describe_counter!(QUOTA_DELAYED_SECONDS, Unit::Seconds, "The time of these delays, in whole seconds.");
+    describe_counter!(QUOTA_REFUSED, "Requests that a quota has refused, by limit and holder.");
+}

@@ -1,0 +1,225 @@
+//! The table of requests: the rights that each one needs, and what the audit log says about a change.
+
+use liftbridge_auth::{Action, Resource};
+use liftbridge_broker::{
+    AlterStream, AppendBatches, ChangeKeys, CreateStream, CursorName, DeleteStream, ElectLeader, Fetch,
+    FetchAssignments, FetchCursor, JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish,
+    PublishToSubject, RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, SetCursor, SetStreamReadonly,
+    SubjectMessage, Subscribe, TrimPartition, TrimPoint,
+};
+use liftbridge_types::{SettingOverrides, StreamSettings, TimeText, group_of_cursor};
+
+/// A right that a request needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Need<'a> {
+    /// What the request does.
+    pub action: Action,
+    /// What it acts on.
+    pub resource: Resource<'a>,
+}
+
+impl<'a> Need<'a> {
+    /// The action on the resource with this name. The action says of which kind the resource is.
+    pub const fn on(action: Action, name: &'a str) -> Self {
+        Self { action, resource: Resource { kind: action.kinds()[0], name } }
+    }
+
+    /// The action on the cluster.
+    pub const fn on_cluster(action: Action) -> Self {
+        Self { action, resource: Resource::CLUSTER }
+    }
+}
+
+/// A request that needs rights.
+pub trait Governed {
+    /// The right that the request is named after.
+    fn need(&self) -> Need<'_>;
+
+    /// All rights that it needs. A Casbin file asks for those that the Go server has checked.
+    fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
+        std::iter::once(self.need())
+    }
+
+    /// Further resources on which no rule may deny [`Action::AttachSubject`].
+    fn further_subjects(&self) -> impl Iterator<Item = String> {
+        std::iter::empty()
+    }
+}
+
+impl Governed for Need<'_> {
+    fn need(&self) -> Need<'_> {
+        *self
+    }
+}
+
+macro_rules! governed {
+    ($($request:ty: $action:ident on |$it:ident| $name:expr;)*) => {$(
+        impl Governed for $request {
+            #[inline]
+            fn need(&self) -> Need<'_> {
+                let $it = self;
+                Need::on(Action::$action, $name)
+            }
+        }
+    )*};
+}
+
+governed! {
+    DeleteStream: DeleteStream on |it| &it.name;
+    AlterStream: AlterStream on |it| &it.name;
+    TrimPartition: TrimPartition on |it| &it.stream;
+    PreferLeader: PreferLeader on |it| &it.stream;
+    ElectLeader: ElectLeader on |it| &it.stream;
+    PauseStream: PauseStream on |it| &it.name;
+    SetStreamReadonly: SetStreamReadonly on |it| &it.name;
+    Publish: Publish on |it| &it.stream;
+    AppendBatches: Publish on |it| &it.stream;
+    PublishToSubject: PublishToSubject on |it| &it.subject;
+    SubjectMessage<'_>: PublishToSubject on |it| it.subject;
+    Fetch: Subscribe on |it| it.stream.as_str();
+    RemoveMember: RemoveMember on |_it| Resource::CLUSTER.name;
+    ChangeKeys: MasterKeys on |_it| Resource::CLUSTER.name;
+    LeaveGroup: LeaveConsumerGroup on |it| it.group.as_str();
+    FetchAssignments: FetchConsumerGroupAssignments on |it| it.group.as_str();
+    ReportCoordinator: ReportConsumerGroupCoordinator on |it| it.group.as_str();
+}
+
+impl Governed for MoveReplicas {
+    fn need(&self) -> Need<'_> {
+        self.stream().map_or(Need::on_cluster(Action::MoveReplicas), |stream| Need::on(Action::MoveReplicas, stream))
+    }
+}
+
+impl Governed for CreateStream {
+    fn need(&self) -> Need<'_> {
+        Need::on(Action::CreateStream, self.name.as_str())
+    }
+
+    // The stream gets a copy of everything that is published on its subject.
+    fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
+        [self.need(), Need::on(Action::AttachSubject, self.subject.as_str())].into_iter()
+    }
+
+    fn further_subjects(&self) -> impl Iterator<Item = String> {
+        (1..self.partitions.min(liftbridge_broker::PARTITIONS_PER_STREAM_MAX))
+            .map(|it| format!("{}.{it}", self.subject))
+    }
+}
+
+impl Governed for Subscribe {
+    fn need(&self) -> Need<'_> {
+        Need::on(Action::Subscribe, &self.stream)
+    }
+
+    // A member of a group takes the partition from the member that has read it.
+    fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
+        let group = self.group.as_ref().map(|reader| Need::on(Action::JoinConsumerGroup, reader.group.as_str()));
+        std::iter::once(self.need()).chain(group)
+    }
+}
+
+impl Governed for JoinGroup {
+    fn need(&self) -> Need<'_> {
+        Need::on(Action::JoinConsumerGroup, self.group.as_str())
+    }
+
+    fn needs(&self, by_file: bool) -> impl Iterator<Item = Need<'_>> {
+        let streams = self.streams.iter().filter(move |_| !by_file);
+        std::iter::once(self.need()).chain(streams.map(|stream| Need::on(Action::Subscribe, stream)))
+    }
+}
+
+impl Governed for SetCursor {
+    fn need(&self) -> Need<'_> {
+        Need::on(Action::SetCursor, &self.name.stream)
+    }
+
+    fn needs(&self, by_file: bool) -> impl Iterator<Item = Need<'_>> {
+        of_cursor(self.need(), &self.name, by_file)
+    }
+}
+
+impl Governed for FetchCursor {
+    fn need(&self) -> Need<'_> {
+        Need::on(Action::FetchCursor, &self.name.stream)
+    }
+
+    fn needs(&self, by_file: bool) -> impl Iterator<Item = Need<'_>> {
+        of_cursor(self.need(), &self.name, by_file)
+    }
+}
+
+/// The position of a group belongs to the group's members.
+fn of_cursor<'a>(own: Need<'a>, name: &'a CursorName, by_file: bool) -> impl Iterator<Item = Need<'a>> {
+    let needs = match group_of_cursor(&name.cursor).filter(|_| !by_file) {
+        Some(group) => {
+            [Some(Need::on(Action::JoinConsumerGroup, group)), Some(Need::on(Action::Subscribe, &name.stream))]
+        }
+        None => [Some(own), None],
+    };
+    needs.into_iter().flatten()
+}
+
+/// A request that changes a stream or the cluster.
+pub trait Change: Governed {
+    /// What the request asks for besides its resource, for the audit log.
+    fn details(&self) -> String;
+}
+
+macro_rules! changes {
+    ($($request:ty: |$it:ident| $details:expr;)*) => {$(
+        impl Change for $request {
+            fn details(&self) -> String {
+                let $it = self;
+                $details
+            }
+        }
+    )*};
+}
+
+changes! {
+    CreateStream: |it| {
+        let replicas = match it.replication_factor {
+            ReplicationFactor::Max => "max".to_owned(),
+            ReplicationFactor::Count(count) => count.to_string(),
+        };
+        format!("subject={} partitions={} replicas={replicas}{}", it.subject, it.partitions, settings(&it.overrides))
+    };
+    AlterStream: |it| {
+        let unset = it.unset.iter().map(|setting| format!(" {}=default", setting.name()));
+        format!("{}{}", settings(&it.changes), unset.collect::<String>()).trim_start().to_owned()
+    };
+    DeleteStream: |_it| String::new();
+    PauseStream: |it| format!("partitions={:?} resume_all={}", it.partitions, it.resume_all);
+    SetStreamReadonly: |it| format!("partitions={:?} readonly={}", it.partitions, it.readonly);
+    TrimPartition: |it| match it.before {
+        TrimPoint::Offset(offset) => format!("partition={} before={offset}", it.partition),
+        TrimPoint::Time(time) => {
+            format!("partition={} before={}", it.partition, String::from_utf8_lossy(TimeText::from(time).as_bytes()))
+        }
+    };
+    PreferLeader: |it| format!("partition={} leader={}", it.partition, it.leader);
+    ElectLeader: |it| format!("partition={} leader={}", it.partition, it.leader.as_deref().unwrap_or("any"));
+    MoveReplicas: |it| {
+        let change = match &it.change {
+            ReplicaChange::OfPartition { partition, replicas, .. } => format!("partition={partition} replicas={replicas:?}"),
+            ReplicaChange::OfStream { count, .. } => format!("replicas={count}"),
+            ReplicaChange::OfServer { id, drained } => format!("server={id} drained={drained}"),
+            ReplicaChange::OfAll => "rebalance".to_owned(),
+        };
+        format!("{change} trial={}", it.is_trial)
+    };
+    RemoveMember: |it| format!("server={} forced={}", it.id, it.forced);
+    // It has the name of a key at most.
+    ChangeKeys: |it| format!("{it:?}");
+}
+
+fn settings(overrides: &SettingOverrides) -> String {
+    let own = StreamSettings::default().applied_to(overrides).into_iter().filter(|it| it.is_own);
+    own.map(|it| format!(" {}={}", it.setting.name(), it.value)).collect()
+}
+
+/// A name from a request may have megabytes. No resource has a name that is longer than a subject.
+pub(crate) fn shortened(name: &str) -> &str {
+    &name[..name.floor_char_boundary(liftbridge_types::SUBJECT_BYTES_MAX)]
+}

@@ -1,0 +1,80 @@
+//! The gate for a call with many messages. A message to the same stream as the one before costs one comparison.
+
+use std::sync::Arc;
+
+use liftbridge_auth::{Action, Authorized, Limit};
+
+use crate::caller::{Caller, Tally};
+use crate::meter::{Delay, Meter};
+use crate::needs::{Governed, shortened};
+use crate::refusal::Refusal;
+use crate::standing::Standing;
+
+/// Decides and meters the messages of one call.
+#[derive(Debug)]
+pub struct Pass {
+    caller: Caller,
+    standing: Arc<Standing>,
+    /// The action and the counters of the last message that has passed under this standing.
+    last: Option<(Action, Tally)>,
+    /// The name of its resource.
+    name: String,
+    bytes: Meter,
+    messages: Meter,
+}
+
+impl Caller {
+    /// A pass for one call.
+    pub fn pass(&self) -> Pass {
+        let (bytes, messages) = (self.meter(Limit::Produce), self.meter(Limit::Requests));
+        Pass { caller: self.clone(), standing: self.standing(), last: None, name: String::new(), bytes, messages }
+    }
+}
+
+impl Pass {
+    /// The client.
+    pub fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    /// Like [`Caller::admit`], for requests that need one right.
+    ///
+    /// # Errors
+    /// When the login has ended, or the client lacks the right.
+    #[inline]
+    pub fn admit<T: Governed>(&mut self, request: T) -> Result<Authorized<T>, Refusal> {
+        let need = request.need();
+        let is_current = self.standing.view.generation >= self.caller.gate().generation();
+        match &self.last {
+            Some((action, tally)) if is_current && *action == need.action && self.name == need.resource.name => {
+                self.caller.check_login(&self.standing)?;
+                tally.count();
+            }
+            _ => self.decide(&request)?,
+        }
+        Ok(Authorized::by_gate(request))
+    }
+
+    fn decide(&mut self, request: &impl Governed) -> Result<(), Refusal> {
+        (self.standing, self.last) = (self.caller.standing(), None);
+        let (need, tally) = (request.need(), self.caller.decide(&self.standing, request)?);
+        tally.count();
+        // The servers may create `__audit` while the call runs, so a decision about such a name is not kept.
+        if !need.resource.name.starts_with("__") {
+            self.name.replace_range(.., shortened(need.resource.name));
+            self.last = Some((need.action, tally));
+        }
+        Ok(())
+    }
+
+    /// Counts a message of this size. The call must take no further message until the delay is over.
+    #[inline]
+    pub fn spend(&mut self, bytes: usize) -> Option<Delay> {
+        Delay::both(self.bytes.spend(bytes as u64), self.messages.spend(1))
+    }
+
+    /// The delay before the first message. Without it, a client could leave its debt behind by opening a new call.
+    pub fn first_delay(&mut self) -> Option<Delay> {
+        Delay::both(self.bytes.settle(), self.messages.settle())
+    }
+}

@@ -1,0 +1,94 @@
+//! Why the gate does not let a request pass. The texts repeat only what the client has sent.
+
+use std::time::Duration;
+
+use liftbridge_auth::{Action, InvalidToken, Limit, ScramError};
+use thiserror::Error;
+
+/// The gate does not let a request pass. The request has had no effect.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Refusal {
+    /// The client lacks a right. The text is that of the Go server.
+    #[error("The client is not authorized to call {action} on resource {resource}")]
+    Denied {
+        /// The right.
+        action: Action,
+        /// The name in the request, or `*` for the cluster.
+        resource: String,
+    },
+    /// Only a superuser may do this.
+    #[error("only a superuser may {0}")]
+    NoSuperuser(&'static str),
+    /// An anonymous client lacks a right. The first words are those of the Go server.
+    #[error("api: Failed to retrieve client ID: the request has no credentials and no client certificate with a name")]
+    NoCredentials,
+    /// One text for an unknown name, a wrong password and a lockout.
+    #[error("the name or the password is wrong, or there were too many attempts")]
+    WrongPassword,
+    /// The credentials have no known form.
+    #[error("the credentials are malformed: {0}")]
+    Malformed(&'static str),
+    /// A SCRAM message does not follow the protocol.
+    #[error(transparent)]
+    Scram(ScramError),
+    /// A token is not accepted.
+    #[error(transparent)]
+    Token(#[from] InvalidToken),
+    /// The user has changed since the login.
+    #[error("the login has ended: the user was removed or has a new password")]
+    LoginEnded,
+    /// Credentials came over a network without encryption.
+    #[error("credentials need an encrypted connection: use TLS")]
+    Plaintext,
+    /// A count of a quota is reached.
+    #[error("the quota of {count} {} is reached: close some, or ask for a larger quota", limit.name())]
+    TooMany {
+        /// What is counted.
+        limit: Limit,
+        /// The quota.
+        count: u64,
+    },
+    /// A rate of a quota would delay the request for too long.
+    #[error("the quota `{}` is used up: try again in {} ms", limit.name(), wait.as_millis())]
+    Throttled {
+        /// The rate.
+        limit: Limit,
+        /// How long the request would have had to wait.
+        wait: Duration,
+    },
+    /// The gate cannot decide at the moment.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+/// What a client can do about a refusal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RefusalKind {
+    /// Log in, or log in again.
+    Unauthenticated,
+    /// Ask for the right.
+    Denied,
+    /// Try again later.
+    Unavailable,
+}
+
+impl Refusal {
+    /// What the client can do about it.
+    pub const fn kind(&self) -> RefusalKind {
+        match self {
+            Self::Denied { .. } | Self::NoSuperuser(_) => RefusalKind::Denied,
+            Self::NoCredentials
+            | Self::WrongPassword
+            | Self::Malformed(_)
+            | Self::Scram(_)
+            | Self::Token(_)
+            | Self::LoginEnded
+            | Self::Plaintext => RefusalKind::Unauthenticated,
+            Self::TooMany { .. } | Self::Throttled { .. } | Self::Unavailable(_) => RefusalKind::Unavailable,
+        }
+    }
+
+    pub(crate) fn starting() -> Self {
+        Self::Unavailable("the server is starting".to_owned())
+    }
+}

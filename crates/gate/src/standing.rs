@@ -1,0 +1,109 @@
+//! What one client may do under one view of the rules.
+
+use std::sync::Arc;
+
+use liftbridge_auth::{AccessMode, Action, Explanation, Identity, Kind, Resource, Rights, Rule};
+use liftbridge_policy_file::PolicyFile;
+
+use crate::accounts::Allowances;
+use crate::gate::{Shared, View};
+use crate::needs::Need;
+use crate::refusal::Refusal;
+
+const CURSORS: &str = "__cursors";
+const ACTIVITY: &str = "__activity";
+const AUDIT: &str = "__audit";
+
+/// The actions that the Go server checks against its Casbin files.
+const CHECKED_BY_GO: [Action; 11] = [
+    Action::CreateStream,
+    Action::DeleteStream,
+    Action::PauseStream,
+    Action::SetStreamReadonly,
+    Action::Subscribe,
+    Action::FetchMetadata,
+    Action::FetchPartitionMetadata,
+    Action::Publish,
+    Action::PublishToSubject,
+    Action::SetCursor,
+    Action::FetchCursor,
+];
+/// What the Go server allows without a check. Files that were written for it must go on allowing that.
+const FREE_IN_GO: [Action; 6] = [
+    Action::JoinConsumerGroup,
+    Action::LeaveConsumerGroup,
+    Action::FetchConsumerGroupAssignments,
+    Action::ReportConsumerGroupCoordinator,
+    Action::AttachSubject,
+    Action::ViewMetrics,
+];
+
+/// What one client may do under one view.
+#[derive(Debug)]
+pub(crate) struct Standing {
+    pub(crate) view: Arc<View>,
+    pub(crate) identity: Identity,
+    pub(crate) rights: Rights,
+    pub(crate) is_superuser: bool,
+    /// Why the client's login has ended, if it has.
+    pub(crate) ended: Option<Refusal>,
+    pub(crate) allowances: Allowances,
+}
+
+impl Standing {
+    /// The standing of a client that is logged in and has no quotas.
+    pub(crate) fn new(gate: &Shared, view: Arc<View>, identity: Identity) -> Self {
+        let (rights, is_superuser) = (view.policy.rights_of(&identity), gate.is_superuser(&identity));
+        Self { view, identity, rights, is_superuser, ended: None, allowances: Allowances::default() }
+    }
+
+    /// What `enforce` would answer.
+    pub(crate) fn allows(&self, Need { action, resource }: Need<'_>) -> bool {
+        match &self.view.file {
+            _ if action == Action::Publish && matches!(resource.name, CURSORS | ACTIVITY) => false,
+            _ if self.is_superuser => true,
+            Some(file) => self.file_allows(file, action, resource),
+            // Clients ask this first. The answer has only what they may see.
+            None if action == Action::FetchMetadata && resource.kind == Kind::Cluster => self.is_welcome(),
+            None if action == Action::DescribeConsumerGroups && resource.kind == Kind::Cluster => self.is_welcome(),
+            None => self.rights.allows(action, resource),
+        }
+    }
+
+    fn is_welcome(&self) -> bool {
+        !self.identity.is_anonymous() || self.rights.rules().any(|rule| !rule.denies)
+    }
+
+    fn file_allows(&self, file: &PolicyFile, action: Action, resource: Resource<'_>) -> bool {
+        let has_name = !self.identity.is_anonymous();
+        if CHECKED_BY_GO.contains(&action) || file.names(action) {
+            return has_name && file.allows(&self.identity.name, resource.name, action);
+        }
+        FREE_IN_GO.contains(&action) && (has_name || action == Action::ViewMetrics)
+    }
+
+    /// Whether an agreed rule denies this.
+    pub(crate) fn denies(&self, Need { action, resource }: Need<'_>) -> bool {
+        self.view.file.is_none() && !self.is_superuser && self.rights.denies(action, resource)
+    }
+
+    /// That rule.
+    pub(crate) fn denying_rule(&self, need: Need<'_>) -> Option<Rule> {
+        match self.denies(need).then(|| self.rights.explain(need.action, need.resource)) {
+            Some(Explanation::Denied(rule)) => Some(rule),
+            _ => None,
+        }
+    }
+
+    /// Whether the client may learn that the resource exists.
+    pub(crate) fn sees(&self, resource: Resource<'_>) -> bool {
+        let sees_all = self.view.mode != AccessMode::Enforce || self.is_superuser || self.view.file.is_some();
+        // Clients count the partitions of the cursors before they set one.
+        sees_all || resource == Resource::stream(CURSORS) || self.rights.sees(resource)
+    }
+}
+
+/// Whether the request would forge audit records. That is refused in every mode.
+pub(crate) fn forges_audit(gate: &Shared, need: Need<'_>) -> bool {
+    need == Need::on(Action::Publish, AUDIT) && gate.broker().is_ok_and(|broker| broker.is_servers_stream(AUDIT))
+}

@@ -1,0 +1,181 @@
+//! One connection at the gate. It remembers the logins of its last requests.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use liftbridge_audit::Actor;
+use liftbridge_auth::{AccessMode, Identity, Limit, Source};
+use liftbridge_types::NAME_BYTES_MAX;
+use parking_lot::Mutex;
+
+use crate::accounts::Slot;
+use crate::arrival::{Arrival, Door, Transport};
+use crate::caller::Caller;
+use crate::credentials::Credentials;
+use crate::gate::{Gate, Shared};
+use crate::logins::{Fingerprint, Login};
+use crate::refusal::Refusal;
+
+/// How many logins a connection remembers. A proxy sends those of many users over one connection.
+const CALLERS_MAX: usize = 8;
+
+/// Whether the log already says that a certificate has no name.
+static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+
+/// One connection. Cheap to clone. It counts for quotas until the last clone is dropped.
+#[derive(Clone, Debug)]
+pub struct Visitor(Arc<Connection>);
+
+#[derive(Debug)]
+struct Connection {
+    gate: Gate,
+    door: Door,
+    /// The client as far as the connection shows it.
+    actor: Actor,
+    /// Its place in the quota of its address.
+    place: Result<Option<Slot>, Refusal>,
+    /// Its places in the quotas of its users.
+    slots: Mutex<Vec<Slot>>,
+    /// The latest last.
+    callers: Mutex<Vec<(Option<Fingerprint>, Caller)>>,
+}
+
+impl Gate {
+    /// Begins to serve a connection.
+    pub fn visit(&self, Arrival { door, transport }: Arrival<'_>) -> Visitor {
+        let (identity, from, tls) = match transport {
+            Transport::Plain(from) => (Identity::anonymous(), Some(from), false),
+            Transport::Tls(from, der) => {
+                (der.map(|der| self.identity_in(der, from)).unwrap_or_default(), Some(from), true)
+            }
+            Transport::Local => (Identity::new(Source::Local, "local"), None, false),
+        };
+        let name = match door {
+            Door::Grpc => "grpc",
+            Door::Http => "http",
+            Door::Nats => "nats",
+        };
+        let (actor, (slots, callers)) = (Actor { identity, from, door: name, tls }, Default::default());
+        let place =
+            from.map_or(Ok(None), |from| self.0.accounts.place_of_address(&self.state(), from.ip(), self.0.uptime()));
+        Visitor(Arc::new(Connection { gate: self.clone(), door, actor, place, slots, callers }))
+    }
+
+    fn identity_in(&self, certificate: &[u8], from: SocketAddr) -> Identity {
+        Identity::of_certificate(certificate, &self.0.config.certificate_fields).unwrap_or_else(|reason| {
+            if self.mode() != AccessMode::Open && !HAS_WARNED.swap(true, Ordering::Relaxed) {
+                tracing::warn!(%from, %reason, "a client with a certificate is anonymous; further ones are not logged");
+            }
+            Identity::anonymous()
+        })
+    }
+}
+
+impl Visitor {
+    /// Why the connection gets no answers but this one: its address has too many. The listener closes it soon.
+    pub fn refusal(&self) -> Option<&Refusal> {
+        self.0.place.as_ref().err()
+    }
+
+    /// The client by its connection alone: the name in its certificate, or anonymous.
+    pub fn identity(&self) -> &Identity {
+        &self.0.actor.identity
+    }
+
+    /// The client of a request. With credentials only these count, never the connection's certificate.
+    ///
+    /// # Errors
+    /// When the credentials are wrong, or the client has too many connections.
+    pub async fn caller(&self, credentials: Option<&Credentials>, client_id: Option<&str>) -> Result<Caller, Refusal> {
+        let gate = self.gate();
+        gate.broker()?;
+        let is_heeded = || {
+            let view = gate.view();
+            self.0.actor.identity.source != Source::Local
+                && (view.mode != AccessMode::Open || gate.knows_users(&view.state))
+        };
+        let credentials = credentials.filter(|_| is_heeded());
+        let fingerprint = credentials.map(|credentials| gate.logins.fingerprint(credentials));
+        let client_id = client_id.filter(|id| is_name(id));
+        let caller = match self.remembered(fingerprint.as_ref(), client_id) {
+            Some(caller) => caller,
+            None => {
+                let login = match credentials {
+                    Some(credentials) => Box::pin(self.log_in(credentials)).await?,
+                    None => self.log_in_as(self.0.actor.identity.clone()),
+                };
+                self.remember(fingerprint, self.caller_for(login, client_id))
+            }
+        };
+        self.count_connection(&caller).map(|()| caller)
+    }
+
+    /// The client of a connection whose door has checked its password itself.
+    ///
+    /// # Errors
+    /// When the client has too many connections.
+    pub fn caller_as(&self, identity: Identity, client_id: Option<&str>) -> Result<Caller, Refusal> {
+        self.gate().broker()?;
+        let caller = self.caller_for(self.log_in_as(identity), client_id);
+        self.count_connection(&caller).map(|()| caller)
+    }
+
+    /// The client of a login by SASL.
+    pub fn caller_for(&self, login: Login, client_id: Option<&str>) -> Caller {
+        let client_id = client_id.filter(|id| is_name(id)).map(Arc::from);
+        let actor = Actor { identity: login.identity.clone(), ..self.0.actor.clone() };
+        Caller::new(self.0.gate.clone(), self.0.door, actor, login, client_id)
+    }
+
+    pub(crate) fn gate(&self) -> &Shared {
+        &self.0.gate.0
+    }
+
+    pub(crate) fn actor(&self) -> &Actor {
+        &self.0.actor
+    }
+
+    pub(crate) fn address(&self) -> IpAddr {
+        self.0.actor.from.map_or(std::net::Ipv4Addr::LOCALHOST.into(), |from| from.ip().to_canonical())
+    }
+
+    fn remembered(&self, fingerprint: Option<&Fingerprint>, client_id: Option<&str>) -> Option<Caller> {
+        let is_same = |(known, caller): &&(Option<Fingerprint>, Caller)| {
+            known.as_ref() == fingerprint && caller.0.client_id.as_deref() == client_id
+        };
+        let caller = self.0.callers.lock().iter().rev().find(is_same)?.1.clone();
+        let is_valid = caller.0.login.is_fresh(self.gate().uptime()) && caller.check_login(&caller.standing()).is_ok();
+        is_valid.then_some(caller)
+    }
+
+    fn remember(&self, fingerprint: Option<Fingerprint>, caller: Caller) -> Caller {
+        let mut callers = self.0.callers.lock();
+        if callers.len() >= CALLERS_MAX {
+            callers.remove(0);
+        }
+        callers.push((fingerprint, caller.clone()));
+        caller
+    }
+
+    /// A connection counts for a user from that user's first request on it.
+    fn count_connection(&self, caller: &Caller) -> Result<(), Refusal> {
+        let place = self.0.place.as_ref().map_err(Clone::clone)?;
+        let standing = caller.standing();
+        let Some(allowance) = standing.allowances.get(Limit::Connections) else { return Ok(()) };
+        let mut slots = self.0.slots.lock();
+        if !slots.iter().chain(place).any(|slot| slot.is_of(allowance)) {
+            let slot = allowance.open(&self.gate().accounts)?;
+            if slots.len() >= CALLERS_MAX {
+                slots.remove(0);
+            }
+            slots.push(slot);
+        }
+        Ok(())
+    }
+}
+
+/// No quota can name another client id, so the gate need not keep it.
+fn is_name(client_id: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&client_id.len())
+}

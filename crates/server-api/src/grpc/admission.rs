@@ -1,0 +1,94 @@
+//! What every call passes before its handler: the login, the quota of requests, and its deadline.
+
+use std::time::Duration;
+
+use http::HeaderMap;
+use http::header::AUTHORIZATION;
+use liftbridge_auth::{Authorized, Limit};
+use liftbridge_gate::{Caller, Credentials, Governed, Need, Refusal, Visitor};
+use liftbridge_proto::CLIENT_ID;
+use tokio::time::Instant;
+use tonic::{Code, Request, Status};
+
+use super::status;
+use crate::metrics;
+
+/// How long the quota of requests may delay a call before it refuses it.
+const DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// The client of a call with these headers. `None` for the calls that need none: health, and the logins themselves.
+pub(super) async fn log_in(visitor: &Visitor, path: &str, headers: &HeaderMap) -> Result<Option<Caller>, Refusal> {
+    let is_login = matches!(path, "/liftbridge.v1.Auth/Authenticate" | "/liftbridge.v1.Auth/ChangePassword");
+    if is_login || path.starts_with("/grpc.health.v1.Health/") {
+        return Ok(None);
+    }
+    let credentials = headers.get(AUTHORIZATION).and_then(|value| Credentials::of_header(value.as_bytes()));
+    let client_id = headers.get(CLIENT_ID).and_then(|value| std::str::from_utf8(value.as_bytes()).ok());
+    visitor.caller(credentials.as_ref(), client_id).await.map(Some)
+}
+
+/// A call and its client.
+pub(super) struct Call<T> {
+    pub(super) caller: Caller,
+    pub(super) request: Request<T>,
+}
+
+impl<T> Call<T> {
+    /// The call of a request that [`log_in`] has given a client.
+    pub(super) fn of(mut request: Request<T>) -> Result<Self, Status> {
+        let caller = request.extensions_mut().remove().ok_or_else(|| Status::internal("the call has had no login"))?;
+        Ok(Self { caller, request })
+    }
+
+    /// The same, once the quota of requests lets it pass.
+    pub(super) async fn in_turn(rpc: &str, deadline: Option<Instant>, request: Request<T>) -> Result<Self, Status> {
+        let call = Self::of(request)?;
+        let patience = match rpc {
+            // A consumer that is over its quota must stay in its group and store its position.
+            "FetchConsumerGroupAssignments" | "SetCursor" | "WhoAmI" => return Ok(call),
+            "Publish" | "PublishToSubject" => None,
+            _ => {
+                Some(deadline.map_or(DELAY_MAX, |end| DELAY_MAX.min(end.saturating_duration_since(Instant::now()) / 2)))
+            }
+        };
+        call.caller.wait_for_turn(Limit::Requests, 1, patience).await.map_err(status::refused)?;
+        Ok(call)
+    }
+
+    /// The client and its message.
+    pub(super) fn into_parts(self) -> (Caller, T) {
+        (self.caller, self.request.into_inner())
+    }
+}
+
+/// Lets a request pass the gate.
+pub(super) fn admit<T: Governed>(caller: &Caller, request: T) -> Result<Authorized<T>, Status> {
+    caller.admit(request).map_err(status::refused)
+}
+
+/// Lets a question pass the gate.
+pub(super) fn ask(caller: &Caller, need: Need<'_>) -> Result<Authorized<()>, Status> {
+    caller.ask(need).map_err(status::refused)
+}
+
+/// Runs a call within its deadline, and records its duration and result.
+///
+/// At the deadline the call's future is dropped. This is the same as a client that disconnects, and every call must
+/// handle it. Everything that was stored or committed to the metadata log by then stays so, but the client gets no
+/// answer.
+pub(super) async fn timed<T>(
+    rpc: &'static str,
+    deadline: Option<Instant>,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let started = Instant::now();
+    let result = match deadline {
+        None => call.await,
+        Some(deadline) => tokio::time::timeout_at(deadline, call)
+            .await
+            .unwrap_or_else(|_| Err(Status::deadline_exceeded("context deadline exceeded"))),
+    };
+    let code = result.as_ref().map_or_else(Status::code, |_| Code::Ok);
+    metrics::request_finished(rpc, code, started.elapsed());
+    result
+}

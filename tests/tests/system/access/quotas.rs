@@ -1,0 +1,109 @@
+//! Rates delay and counts refuse. The times are lower bounds, so a busy machine does not fail these tests.
+
+use std::time::Duration;
+
+use liftbridge_proto::THROTTLED_MS;
+use liftbridge_tests::server::next_check;
+use tokio::time::Instant;
+
+use super::*;
+
+const RATE: u64 = 100_000;
+
+fn ada() -> Holder {
+    Holder::User("ada".into())
+}
+
+async fn with_ada() -> (Server, Client, Client, TempDir) {
+    let (server, root, data) =
+        guarded(enforcing().with_config("quotas.burst: 100ms").with_config("http.metrics.open: true")).await;
+    root.add(&["allow everybody read,write stream:orders"]).await;
+    let ada = Client::of(&server, "ada").await;
+    (server, root, ada, data)
+}
+
+fn of_size(bytes: usize) -> wire::PublishRequest {
+    requests::publish("orders", 0, &"x".repeat(bytes))
+}
+
+#[tokio::test]
+async fn pipelined_messages_and_subscriptions_keep_to_their_rates_without_an_error() {
+    let (server, root, client, _data) = with_ada().await;
+    root.limit(ada(), Limit::Produce, RATE).await;
+    root.limit(Holder::Default, Limit::Fetch, RATE).await;
+    let began = Instant::now();
+    let mut answers =
+        client.api().publish_async(tokio_stream::iter(vec![of_size(1000); 111])).await.unwrap().into_inner();
+    for _ in 0..111 {
+        assert_eq!(within("an ack", answers.message()).await.unwrap().unwrap().async_error, None);
+    }
+    let published = Instant::now();
+    let mut messages = client.subscribe("orders").await.unwrap();
+    for _ in 0..111 {
+        within("a message", messages.message()).await.unwrap().unwrap();
+    }
+    assert!((published - began).min(published.elapsed()) >= Duration::from_millis(990));
+    let (_, page) = server.http_get("/metrics").await;
+    for limit in ["produce", "fetch"] {
+        assert!(page.contains(&format!("liftbridge_quota_delayed_total{{limit=\"{limit}\",user=\"ada\"}}")), "{page}");
+    }
+}
+
+#[tokio::test]
+async fn a_large_message_passes_and_a_new_quota_ends_the_delay_of_the_next() {
+    let (server, root, client, _data) = with_ada().await;
+    root.limit(ada(), Limit::Produce, 10).await;
+    assert!(client.api().publish(of_size(500_000)).await.unwrap().metadata().get(THROTTLED_MS).is_none());
+    let mut api = client.api();
+    let delayed = tokio::spawn(async move { api.publish(of_size(10_000)).await });
+    let explain = v1::ExplainQuotaRequest { client: Some(ada().to_wire()) };
+    // The use shows that the second message has arrived, and the first one alone takes 50,000 s.
+    while root.access().explain_quota(explain.clone()).await.unwrap().into_inner().quotas[0].delay_ms < 50_500_000 {
+        next_check().await;
+    }
+    assert_eq!(Client::of(&server, "bob").await.publish("orders").await, Code::Ok);
+    root.limit(ada(), Limit::Produce, 100 * RATE).await;
+    assert!(within("the delayed ack", delayed).await.unwrap().unwrap().metadata().get(THROTTLED_MS).is_some());
+}
+
+#[tokio::test]
+async fn calls_over_their_rate_are_told_when_to_come_again_and_commits_are_not_counted() {
+    let (_server, root, client, _data) = with_ada().await;
+    root.limit(ada(), Limit::Requests, 1).await;
+    let calls = (0..30).map(async |_| client.api().fetch_metadata(wire::FetchMetadataRequest::default()).await.err());
+    let refusals: Vec<Status> = futures_util::future::join_all(calls).await.into_iter().flatten().collect();
+    let is_told = |refusal: &Status| {
+        refusal.code() == Code::Unavailable && refusal.metadata().contains_key("grpc-retry-pushback-ms")
+    };
+    assert!((1..30).contains(&refusals.len()) && refusals.iter().all(is_told), "{refusals:?}");
+    let cursor = wire::SetCursorRequest { stream: "orders".into(), cursor_id: "c".into(), ..Default::default() };
+    let calls = (0..30).map(async |_| client.api().set_cursor(cursor.clone()).await.err());
+    assert!(!futures_util::future::join_all(calls).await.iter().flatten().any(is_told));
+}
+
+#[tokio::test]
+async fn counts_refuse_with_their_limit_until_a_place_is_free() {
+    let (server, root, client, _data) = with_ada().await;
+    root.limit(ada(), Limit::Subscriptions, 1).await;
+    root.limit(ada(), Limit::Connections, 1).await;
+    let first = client.subscribe("orders").await.unwrap();
+    let second = Client::of(&server, "ada").await;
+    for (client, text) in [(&client, "the quota of 1 subscriptions"), (&second, "the quota of 1 connections")] {
+        let refusal = client.subscribe("orders").await.unwrap_err();
+        assert!(refusal.code() == Code::Unavailable && refusal.message().starts_with(text), "{refusal}");
+    }
+    drop((first, client));
+    let freed = async {
+        while second.subscribe("orders").await.is_err() {
+            next_check().await;
+        }
+    };
+    within("a free place", freed).await;
+    root.limit(Holder::Network("127.0.0.0/8".parse().unwrap()), Limit::Connections, 1).await;
+    let bob = Client::of(&server, "bob").await;
+    // Connections from before the quota count from their next call on.
+    assert_eq!(
+        [bob.publish("orders").await, Client::of(&server, "bob").await.publish("orders").await],
+        [Code::Ok, Code::Unavailable]
+    );
+}

@@ -86,6 +86,12 @@ impl Client {
         SurveyedServer { id, storage: answer.map(|response| convert::cluster_status(response).storage) }
     }
 
+    /// The id of the server at `address`.
+    pub(crate) async fn id_of_server(&self, address: &Address) -> Result<String, CallError> {
+        let request = TroubledPage { skipped: 0, max: 1 }.request();
+        Ok(self.router().call_at(address, request, ask_status).await?.answered_by)
+    }
+
     async fn cluster_status_from(&self, page: TroubledPage) -> Result<(ClusterStatus, Address), CallError> {
         let call = self.router().call_any(page.request(), ask_status);
         call.await.map(|(response, source)| (convert::cluster_status(response), source))

@@ -1,27 +1,68 @@
-//! How a client is set up: addresses, TLS and limits.
+//! How a client is set up: addresses, TLS, credentials and limits.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use liftbridge_types::Compression;
 
 use crate::client::Client;
-use crate::cluster::{Address, Connections, TlsOptions};
+use crate::cluster::{Address, Connections, Reach, TlsOptions};
+use crate::credentials::{Credentials, Headers, InvalidCredentials, client_id_header};
 use crate::error::ConnectError;
 use crate::limits::Limits;
 use crate::publish::ProducerWindow;
+
+/// The name of a server's local socket in its data directory.
+const LOCAL_SOCKET: &str = "admin.sock";
 
 /// Sets up a [`Client`].
 #[derive(Clone, Debug)]
 #[must_use = "nothing is connected before `connect`"]
 pub struct ClientBuilder {
     addresses: Vec<String>,
+    socket: Option<PathBuf>,
     tls: Option<TlsOptions>,
+    headers: Headers,
+    allows_plaintext: bool,
     limits: Limits,
 }
 
 impl ClientBuilder {
     pub(crate) fn new<A: Into<String>>(addresses: impl IntoIterator<Item = A>) -> Self {
-        Self { addresses: addresses.into_iter().map(Into::into).collect(), tls: None, limits: Limits::default() }
+        Self {
+            addresses: addresses.into_iter().map(Into::into).collect(),
+            socket: None,
+            tls: None,
+            headers: Headers::default(),
+            allows_plaintext: false,
+            limits: Limits::default(),
+        }
+    }
+
+    pub(crate) fn local(data_directory: &Path) -> Self {
+        Self { socket: Some(data_directory.join(LOCAL_SOCKET)), ..Self::new::<String>([]) }
+    }
+
+    /// Sends these credentials with every call. Without TLS, the client then calls only brokers on this machine.
+    pub fn credentials(mut self, credentials: Credentials) -> Self {
+        self.headers.authorization = Some(credentials);
+        self
+    }
+
+    /// Allows credentials and logins over a network without TLS. Use this only if something else encrypts the
+    /// connections, such as a proxy or a VPN.
+    pub fn allow_plaintext_credentials(mut self) -> Self {
+        self.allows_plaintext = true;
+        self
+    }
+
+    /// The name of this program in every call. A cluster can have a quota for it.
+    ///
+    /// # Errors
+    /// When the name does not fit into a header.
+    pub fn client_id(mut self, id: &str) -> Result<Self, InvalidCredentials> {
+        self.headers.client_id = Some(client_id_header(id)?);
+        Ok(self)
     }
 
     /// Encrypts every connection. Without this, connections are plain text.
@@ -92,14 +133,34 @@ impl ClientBuilder {
     /// Connects to the first address that answers, and learns from it which brokers the cluster has.
     ///
     /// # Errors
-    /// When no address answers, or an address or TLS setting is invalid.
+    /// When no address answers, an address or TLS setting is invalid, or a broker refuses the client. In the last case
+    /// the error in [`ConnectError::Unreachable`] [is a denial](crate::CallError::is_denied).
     pub async fn connect(self) -> Result<Client, ConnectError> {
+        self.connect_for(false).await
+    }
+
+    /// Like [`ClientBuilder::connect`], but also succeeds if the broker refuses to describe the cluster to this client.
+    /// So a client without credentials can call [`Access::login`](crate::Access::login).
+    ///
+    /// # Errors
+    /// When no address answers that is safe for credentials, or an address or TLS setting is invalid.
+    pub async fn connect_for_login(self) -> Result<Client, ConnectError> {
+        self.connect_for(true).await
+    }
+
+    async fn connect_for(self, is_for_login: bool) -> Result<Client, ConnectError> {
+        if let Some(path) = self.socket {
+            let headers = Headers { authorization: None, ..self.headers };
+            let connections = Connections::new(None, headers, Reach::Socket, &self.limits)?;
+            return Client::connect(vec![Address::Socket(path.into())], connections, self.limits, is_for_login).await;
+        }
         let seeds = self.addresses.iter().map(|text| Address::parse(text)).collect::<Result<Vec<_>, _>>()?;
         if seeds.is_empty() {
             return Err(ConnectError::NoAddresses);
         }
-        let connections = Connections::new(self.tls.as_ref(), &self.limits)?;
-        Client::connect(seeds, connections, self.limits).await
+        let safe = if self.tls.is_some() || self.allows_plaintext { Reach::All } else { Reach::ThisMachine };
+        let connections = Connections::new(self.tls.as_ref(), self.headers, safe, &self.limits)?;
+        Client::connect(seeds, connections, self.limits, is_for_login).await
     }
 
     #[cfg(test)]

@@ -1,10 +1,11 @@
 //! The handle through which programs use the cluster, and the state that its clones share. Each kind of operation has
 //! its own module.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use crate::builder::ClientBuilder;
-use crate::cluster::{Address, ClusterMetadata, Connections, Router};
+use crate::cluster::{Address, ClusterMetadata, Connections, MetadataCache, Reach, Router};
 use crate::error::{CallError, ConnectError};
 use crate::limits::Limits;
 use crate::publish::Publisher;
@@ -23,24 +24,44 @@ impl Client {
         ClientBuilder::new(addresses)
     }
 
+    /// Starts to set up a client of the server with this data directory, through the socket `admin.sock` in it. The
+    /// client is a superuser there, and uses neither TLS nor credentials.
+    ///
+    /// It connects to no other server. A call that only another server can answer, such as a subscription to a
+    /// partition that it leads, fails with [`Code::PermissionDenied`](crate::Code::PermissionDenied).
+    pub fn local(data_directory: impl AsRef<Path>) -> ClientBuilder {
+        ClientBuilder::local(data_directory.as_ref())
+    }
+
+    /// With `is_for_login`, a broker that refuses the client counts as one that answers.
     pub(crate) async fn connect(
         seeds: Vec<Address>,
         connections: Connections,
         limits: Limits,
+        is_for_login: bool,
     ) -> Result<Self, ConnectError> {
-        let tried = seeds.len();
-        let router = Arc::new(Router::new(seeds.clone(), connections, limits));
-        let mut last = None;
-        for seed in &seeds {
-            match router.probe(seed).await {
-                Ok(()) => {
-                    let publisher = Arc::new(Publisher::new(Arc::clone(&router)));
-                    return Ok(Self { router, publisher });
-                }
-                Err(error) => last = Some(error),
+        let reach = connections.reach(is_for_login);
+        let router = Arc::new(Router::new(MetadataCache::new(seeds.clone(), reach), connections, limits));
+        let client = Self { publisher: Arc::new(Publisher::new(Arc::clone(&router))), router };
+        let mut failure = ConnectError::NoAddresses;
+        for (tried, seed) in (1..).zip(&seeds) {
+            let Err(last) = client.probe(seed, reach).await else { return Ok(client) };
+            // All brokers have the same users and rules, and each further try would count as a failed login.
+            match last.is_denied() && !last.never_sent {
+                true if is_for_login => return Ok(client),
+                true => return Err(ConnectError::Unreachable { tried: 1, last }),
+                false => failure = ConnectError::Unreachable { tried, last },
             }
         }
-        Err(last.map_or(ConnectError::NoAddresses, |last| ConnectError::Unreachable { tried, last }))
+        Err(failure)
+    }
+
+    async fn probe(&self, seed: &Address, reach: Reach) -> Result<(), CallError> {
+        reach.check(seed)?;
+        if reach == Reach::Socket {
+            self.router.cache().note_local(self.id_of_server(seed).await?, seed.clone());
+        }
+        self.router.probe(seed).await
     }
 
     pub(crate) fn router(&self) -> &Arc<Router> {

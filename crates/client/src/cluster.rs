@@ -8,6 +8,7 @@ mod batch_support;
 mod connections;
 mod connector;
 mod metadata_cache;
+mod reach;
 mod routing;
 mod tls_options;
 
@@ -15,8 +16,11 @@ use liftbridge_types::{Offset, PartitionId, Timestamp};
 
 pub(crate) use address::Address;
 pub(crate) use batch_support::BatchSupport;
-pub(crate) use connections::{AdminClient, ApiClient, BatchesClient, Connections, Service};
+pub(crate) use connections::{
+    AccessClient, AdminClient, ApiClient, AuthClient, BatchesClient, Connections, LoginClient, Service,
+};
 pub(crate) use metadata_cache::MetadataCache;
+pub(crate) use reach::Reach;
 pub(crate) use routing::{Read, Router};
 pub use tls_options::TlsOptions;
 

@@ -140,6 +140,9 @@ impl Consumer {
     /// # Errors
     /// When a partition cannot be read, or when positions could not be committed for a minute. The application should
     /// call this again in both cases: the other partitions go on, and the consumer retries what failed.
+    ///
+    /// When the cluster refuses the consumer's credentials or its right on the group, the consumer gives up its
+    /// partitions. It then returns [`ConsumerError::Join`] after each refused heartbeat.
     pub async fn next_event(&mut self) -> Result<ConsumerEvent, ConsumerError> {
         self.finish_current();
         loop {
@@ -270,6 +273,9 @@ impl Consumer {
             }
             self.readers.begin(&assigned);
             self.seen = assigned.number;
+            if let Some(denial) = &assigned.denial {
+                return Err(ConsumerError::Join(denial.clone()));
+            }
         }
         let gained = self.readers.finish_beginning().await;
         let gained: Vec<PartitionName> = gained.iter().map(PartitionKey::name).collect();

@@ -28,9 +28,12 @@
 //! * **Retries.** The client repeats a call that was certainly not carried out until the call's time is over. So a
 //!   call can outlast the election of a new leader. It repeats a publish with an unknown outcome only on request
 //!   ([`Outgoing::at_least_once`]).
+//! * **Login.** The client sends its [`Credentials`] with every call, and never over a network without TLS. It does
+//!   not repeat a call that was refused for its credentials or rights.
 //! * **Limits.** Outstanding publishes, retries, waiting times, message sizes and caches are limited.
 //!   [`ClientBuilder`] sets the limits.
 
+mod access;
 mod activity;
 mod admin;
 mod builder;
@@ -38,6 +41,7 @@ mod client;
 mod cluster;
 mod consumer;
 mod convert;
+mod credentials;
 mod cursors;
 mod error;
 mod groups;
@@ -54,6 +58,10 @@ mod trim;
 #[cfg(test)]
 mod testing;
 
+pub use access::{
+    Access, AccessChanged, AccessExplanation, AccessStanding, AccessStatus, AppliedLimit, Asked, Caller,
+    DeniedRequests, RoleInfo, RuleList, ServerAccess, ServerDenials, Token, UserInfo, new_verifiers,
+};
 pub use activity::{Activity, ActivityEvent, ActivityFeed, ReassignedPartition};
 pub use admin::{
     ClusterStatus, ClusterSurvey, ExplainedLog, ExplainedPartition, ExplainedReplica, Member, MemberState, MemberVote,
@@ -64,12 +72,18 @@ pub use builder::ClientBuilder;
 pub use client::Client;
 pub use cluster::{BrokerInfo, ClusterMetadata, EventTimes, PartitionInfo, StreamInfo, TlsOptions};
 pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};
+pub use credentials::{Credentials, InvalidCredentials};
 pub use error::{
     CallError, ChangeStreamError, ConnectError, ConsumerError, CreateStreamError, CursorError, ElectLeaderError,
     ExplainError, MoveReplicasError, PartitionInfoError, PartitionName, PreferLeaderError, PublishError,
     RemoveMemberError, RouteError, SubscribeError, TrimError,
 };
 pub use groups::{GroupInfo, GroupMemberInfo};
+pub use liftbridge_auth::{
+    AccessMode, Action, ActionSet, Holder as QuotaHolder, InvalidHolder, InvalidPassword, InvalidRule, InvalidVerifier,
+    Kind as ResourceKind, Limit as QuotaLimit, Member as RoleMember, Named, Network, Password, Quota, Resource, Rule,
+    Scope as RuleScope, Target as RuleTarget, UserWrite, Verifiers,
+};
 pub use liftbridge_commitlog::{OpenBatch, RecordView, RecordViews};
 pub use liftbridge_types::{
     AckPolicy, AppliedSetting, Compression, Header, Offset, PartitionId, SettingOverrides, StreamCompression,

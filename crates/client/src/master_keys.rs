@@ -45,7 +45,8 @@ impl Client {
     pub async fn master_keys(&self, change: KeysChange) -> Result<Vec<Result<ServerKeys, CallError>>, CallError> {
         let mut brokers = self.fetch_metadata(&[]).await?.brokers;
         brokers.sort_by(|a, b| a.id.cmp(&b.id));
-        let asked = brokers.iter().map(|broker| self.master_keys_at(Address::new(&broker.host, broker.port), change));
+        let asked =
+            brokers.iter().map(|broker| self.master_keys_at(self.router().cache().address_of_broker(broker), change));
         Ok(join_all(asked).await)
     }
 

@@ -2,6 +2,7 @@
 //! a script.
 
 mod admin;
+mod auth;
 mod batches;
 mod read;
 
@@ -16,6 +17,7 @@ use futures_util::StreamExt;
 use liftbridge_proto::api as wire;
 use liftbridge_proto::api::api_server::{Api, ApiServer};
 use liftbridge_proto::v1::admin_server::AdminServer;
+use liftbridge_proto::v1::auth_server::AuthServer;
 use liftbridge_proto::v1::batches_server::BatchesServer;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -77,6 +79,7 @@ pub(crate) struct Script {
     pub(crate) next_offset: i64,
     pub(crate) skips_handshake: bool,
     pub(crate) admin: AdminScript,
+    pub(crate) auth: auth::AuthScript,
     pub(crate) batches: BatchesScript,
     pub(crate) batch_reads: read::ReadScript,
 }
@@ -112,13 +115,15 @@ impl MockBroker {
         Self::start_on(tonic::transport::Server::builder().tls_config(config).unwrap(), Arc::default()).await
     }
 
-    async fn start_on(mut server: tonic::transport::Server, cluster: Arc<Mutex<Cluster>>) -> Self {
+    async fn start_on(server: tonic::transport::Server, cluster: Arc<Mutex<Cluster>>) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let broker = Self { address, script: Arc::default(), cluster };
         broker.cluster().brokers.push(broker.description());
         let (api, admin) = (ApiServer::new(broker.clone()), AdminServer::new(broker.clone()));
-        let server = server.add_service(BatchesServer::new(broker.clone()));
+        let mut server = server.layer(broker.doorman());
+        let server =
+            server.add_service(BatchesServer::new(broker.clone())).add_service(AuthServer::new(broker.clone()));
         tokio::spawn(server.add_service(api).add_service(admin).serve_with_incoming(TcpListenerStream::new(listener)));
         broker
     }
@@ -413,7 +418,7 @@ impl Api for MockBroker {
         &self,
         _: Request<wire::JoinConsumerGroupRequest>,
     ) -> Result<Response<wire::JoinConsumerGroupResponse>, Status> {
-        Err(Status::unimplemented("no groups"))
+        self.refuse_or(|_| wire::JoinConsumerGroupResponse { coordinator: self.id(), ..Default::default() })
     }
 
     async fn leave_consumer_group(
@@ -427,7 +432,7 @@ impl Api for MockBroker {
         &self,
         _: Request<wire::FetchConsumerGroupAssignmentsRequest>,
     ) -> Result<Response<wire::FetchConsumerGroupAssignmentsResponse>, Status> {
-        Err(Status::unimplemented("no groups"))
+        Err(Status::permission_denied("no right on the group"))
     }
 
     async fn report_consumer_group_coordinator(

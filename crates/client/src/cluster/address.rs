@@ -1,8 +1,10 @@
 //! The address of a broker, and the defaults for the parts that are missing in it.
 
 use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
 
-use liftbridge_types::{HostPort, WrittenAddress, is_wildcard};
+use liftbridge_types::{HostPort, WrittenAddress, is_loopback, is_wildcard};
 
 use crate::error::ConnectError;
 
@@ -11,13 +13,17 @@ const PORT_DEFAULT: u16 = 9292;
 /// The host of an address without a host.
 const HOST_DEFAULT: &str = "localhost";
 
-/// A host and a port.
+/// Where a broker listens.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Address(HostPort);
+pub(crate) enum Address {
+    Tcp(HostPort),
+    /// The path of a server's local socket.
+    Socket(Arc<Path>),
+}
 
 impl Address {
     pub(crate) fn new(host: &str, port: u16) -> Self {
-        Self(HostPort::new(host, port))
+        Self::Tcp(HostPort::new(host, port))
     }
 
     /// Reads an address. The host or the port may be missing.
@@ -30,13 +36,27 @@ impl Address {
 
     /// This address, or `fallback`'s host with this port, if the broker advertised a host that cannot be dialled.
     pub(crate) fn or_host_of(self, fallback: &Self) -> Self {
-        if is_wildcard(&self.0.host) { Self::new(&fallback.0.host, self.0.port) } else { self }
+        match (&self, fallback) {
+            (Self::Tcp(own), Self::Tcp(fallback)) if is_wildcard(&own.host) => Self::new(&fallback.host, own.port),
+            _ => self,
+        }
+    }
+
+    /// Whether bytes to this address stay on this machine.
+    pub(crate) fn is_on_this_machine(&self) -> bool {
+        match self {
+            Self::Tcp(address) => is_loopback(&address.host),
+            Self::Socket(_) => true,
+        }
     }
 }
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        match self {
+            Self::Tcp(address) => address.fmt(f),
+            Self::Socket(path) => path.display().fmt(f),
+        }
     }
 }
 

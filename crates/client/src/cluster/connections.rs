@@ -2,47 +2,68 @@
 //! again when it breaks.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use hyper_util::rt::TokioIo;
 use liftbridge_proto::api::api_client;
-use liftbridge_proto::v1::{admin_client, batches_client};
+use liftbridge_proto::v1::{access_client, admin_client, auth_client, batches_client};
 use parking_lot::Mutex;
+use tokio::net::UnixStream;
+use tonic::Code;
 use tonic::codegen::http::Uri;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::cluster::connector::Connector;
-use crate::cluster::{Address, TlsOptions};
-use crate::error::ConnectError;
+use crate::cluster::{Address, Reach, TlsOptions};
+use crate::credentials::Headers;
+use crate::error::{CallError, ConnectError};
 use crate::limits::Limits;
 
+/// A shared connection that adds the client's headers to every call.
+type Transport = InterceptedService<Channel, Headers>;
+
 /// The generated client over a shared connection.
-pub(crate) type ApiClient = api_client::ApiClient<Channel>;
+pub(crate) type ApiClient = api_client::ApiClient<Transport>;
 /// The same for the service for administrators.
-pub(crate) type AdminClient = admin_client::AdminClient<Channel>;
+pub(crate) type AdminClient = admin_client::AdminClient<Transport>;
 /// The same for the service that takes and gives whole batches.
-pub(crate) type BatchesClient = batches_client::BatchesClient<Channel>;
+pub(crate) type BatchesClient = batches_client::BatchesClient<Transport>;
+/// The same for the service of rules, roles, users and quotas.
+pub(crate) type AccessClient = access_client::AccessClient<Transport>;
+/// The same for the service of logins.
+pub(crate) type AuthClient = auth_client::AuthClient<Transport>;
+/// The service of logins, for calls that prove a password themselves.
+pub(crate) struct LoginClient(pub(crate) AuthClient);
 
 /// A service that brokers offer.
 pub(crate) trait Service {
+    /// Whether its calls are logins. These need a connection that is safe for credentials. They go without the client's
+    /// own, which may have expired.
+    const IS_LOGIN: bool = false;
+
     /// The generated client of the service over a connection. It accepts answers of at most this many bytes.
-    fn over(channel: Channel, message_bytes_max: usize) -> Self;
+    fn over(transport: Transport, message_bytes_max: usize) -> Self;
 }
 
-impl Service for ApiClient {
-    fn over(channel: Channel, message_bytes_max: usize) -> Self {
-        Self::new(channel).max_decoding_message_size(message_bytes_max)
-    }
+macro_rules! services {
+    ($($client:ty),*) => {$(
+        impl Service for $client {
+            fn over(transport: Transport, message_bytes_max: usize) -> Self {
+                Self::new(transport).max_decoding_message_size(message_bytes_max)
+            }
+        }
+    )*};
 }
 
-impl Service for AdminClient {
-    fn over(channel: Channel, message_bytes_max: usize) -> Self {
-        Self::new(channel).max_decoding_message_size(message_bytes_max)
-    }
-}
+services!(ApiClient, AdminClient, BatchesClient, AccessClient, AuthClient);
 
-impl Service for BatchesClient {
-    fn over(channel: Channel, message_bytes_max: usize) -> Self {
-        Self::new(channel).max_decoding_message_size(message_bytes_max)
+impl Service for LoginClient {
+    const IS_LOGIN: bool = true;
+
+    fn over(transport: Transport, message_bytes_max: usize) -> Self {
+        Self(AuthClient::over(transport, message_bytes_max))
     }
 }
 
@@ -67,17 +88,27 @@ const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 pub(crate) struct Connections {
     channels: Mutex<HashMap<Address, Channel>>,
     connector: Connector,
+    headers: Headers,
+    /// Where credentials may go.
+    safe: Reach,
     is_encrypted: bool,
     connect_timeout: Duration,
     message_bytes_max: usize,
 }
 
 impl Connections {
-    pub(crate) fn new(tls: Option<&TlsOptions>, limits: &Limits) -> Result<Self, ConnectError> {
+    pub(crate) fn new(
+        tls: Option<&TlsOptions>,
+        headers: Headers,
+        safe: Reach,
+        limits: &Limits,
+    ) -> Result<Self, ConnectError> {
         let tls_config = tls.map(TlsOptions::to_config).transpose()?;
         Ok(Self {
             channels: Mutex::default(),
             connector: Connector::new(tls_config, limits.connect_timeout, TCP_KEEPALIVE),
+            headers,
+            safe,
             is_encrypted: tls.is_some(),
             connect_timeout: limits.connect_timeout,
             message_bytes_max: limits.message_bytes_max,
@@ -85,8 +116,21 @@ impl Connections {
     }
 
     /// The client for a service of the broker at `address`. It connects at the first call, which may fail then.
-    pub(crate) fn to<S: Service>(&self, address: &Address) -> Result<S, ConnectError> {
-        Ok(S::over(self.channel(address)?, self.message_bytes_max))
+    pub(crate) fn to<S: Service>(&self, address: &Address) -> Result<S, CallError> {
+        let (reach, headers) = match S::IS_LOGIN {
+            true => (self.safe, Headers { authorization: None, ..self.headers.clone() }),
+            false => (self.reach(false), self.headers.clone()),
+        };
+        reach.check(address)?;
+        let unusable = |error: ConnectError| CallError::unsent(address, Code::InvalidArgument, error.to_string());
+        let channel = self.channel(address).map_err(unusable)?;
+        Ok(S::over(InterceptedService::new(channel, headers), self.message_bytes_max))
+    }
+
+    /// The brokers that calls may go to. `logs_in` is whether the calls are logins.
+    pub(crate) fn reach(&self, logs_in: bool) -> Reach {
+        let is_bound = logs_in || self.headers.authorization.is_some() || self.safe == Reach::Socket;
+        if is_bound { self.safe } else { Reach::All }
     }
 
     fn channel(&self, address: &Address) -> Result<Channel, ConnectError> {
@@ -94,7 +138,7 @@ impl Connections {
         let channel = match channels.get(address) {
             Some(channel) => channel.clone(),
             None => {
-                let channel = self.endpoint(address)?.connect_with_connector_lazy(self.connector.clone());
+                let channel = self.open(address)?;
                 if channels.len() >= CONNECTIONS_MAX {
                     channels.clear();
                 }
@@ -103,6 +147,19 @@ impl Connections {
             }
         };
         Ok(channel)
+    }
+
+    fn open(&self, address: &Address) -> Result<Channel, ConnectError> {
+        let Address::Socket(path) = address else {
+            return Ok(self.endpoint(address)?.connect_with_connector_lazy(self.connector.clone()));
+        };
+        let path = Arc::clone(path);
+        let connector = tower::service_fn(move |_| {
+            let path = Arc::clone(&path);
+            async move { UnixStream::connect(path).await.map(TokioIo::new) }
+        });
+        // HTTP/2 needs a host in each request. The connector ignores it.
+        Ok(self.endpoint(&Address::new("localhost", 80))?.connect_with_connector_lazy(connector))
     }
 
     fn endpoint(&self, address: &Address) -> Result<Endpoint, ConnectError> {

@@ -1,12 +1,12 @@
 //! What the client remembers of the cluster between calls. A broker can tell all of it again.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use liftbridge_types::PartitionId;
 use parking_lot::RwLock;
 
-use crate::cluster::{Address, BrokerInfo, ClusterMetadata, PartitionInfo, StreamInfo};
+use crate::cluster::{Address, BrokerInfo, ClusterMetadata, PartitionInfo, Reach, StreamInfo};
 use crate::error::{PartitionName, RouteError};
 
 /// How many streams are remembered. At this number the client forgets all of them and has to ask again.
@@ -18,6 +18,9 @@ const FORMER_BROKERS_MAX: usize = 100;
 #[derive(Debug)]
 pub(crate) struct MetadataCache {
     seeds: Vec<Address>,
+    reach: Reach,
+    /// The id of the server behind the local socket, and that socket.
+    local: OnceLock<(String, Address)>,
     known: RwLock<Known>,
 }
 
@@ -47,14 +50,22 @@ impl Known {
 }
 
 impl MetadataCache {
-    pub(crate) fn new(seeds: Vec<Address>) -> Self {
-        Self { seeds, known: RwLock::default() }
+    pub(crate) fn new(seeds: Vec<Address>, reach: Reach) -> Self {
+        Self { seeds, reach, local: OnceLock::new(), known: RwLock::default() }
+    }
+
+    /// Notes that the broker `id` is reached at this socket, whatever address it advertises.
+    pub(crate) fn note_local(&self, id: String, socket: Address) {
+        self.local.get_or_init(|| (id, socket));
     }
 
     /// Stores the answer to a question about the streams `asked`. Streams that are missing in the answer do not
     /// exist. `source` is the broker that answered.
     pub(crate) fn update(&self, metadata: &ClusterMetadata, asked: &[String], source: &Address) {
-        let address = |broker: &BrokerInfo| Address::new(&broker.host, broker.port).or_host_of(source);
+        let address = |broker: &BrokerInfo| match self.local.get() {
+            Some((id, socket)) if *id == broker.id => socket.clone(),
+            _ => Address::new(&broker.host, broker.port).or_host_of(source),
+        };
         let mut known = self.known.write();
         // Keep the known brokers if the answer has none. Otherwise the client could not reach the cluster any more.
         if !metadata.brokers.is_empty() {
@@ -96,6 +107,8 @@ impl MetadataCache {
                 addresses.push(address.clone());
             }
         }
+        // The client has connected through a seed within its reach, so one address stays.
+        addresses.retain(|address| self.reach.has(address));
         addresses
     }
 
@@ -107,6 +120,11 @@ impl MetadataCache {
     /// The address of a broker.
     pub(crate) fn broker(&self, id: &str) -> Option<Address> {
         self.known.read().broker(id).cloned()
+    }
+
+    /// The address of a broker that the cluster has just listed.
+    pub(crate) fn address_of_broker(&self, broker: &BrokerInfo) -> Address {
+        self.broker(&broker.id).unwrap_or_else(|| Address::new(&broker.host, broker.port))
     }
 
     /// Whether the client remembers the broker at `address` as the leader of a partition.
@@ -163,7 +181,7 @@ mod tests {
     #[test]
     fn brokers_that_one_of_them_cannot_reach_are_still_asked_after_the_others() {
         let seed = Address::new("host-b", 1);
-        let cache = MetadataCache::new(vec![seed.clone()]);
+        let cache = MetadataCache::new(vec![seed.clone()], Reach::All);
         let addresses = || cache.addresses().iter().map(ToString::to_string).collect::<Vec<_>>();
         cache.update(&listed(&["a", "b", "c"]), &[], &seed);
         assert_eq!(addresses(), ["host-a:1", "host-b:1", "host-c:1"]);

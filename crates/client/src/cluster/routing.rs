@@ -12,10 +12,10 @@ use tonic::{Code, Request, Response, Status};
 use tracing::debug;
 
 use crate::cluster::{
-    Address, ApiClient, BatchSupport, ClusterMetadata, Connections, MetadataCache, Service, StreamInfo,
+    Address, ApiClient, BatchSupport, ClusterMetadata, Connections, MetadataCache, Reach, Service, StreamInfo,
 };
 use crate::convert;
-use crate::error::{CallError, ConnectError, RouteError};
+use crate::error::{CallError, RouteError};
 use crate::limits::Limits;
 use crate::retry::Patience;
 
@@ -48,8 +48,8 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    pub(crate) fn new(seeds: Vec<Address>, connections: Connections, limits: Limits) -> Self {
-        let (cache, batch_support) = (MetadataCache::new(seeds), BatchSupport::default());
+    pub(crate) fn new(cache: MetadataCache, connections: Connections, limits: Limits) -> Self {
+        let batch_support = BatchSupport::default();
         Self { connections, cache, batch_support, limits, preferred: AtomicUsize::new(0) }
     }
 
@@ -72,7 +72,7 @@ impl Router {
 
     /// The client for a service of the broker at `address`.
     pub(crate) fn service<S: Service>(&self, address: &Address) -> Result<S, CallError> {
-        self.connections.to(address).map_err(|error| unusable(address, &error))
+        self.connections.to(address)
     }
 
     /// Makes one call to one broker, within the request timeout.
@@ -115,7 +115,7 @@ impl Router {
         S: Service,
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        let service = self.connections.to(address).map_err(|error| unusable(address, &error))?;
+        let service = self.connections.to(address)?;
         let mut request = Request::new(request);
         request.set_timeout(time);
         // Only calls about metadata read this header.
@@ -227,7 +227,7 @@ impl Router {
     pub(crate) async fn sign_of_life(&self, address: &Address, failures: u32) -> Result<(), CallError> {
         let time = SIGN_PATIENCE.saturating_mul(failures.saturating_add(1)).min(self.limits.connect_timeout);
         match self.ask_for_sign(address, time).await {
-            Err(error) if error.retryable() => Err(error),
+            Err(error) if error.retryable() || error.never_sent => Err(error),
             // Any answer, also a refusal, shows that the broker is up.
             Ok(()) | Err(_) => Ok(()),
         }
@@ -382,7 +382,9 @@ impl Router {
     pub(crate) async fn publish_address(&self, stream: &str, partition: PartitionId) -> Result<Address, CallError> {
         let known = self.stream(stream).await?;
         if let Some(leader) = known.and_then(|known| self.cache.leader_in(&known, partition).ok()) {
-            return Ok(leader);
+            // The server behind a local socket forwards them, too.
+            let is_forwarded = self.connections.reach(false) == Reach::Socket && !Reach::Socket.has(&leader);
+            return Ok(if is_forwarded { self.any_address(0).0 } else { leader });
         }
         // Forget the stream, so that the next message asks again. There may be a leader by then.
         self.cache.forget_stream(stream);
@@ -409,14 +411,4 @@ impl Router {
 /// answer is no: the full time was spent, and the broker may have carried out the call.
 fn worth_another_broker(error: &CallError) -> bool {
     error.retryable() && error.code != Code::DeadlineExceeded
-}
-
-fn unusable(address: &Address, error: &ConnectError) -> CallError {
-    CallError {
-        address: address.to_string(),
-        code: Code::InvalidArgument,
-        message: error.to_string(),
-        never_sent: true,
-        not_in_group: false,
-    }
 }

@@ -37,12 +37,14 @@ pub(super) struct Assigned {
     /// The epoch of the group at which this consumer joined. It has been a member without a break since then.
     pub(super) joined: u64,
     pub(super) partitions: BTreeSet<PartitionKey>,
+    /// Why the member has no partitions, if the cluster has refused its credentials or rights.
+    pub(super) denial: Option<CallError>,
 }
 
 impl Assigned {
     /// No partitions: the state of a consumer that has just joined.
     pub(super) fn begun(joined: &Joined) -> Self {
-        Self { number: 0, epoch: joined.epoch, joined: joined.since, partitions: BTreeSet::new() }
+        Self { epoch: joined.epoch, joined: joined.since, ..Self::default() }
     }
 }
 
@@ -139,17 +141,28 @@ impl Membership {
                     (pause, is_replaced) = (PAUSE_FIRST, false);
                     assigned.send_modify(|assigned| {
                         let (number, epoch) = (assigned.number + 1, answer.epoch);
-                        *assigned =
-                            Arc::new(Assigned { number, epoch, joined: joined.since, partitions: partitions(answer) });
+                        *assigned = Arc::new(Assigned {
+                            number,
+                            epoch,
+                            joined: joined.since,
+                            partitions: partitions(answer),
+                            denial: None,
+                        });
                     });
                     tokio::time::sleep(joined.interval).await;
                 }
                 Err(error) => {
                     debug!(coordinator = joined.coordinator, %error, "the coordinator does not say what to read");
                     match self.find_out(&joined, &error).await {
+                        Err(error) if error.is_denied() => {
+                            give_up(&assigned, &joined, Some(error));
+                            // An operator may give the right back, so the heartbeats go on at their usual pace.
+                            tokio::time::sleep(joined.interval.max(PAUSE_MAX)).await;
+                            continue;
+                        }
                         Ok(news) if (&news.coordinator, news.epoch) != (&joined.coordinator, joined.epoch) => {
                             if news.since != joined.since {
-                                give_up(&assigned, &news);
+                                give_up(&assigned, &news, None);
                             }
                             joined = news;
                             continue;
@@ -160,7 +173,7 @@ impl Membership {
                             let Member { group, consumer, .. } = &*self.member;
                             warn!(%group, %consumer, %error,
                                 "this consumer reads nothing while another one of its id is in the group");
-                            give_up(&assigned, &joined);
+                            give_up(&assigned, &joined, None);
                         }
                         Err(error) => debug!(%error, "no broker says which one coordinates the group"),
                     }
@@ -220,6 +233,9 @@ impl Membership {
     /// Finds the group's coordinator after a request to the last known one failed with `error`. If the group has
     /// removed this member because it was silent, the member joins again.
     async fn find_out(&self, joined: &Joined, error: &CallError) -> Result<Joined, CallError> {
+        if error.is_denied() {
+            return Err(error.clone());
+        }
         if error.code == Code::NotFound || error.not_in_group {
             info!(group = self.member.group, "this consumer was put out of its group and joins again");
             return self.join_again().await;
@@ -250,9 +266,9 @@ impl Membership {
 }
 
 /// Makes the consumer give up all partitions.
-fn give_up(assigned: &watch::Sender<Arc<Assigned>>, joined: &Joined) {
+fn give_up(assigned: &watch::Sender<Arc<Assigned>>, joined: &Joined, denial: Option<CallError>) {
     assigned.send_modify(|assigned| {
-        *assigned = Arc::new(Assigned { number: assigned.number + 1, ..Assigned::begun(joined) });
+        *assigned = Arc::new(Assigned { number: assigned.number + 1, denial, ..Assigned::begun(joined) });
     });
 }
 

@@ -12,7 +12,13 @@ use crate::testing::MockBroker;
 
 fn assigned(number: u64, partitions: &[u32]) -> Arc<Assigned> {
     let key = |number: &u32| PartitionKey("foo".to_owned(), PartitionId::new(*number).unwrap());
-    Arc::new(Assigned { number, epoch: number, joined: 0, partitions: partitions.iter().map(key).collect() })
+    Arc::new(Assigned {
+        number,
+        epoch: number,
+        joined: 0,
+        partitions: partitions.iter().map(key).collect(),
+        denial: None,
+    })
 }
 
 /// The next event, written as `+0 1` or `-0 1`.

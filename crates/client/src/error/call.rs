@@ -51,6 +51,16 @@ impl CallError {
         Self { address, code: Code::DeadlineExceeded, message, never_sent: false, not_in_group: false }
     }
 
+    /// The client has not made the call.
+    pub(crate) fn unsent(address: &impl ToString, code: Code, message: String) -> Self {
+        Self { address: address.to_string(), code, message, never_sent: true, not_in_group: false }
+    }
+
+    /// Whether the client's credentials are missing or wrong, or lack a right.
+    pub fn is_denied(&self) -> bool {
+        matches!(self.code, Code::Unauthenticated | Code::PermissionDenied)
+    }
+
     /// Whether the same call may succeed a little later.
     pub fn retryable(&self) -> bool {
         match self.code {

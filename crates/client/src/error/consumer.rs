@@ -7,7 +7,7 @@ use crate::error::{CallError, CursorError, PartitionName, SubscribeError};
 /// A consumer could not join or leave its group, or could not read or commit.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConsumerError {
-    /// It could not join the group.
+    /// It could not join the group, or is not allowed to stay in it.
     #[error("cannot join the consumer group: {0}")]
     Join(CallError),
     /// It could not leave the group. The group removes it after it has been silent for a while.

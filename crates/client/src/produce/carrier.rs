@@ -248,7 +248,7 @@ fn put_back(under_way: &mut VecDeque<Encoded>, again: &mut VecDeque<Encoded>) {
 fn end_before_begin(cause: CallError, has_stored: bool) -> CallEnd {
     // This leader does not know batches yet, but an earlier one did: the cluster is being updated.
     let is_updated = cause.code == Code::Unimplemented && has_stored;
-    if cause.is_callers_fault() && !cause.never_sent && !is_updated {
+    if cause.is_denied() || (cause.is_callers_fault() && !cause.never_sent && !is_updated) {
         // The server does not know the call, or has not let it in.
         return CallEnd::Refused(PublishError::Refused(cause));
     }
@@ -279,6 +279,7 @@ fn refusal(cause: CallError) -> PublishError {
 /// What it means that the client knows no leader. `failures` is how many calls before this one brought nothing.
 fn end_without_leader(error: &RouteError, failures: u32) -> CallEnd {
     match error {
+        RouteError::Call(cause) if cause.is_denied() => CallEnd::Refused(refusal(cause.clone())),
         RouteError::Call(cause) => CallEnd::NotStored(cause.clone()),
         // A server that has just started may not know the stream yet. So ask again once.
         RouteError::UnknownStream { .. } | RouteError::UnknownPartition(_) if failures > 0 => {

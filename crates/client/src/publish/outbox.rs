@@ -338,7 +338,7 @@ mod tests {
         let mut first = outbox.begin_call();
         assert_eq!(ids(&mut first, 5), [1, 2, 3, 4, 5]);
         assert_eq!(outbox.end_call(), 5);
-        assert_eq!(ids(&mut first, 1), [], "the call has ended");
+        assert!(ids(&mut first, 1).is_empty(), "the call has ended");
         assert_eq!([0, 2, 5, 6].map(|count| outbox.last_taken(count)), [0, 2, 5, 5]);
 
         // Message 3 was answered in the meantime, or its publisher wants no answer.

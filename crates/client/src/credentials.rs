@@ -1,0 +1,100 @@
+//! What a client says about itself in every call: its credentials and its client id.
+
+use std::fmt;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use liftbridge_auth::{Password, check_name};
+use liftbridge_proto::CLIENT_ID;
+use liftbridge_types::NAME_BYTES_MAX;
+use thiserror::Error;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::{Request, Status};
+
+/// Servers accept 8 KiB in the header, including `Bearer `.
+const TOKEN_BYTES_MAX: usize = 8 * 1024 - "Bearer ".len();
+
+/// The proof of who a client is, for [`ClientBuilder::credentials`](crate::ClientBuilder::credentials). Debug output
+/// does not show it.
+#[derive(Clone)]
+pub struct Credentials(AsciiMetadataValue);
+
+/// A text cannot be sent in a header. The error does not repeat it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum InvalidCredentials {
+    /// The name of the user.
+    #[error("a user's name has 1 to {NAME_BYTES_MAX} bytes, no control character, and no `:`")]
+    User,
+    /// The token.
+    #[error("a token has 1 to {TOKEN_BYTES_MAX} ASCII characters, and no blank or control character")]
+    Token,
+    /// The client id.
+    #[error("a client id has 1 to {NAME_BYTES_MAX} ASCII characters, and no control character")]
+    ClientId,
+}
+
+impl Credentials {
+    /// A user and its password. They do not expire, so they suit subscriptions and other long calls.
+    ///
+    /// # Errors
+    /// When the name cannot be sent.
+    pub fn password(user: &str, password: &Password) -> Result<Self, InvalidCredentials> {
+        // A server takes everything behind the first colon as the password.
+        if check_name(user).is_err() || user.contains(':') {
+            return Err(InvalidCredentials::User);
+        }
+        let encoded = STANDARD.encode(format!("{user}:{}", password.expose()));
+        Self::of_header(&format!("Basic {encoded}")).ok_or(InvalidCredentials::User)
+    }
+
+    /// A token of [`Access::login`](crate::Access::login) or of an OpenID Connect issuer. The client does not renew it.
+    /// When it expires, calls fail with [`Code::Unauthenticated`](crate::Code::Unauthenticated).
+    ///
+    /// # Errors
+    /// When the text cannot be a token.
+    pub fn token(token: &str) -> Result<Self, InvalidCredentials> {
+        let is_valid = (1..=TOKEN_BYTES_MAX).contains(&token.len()) && token.bytes().all(|it| it.is_ascii_graphic());
+        Self::of_header(&format!("Bearer {token}")).filter(|_| is_valid).ok_or(InvalidCredentials::Token)
+    }
+
+    fn of_header(text: &str) -> Option<Self> {
+        let mut value: AsciiMetadataValue = text.parse().ok()?;
+        // This keeps it out of the logs of the HTTP libraries and out of their compression tables.
+        value.set_sensitive(true);
+        Some(Self(value))
+    }
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Credentials(***)")
+    }
+}
+
+pub(crate) fn client_id_header(id: &str) -> Result<AsciiMetadataValue, InvalidCredentials> {
+    id.parse().ok().filter(|_| id.is_ascii() && check_name(id).is_ok()).ok_or(InvalidCredentials::ClientId)
+}
+
+/// The headers of every call.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Headers {
+    pub(crate) authorization: Option<Credentials>,
+    pub(crate) client_id: Option<AsciiMetadataValue>,
+}
+
+impl Interceptor for Headers {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(Credentials(value)) = &self.authorization {
+            request.metadata_mut().insert("authorization", value.clone());
+        }
+        if let Some(id) = &self.client_id {
+            request.metadata_mut().insert(CLIENT_ID, id.clone());
+        }
+        Ok(request)
+    }
+}
+
+#[cfg(test)]
+mod tests;

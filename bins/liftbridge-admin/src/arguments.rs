@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Parser;
 
 use crate::commands::Command;
+use crate::credentials::CredentialArguments;
 use crate::output::Format;
 use crate::values;
 
@@ -70,6 +71,17 @@ pub(crate) struct ConnectionArguments {
     /// Private key of the client certificate, a PEM file.
     #[arg(long, global = true, value_name = "FILE", requires = "tls_cert")]
     pub(crate) tls_key: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub(crate) credentials: CredentialArguments,
+
+    /// Name of this program, for which the cluster may have a quota.
+    #[arg(long, global = true, value_name = "ID")]
+    pub(crate) client_id: Option<String>,
+
+    /// Act as a superuser, through the socket in the data directory of a running server. This reaches no other server.
+    #[arg(long, global = true, value_name = "DIR")]
+    pub(crate) local: Option<PathBuf>,
 
     /// How long to wait for a connection, an answer, or an ack.
     #[arg(long, global = true, default_value = "10s", value_parser = values::duration)]

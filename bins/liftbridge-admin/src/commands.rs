@@ -1,18 +1,25 @@
 //! The commands, one file each.
 
+mod acl;
 mod activity;
+mod audit;
 mod bench;
+mod changed;
 mod cluster;
 mod completions;
 mod cursors;
 mod groups;
 mod keys;
 mod log;
+mod login;
 mod partitions;
 mod publish;
+mod quotas;
 mod replica_moves;
+mod roles;
 mod streams;
 mod subscribe;
+mod users;
 
 use clap::Subcommand;
 
@@ -51,9 +58,28 @@ pub(crate) enum Command {
     /// Look at the keys that files are encrypted with, and change them.
     #[command(subcommand)]
     Keys(keys::KeysCommand),
+    /// Say who may do what, and find out why a request is denied.
+    #[command(subcommand)]
+    Acl(acl::AclCommand),
+    /// Put users into roles, which rules can name.
+    #[command(subcommand)]
+    Roles(roles::RolesCommand),
+    /// Add and remove users, and set their passwords.
+    #[command(subcommand)]
+    Users(users::UsersCommand),
+    /// Limit how much clients publish, read and connect.
+    #[command(subcommand)]
+    Quotas(quotas::QuotasCommand),
+    /// Show your name, roles and quotas, as the cluster sees them.
+    Whoami,
+    /// Prove the password of --user, and print a token for --token-file or LIFTBRIDGE_TOKEN.
+    Login,
     /// Show the cluster's activity events.
     #[command(subcommand)]
     Activity(activity::ActivityCommand),
+    /// Check, show and export the audit log.
+    #[command(subcommand)]
+    Audit(audit::AuditCommand),
     /// Measure how fast a cluster takes or delivers messages.
     #[command(subcommand)]
     Bench(bench::BenchCommand),
@@ -76,7 +102,14 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Groups(command) => groups::run(&command, &connection.connect().await?, &mut output).await,
         Command::Cursors(command) => cursors::run(&command, &connection.connect().await?, &mut output).await,
         Command::Keys(command) => keys::run(command, &connection.connect().await?, &mut output).await,
+        Command::Acl(command) => acl::run(&command, &connection, program, &mut output).await,
+        Command::Roles(command) => roles::run(&command, &connection.connect().await?.access(), &mut output).await,
+        Command::Users(command) => users::run(&command, &connection, &mut output).await,
+        Command::Quotas(command) => quotas::run(&command, &connection, &mut output).await,
+        Command::Whoami => login::who_am_i(&connection, &mut output).await,
+        Command::Login => login::log_in(&connection, &mut output).await,
         Command::Activity(command) => activity::run(&command, &connection.connect().await?, &mut output).await,
+        Command::Audit(command) => audit::run(&command, &connection, &mut output).await,
         Command::Bench(command) => bench::run(command, &connection, &mut output).await,
         Command::Log(command) => log::run(&command, &connection, &mut output).await,
         Command::Completions(command) => completions::run(&command, program, &mut output),

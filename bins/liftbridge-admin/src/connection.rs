@@ -16,10 +16,29 @@ impl ConnectionArguments {
 
     /// The builder of a client with the options from the command line. The caller can add more options.
     pub(crate) fn builder(&self) -> Result<ClientBuilder, Failure> {
-        let builder = Client::builder(self.addresses.iter().filter(|address| !address.is_empty()).cloned())
-            .connect_timeout(self.timeout)
-            .request_timeout(self.timeout)
-            .ack_timeout(self.timeout);
+        let builder = self.anonymous_builder()?;
+        if self.local.is_some() {
+            return Ok(builder);
+        }
+        Ok(self.credentials.read()?.into_iter().fold(builder, ClientBuilder::credentials))
+    }
+
+    /// The same without credentials.
+    pub(crate) fn anonymous_builder(&self) -> Result<ClientBuilder, Failure> {
+        let mut builder = match &self.local {
+            Some(_) if self.credentials.are_named() => {
+                return Err(Failure::Usage("--local acts as a superuser: leave out the user or the token".to_owned()));
+            }
+            Some(data_directory) => Client::local(data_directory),
+            None => Client::builder(self.addresses.iter().filter(|address| !address.is_empty()).cloned()),
+        };
+        builder = builder.connect_timeout(self.timeout).request_timeout(self.timeout).ack_timeout(self.timeout);
+        if let Some(id) = &self.client_id {
+            builder = builder.client_id(id).map_err(Failure::usage)?;
+        }
+        if self.credentials.plaintext_credentials {
+            builder = builder.allow_plaintext_credentials();
+        }
         let with_tls = self.tls || self.tls_ca.is_some() || self.tls_cert.is_some();
         Ok(if with_tls { builder.tls(self.tls_options()?) } else { builder })
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use liftbridge_client::{
-    CallError, ChangeStreamError, ConnectError, CreateStreamError, CursorError, ElectLeaderError, ExplainError,
+    CallError, ChangeStreamError, Code, ConnectError, CreateStreamError, CursorError, ElectLeaderError, ExplainError,
     MoveReplicasError, Offset, PartitionInfoError, PartitionName, PreferLeaderError, PublishError, RemoveMemberError,
     RouteError, SubscribeError, TrimError,
 };
@@ -137,6 +137,12 @@ pub(crate) enum Failure {
     Locked { partitions: String, reason: String },
     #[error("not all keys could be inspected: {troubles}")]
     Keys { troubles: String },
+    #[error("the request is denied")]
+    Denied,
+    #[error("the list is not complete: {troubles}")]
+    Incomplete { troubles: String },
+    #[error("nothing was imported: {reason}")]
+    NotImported { reason: String },
     #[error("cannot write to standard output: {0}")]
     Output(#[from] io::Error),
     #[error("cannot start: {0}")]
@@ -144,6 +150,10 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    pub(crate) fn usage(reason: impl ToString) -> Self {
+        Self::Usage(reason.to_string())
+    }
+
     fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_)
@@ -169,6 +179,19 @@ impl Failure {
     /// Advice on what the user can do about the error.
     fn advice(&self) -> Option<&'static str> {
         match self {
+            Self::Connect(ConnectError::Unreachable { last: error, .. }) | Self::Call(error) if error.is_denied() => {
+                match (error.code, error.never_sent) {
+                    (Code::Unauthenticated, true) => {
+                        Some("see --tls and --tls-ca, or --plaintext-credentials behind a proxy that encrypts")
+                    }
+                    (Code::Unauthenticated, false) => Some("check --user and its password, or the token"),
+                    (_, true) => None,
+                    (_, false) => Some("`liftbridge-admin whoami` shows who you are to the cluster"),
+                }
+            }
+            Self::Connect(ConnectError::Unreachable { last, .. }) if last.address.ends_with(".sock") => {
+                Some("--local needs the data directory of a running server, and the right to read it")
+            }
             Self::Connect(ConnectError::Unreachable { last, .. }) if !last.is_callers_fault() => {
                 Some("start liftbridged, name another broker with --address, or see --tls and --tls-ca")
             }
@@ -239,6 +262,11 @@ pub(crate) fn tell(failure: &Failure) {
     tell_line(&failure.line());
 }
 
+/// Prints a warning in one line.
+pub(crate) fn warn(warning: &str) {
+    tell_line(&format!("warning: {warning}"));
+}
+
 fn tell_line(line: &str) {
     let line = printable(&line.replace('\n', " ")) + "\n";
     // If standard error is closed, the line cannot be shown anywhere.
@@ -247,8 +275,6 @@ fn tell_line(line: &str) {
 
 #[cfg(test)]
 mod tests {
-    use liftbridge_client::Code;
-
     use super::*;
 
     fn unreachable_with(code: Code) -> Failure {

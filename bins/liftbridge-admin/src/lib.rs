@@ -6,12 +6,14 @@ mod arguments;
 mod commands;
 mod confirmation;
 mod connection;
+mod credentials;
 mod failure;
 mod message_columns;
 mod message_view;
 mod output;
 mod program;
 mod progress;
+mod secrets;
 mod storage_view;
 mod values;
 

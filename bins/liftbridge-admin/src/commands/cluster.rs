@@ -1,5 +1,6 @@
 //! `cluster`: shows the members and the health of a cluster, and moves partitions when servers join or leave it.
 
+mod access;
 mod drain;
 mod health;
 mod members;
@@ -28,7 +29,8 @@ pub(crate) enum ClusterCommand {
     /// Exit codes:
     ///   0 all is well
     ///   1 something is degraded: partitions lack in-sync replicas, stored messages are known to be
-    ///     damaged, or a member is not heard of or could not be asked
+    ///     damaged, a member is not heard of or could not be asked, servers have different
+    ///     policy files, or an audit log loses records
     ///   2 something is unavailable: partitions have no leader or are offline because their storage
     ///     failed, a metadata log failed, or the cluster has no controller
     ///   3 no broker could be reached

@@ -8,6 +8,7 @@ use liftbridge_client::{
 };
 use serde::Serialize;
 
+use super::access::Standings;
 use super::servers::{self, ServerView};
 use super::troubled::{self, TroubledArguments, TroubledView};
 use crate::failure::Failure;
@@ -34,7 +35,8 @@ struct HealthView {
 }
 
 pub(super) async fn run(arguments: &TroubledArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let health = HealthView::of(&client.survey_cluster(arguments.page()).await?);
+    let (survey, standings) = tokio::join!(client.survey_cluster(arguments.page()), Standings::ask(client));
+    let health = HealthView::of(&survey?).with(standings);
     output.result(&health, || health.text())?;
     let is_seen = stdout().is_terminal() && stderr().is_terminal();
     let reasons = if is_seen { "see above".to_owned() } else { health.reasons.join("; ") };
@@ -55,6 +57,15 @@ impl HealthView {
             troubled: TroubledView::all(&survey.status),
             servers: ServerView::all(&survey.servers),
         }
+    }
+
+    fn with(mut self, standings: Standings) -> Self {
+        for trouble in standings.troubles() {
+            self.health = self.health.max(Health::Degraded);
+            self.reasons.push(trouble);
+        }
+        self.warnings.extend(standings.warning);
+        self
     }
 
     fn text(&self) -> String {

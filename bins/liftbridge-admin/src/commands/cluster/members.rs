@@ -4,7 +4,8 @@ use liftbridge_client::{Client, ClusterStatus, Member, MemberState, MemberVote, 
 use liftbridge_types::HostPort;
 use serde::Serialize;
 
-use crate::failure::Failure;
+use super::access::Standings;
+use crate::failure::{Failure, warn};
 use crate::output::{Output, table};
 
 #[derive(Debug, Serialize)]
@@ -22,11 +23,19 @@ pub(super) struct MemberView {
     feature_level_max: u32,
     partitions: u32,
     leaders: u32,
+    /// What it decides by. Only in a cluster in which a server has a policy file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    policy: Option<String>,
 }
 
 pub(super) async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let status = client.cluster_status(TroubledPage { skipped: 0, max: 1 }).await?;
-    let members = MemberView::all(&status);
+    let (status, standings) =
+        tokio::join!(client.cluster_status(TroubledPage { skipped: 0, max: 1 }), Standings::ask(client));
+    let mut members = MemberView::all(&status?);
+    standings.warning.iter().for_each(|warning| warn(warning));
+    for member in &mut members {
+        member.policy = standings.policy_of(&member.id);
+    }
     output.result(&members, || full_table(&members))
 }
 
@@ -50,6 +59,7 @@ impl MemberView {
             feature_level_max: member.feature_level_max,
             partitions: member.partitions_hosted,
             leaders: member.partitions_led,
+            policy: None,
         }
     }
 
@@ -78,7 +88,7 @@ pub(super) fn short_table(members: &[MemberView]) -> String {
 }
 
 fn full_table(members: &[MemberView]) -> String {
-    let header = [
+    let mut header = vec![
         "MEMBER",
         "STATE",
         "VOTE",
@@ -90,8 +100,9 @@ fn full_table(members: &[MemberView]) -> String {
         "INCARNATION",
         "FEATURE LEVEL",
     ];
+    header.extend(members.iter().any(|member| member.policy.is_some()).then_some("POLICY"));
     let cells = |member: &MemberView| {
-        vec![
+        let cells = [
             member.name(),
             member.shown_state(),
             member.vote.to_owned(),
@@ -102,7 +113,8 @@ fn full_table(members: &[MemberView]) -> String {
             member.leaders.to_string(),
             member.incarnation.to_string(),
             member.feature_level_max.to_string(),
-        ]
+        ];
+        cells.into_iter().chain(member.policy.clone()).collect()
     };
     table(&header, members.iter().map(cells))
 }

@@ -1,0 +1,95 @@
+//! Recognises the Casbin models whose policies can become rules.
+
+use std::collections::BTreeMap;
+
+const ALLOWING: &str = "some(where(p.eft==allow))";
+const DENYING: &str = "some(where(p.eft==allow))&&!some(where(p.eft==deny))";
+
+/// What a model does with the lines of a policy.
+#[derive(Debug, Default)]
+pub(super) struct Model {
+    /// Whether a line has the effect as its fourth field.
+    pub(super) has_effects: bool,
+    /// Whether lines with the effect `deny` count.
+    pub(super) has_denials: bool,
+    pub(super) has_roles: bool,
+    /// Whether a `*` in an object is the wildcard of `keyMatch`.
+    pub(super) has_wildcards: bool,
+    /// The users that match every line.
+    pub(super) roots: Vec<String>,
+}
+
+impl Model {
+    /// The error says which part is not known.
+    pub(super) fn read(text: &str) -> Result<Self, String> {
+        let entries = entries(text)?;
+        let entry = |key: &str| entries.get(key).ok_or_else(|| format!("the model has no `{key} = …`"));
+        let unknown = |line: &usize, known: &str| format!("line {line} cannot be converted: possible is {known}");
+        let (line, request) = entry("r")?;
+        let [user, object, action] = request.split(',').collect::<Vec<_>>()[..] else {
+            return Err(unknown(line, "`r = sub, obj, act`"));
+        };
+        let (line, policy) = entry("p")?;
+        let has_effects = *policy == format!("{request},eft");
+        if !has_effects && policy != request {
+            return Err(unknown(line, "`p` with the fields of `r`, and `eft` behind them"));
+        }
+        let (line, effect) = entry("e")?;
+        if ![ALLOWING, DENYING].contains(&effect.as_str()) {
+            return Err(unknown(line, "`some(where (p.eft == allow))`, also with `&& !some(where (p.eft == deny))`"));
+        }
+        let mut model = Self { has_effects, has_denials: has_effects && effect == DENYING, ..Self::default() };
+        let (line, matcher) = entry("m")?;
+        let known = "`r.sub == p.sub` or `g(r.sub, p.sub)`, `&& r.obj == p.obj` or `&& keyMatch(r.obj, p.obj)`, \
+                     `&& r.act == p.act`, and then `|| r.sub == \"NAME\"`";
+        model.read_matcher(matcher, [user, object, action]).ok_or_else(|| unknown(line, known))?;
+        match entries.get("g") {
+            Some((line, roles)) if model.has_roles && roles != "_,_" => Err(unknown(line, "`g = _, _`")),
+            None if model.has_roles => Err("the model has no `g = …`".to_owned()),
+            _ => Ok(model),
+        }
+    }
+
+    fn read_matcher(&mut self, matcher: &str, [user, object, action]: [&str; 3]) -> Option<()> {
+        let root = |text: &str| {
+            let quoted = text.strip_prefix(&format!("r.{user}=="))?;
+            let name = ['"', '\''].into_iter().find_map(|quote| quoted.strip_prefix(quote)?.strip_suffix(quote))?;
+            (!name.contains(['"', '\'', '\\'])).then(|| name.to_owned())
+        };
+        self.roots = matcher.split("||").filter_map(root).collect();
+        let [main] = matcher.split("||").filter(|it| root(it).is_none()).collect::<Vec<_>>()[..] else { return None };
+        let main = main.strip_prefix('(').and_then(|main| main.strip_suffix(')')).unwrap_or(main);
+        let terms: Vec<&str> = main.split("&&").collect();
+        let has = |term: String| terms.contains(&term.as_str());
+        let is_equal = |field: &str| has(format!("r.{field}==p.{field}")) || has(format!("p.{field}==r.{field}"));
+        self.has_roles = has(format!("g(r.{user},p.{user})"));
+        self.has_wildcards = has(format!("keyMatch(r.{object},p.{object})"));
+        let is_known = (self.has_roles || is_equal(user)) && (self.has_wildcards || is_equal(object));
+        (terms.len() == 3 && is_known && is_equal(action)).then_some(())
+    }
+}
+
+/// The line and the value of each key. Values keep their blanks only between quotes.
+fn entries(text: &str) -> Result<BTreeMap<String, (usize, String)>, String> {
+    let mut entries = BTreeMap::new();
+    let mut lines = (1..).zip(text.lines().map(|line| line.split(['#', ';']).next().unwrap_or_default().trim()));
+    while let Some((number, line)) = lines.next() {
+        if line.is_empty() || line.starts_with('[') {
+            continue;
+        }
+        let mut whole = line.to_owned();
+        while whole.ends_with('\\') {
+            whole.pop();
+            whole += lines.next().map_or("", |(_, line)| line);
+        }
+        let mut is_quoted = false;
+        whole.retain(|character| {
+            is_quoted ^= matches!(character, '"' | '\'');
+            is_quoted || !character.is_whitespace()
+        });
+        let (key, value) =
+            whole.split_once('=').ok_or_else(|| format!("line {number} has no `=`: is this the model?"))?;
+        entries.insert(key.to_owned(), (number, value.to_owned()));
+    }
+    Ok(entries)
+}

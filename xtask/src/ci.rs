@@ -51,6 +51,7 @@ const TESTS: &[Step] = &[
     ("tests", all_tests::run),
     ("conformance", || done(conformance::run())),
     ("conformance-http", || done(conformance::http::run(&conformance::http::HttpArguments::default()))),
+    ("conformance-security", || done(conformance::security::run_in_ci())),
     ("cluster", || done(short_cluster_test())),
 ];
 

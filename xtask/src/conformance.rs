@@ -5,6 +5,8 @@
 
 mod founding;
 pub(crate) mod http;
+mod libraries;
+pub(crate) mod security;
 
 use std::io::{BufRead, BufReader, ErrorKind};
 use std::net::TcpListener;

@@ -51,6 +51,9 @@ enum Command {
     Conformance,
     /// Runs unchanged senders and readers against the HTTP API. Needs Python, Node.js, curl and Chromium.
     ConformanceHttp(conformance::http::HttpArguments),
+    /// Runs unchanged clients and real user stores against logins, rules and quotas. Needs Python, Go, slapd and
+    /// PostgreSQL.
+    ConformanceSecurity(conformance::security::SecurityArguments),
 }
 
 fn main() -> ExitCode {
@@ -66,6 +69,7 @@ fn main() -> ExitCode {
         Command::ClusterTest(arguments) => cluster_test::run(&arguments),
         Command::Conformance => conformance::run(),
         Command::ConformanceHttp(arguments) => conformance::http::run(&arguments),
+        Command::ConformanceSecurity(arguments) => conformance::security::run(&arguments),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

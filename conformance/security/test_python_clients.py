@@ -107,7 +107,6 @@ def test_credentials_without_tls_pass_only_from_loopback(start_server, cleanup):
     assert server.client(basic("ada")).publish() == 1
 
 
-@pytest.mark.xfail(reason="each call that begins before the connection's first login has ended records a login")
 def test_the_first_calls_of_a_connection_record_one_login(start_server):
     server = with_ada(start_server())
     # The Go client also begins with two calls at once.

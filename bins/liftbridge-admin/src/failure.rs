@@ -15,6 +15,9 @@ use thiserror::Error;
 use crate::output::printable;
 use crate::program::Program;
 
+/// How the texts begin with which a running server turns a client away for a while.
+const REFUSALS: [&str; 3] = ["the quota", "the audit log", "the credentials"];
+
 /// The command was refused or failed.
 const EXIT_FAILED: u8 = 1;
 /// `cluster health` found that the cluster is degraded, or that a part of it is unavailable.
@@ -188,6 +191,12 @@ impl Failure {
                     (_, true) => None,
                     (_, false) => Some("`liftbridge-admin whoami` shows who you are to the cluster"),
                 }
+            }
+            // The server is there, and its text says what to do.
+            Self::Connect(ConnectError::Unreachable { last, .. })
+                if REFUSALS.iter().any(|it| last.message.starts_with(it)) =>
+            {
+                None
             }
             Self::Connect(ConnectError::Unreachable { last, .. }) if last.address.ends_with(".sock") => {
                 Some("--local needs the data directory of a running server, and the right to read it")

@@ -161,7 +161,7 @@ impl AuditLog {
     pub fn trouble(&self) -> Option<String> {
         let queue = self.0.queue.lock();
         let gap = queue.gap.as_ref().filter(|_| self.0.is_recording())?;
-        Some(format!("the audit log loses records ({} so far): {}", gap.count, gap.cause))
+        Some(format!("{} ({} lost so far)", gap.cause, gap.count))
     }
 
     /// Why changes and new logins must be refused now.

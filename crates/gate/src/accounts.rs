@@ -135,8 +135,14 @@ impl Usage {
         self.bucket.take(amount, now)
     }
 
+    pub(crate) fn give_back(&mut self, ticket: Ticket, amount: u64) {
+        if self.bucket.give_back(ticket, amount) {
+            self.windows[1].1 = self.windows[1].1.saturating_sub(amount);
+        }
+    }
+
     /// How long a new request would wait.
-    fn delay(&mut self, now: Duration) -> Duration {
+    pub(crate) fn delay(&mut self, now: Duration) -> Duration {
         let ticket = self.bucket.take(0, now);
         self.bucket.delay(ticket, now)
     }
@@ -209,7 +215,13 @@ impl Accounts {
         let mut quotas = state.quotas_of(identity, client_id, address);
         Allowances(Limit::ALL.map(|limit| {
             let (quota, value) = quotas[limit as usize].take()?;
-            let holder = if quota == Holder::Default { own.clone() } else { quota.clone() };
+            let holder = match (&quota, &own) {
+                (Holder::Default, _) => own.clone(),
+                // Any client can send any id. With one account for the id, it could use up the quota of others.
+                (Holder::Client(id), Holder::User(name)) => Holder::UserClient(Arc::clone(name), Arc::clone(id)),
+                (Holder::Client(id), Holder::Network(it)) => Holder::UserClient(it.to_string().into(), Arc::clone(id)),
+                _ => quota.clone(),
+            };
             Some(Allowance { quota, value, account: self.account(holder, limit, value, now) })
         }))
     }

@@ -108,7 +108,7 @@ impl Caller {
             // Until its registration, this server may lack changes that have taken the caller's right.
             _ if !broker.is_registered() => Err(Refusal::Unavailable(broker.ready().err().unwrap_or_default()).into()),
             AccessChange::PutUser { name, .. } | AccessChange::RemoveUser(name)
-                if standing.view.mode == AccessMode::Enforce
+                if (standing.view.mode == AccessMode::Enforce || standing.view.state.users.contains_key(name))
                     && !standing.is_superuser
                     && gate.is_superuser(&Identity::new(Source::Agreed, name)) =>
             {
@@ -190,10 +190,18 @@ impl Caller {
             Action::Subscribe => &[Action::SubscribeToSubject, Action::AttachSubject],
             _ => return None,
         };
-        let subject =
-            self.gate().broker().ok()?.describe_stream(&Authorized::internal(()), need.resource.name)?.subject;
-        let way = ways.iter().find(|way| standing.allows(Need::on(**way, subject.as_str())))?;
-        Some(format!("the client has `{way}` on the stream's subject `{subject}`, which reaches the same messages"))
+        let (broker, question) = (self.gate().broker().ok()?, Authorized::internal(()));
+        let subject = broker.describe_stream(&question, need.resource.name)?.subject;
+        if let Some(way) = ways.iter().find(|way| standing.allows(Need::on(**way, subject.as_str()))) {
+            return Some(format!(
+                "the client has `{way}` on the stream's subject `{subject}`, which reaches the same messages"
+            ));
+        }
+        let mut streams = broker.describe_all_streams(&question).into_iter().filter(|_| need.action == Action::Publish);
+        let other = streams.find(|it| {
+            subject.matches(it.subject.as_str()) && standing.allows(Need::on(Action::Publish, it.name.as_str()))
+        })?;
+        Some(format!("the client may publish to `{}`: with NATS, this stream gets a copy by its subject", other.name))
     }
 
     /// The limits that apply to another client, and their use on this server.

@@ -94,6 +94,26 @@ impl Caller {
         self.admit(need).map(|_| Authorized::by_gate(()))
     }
 
+    /// Checks a request again that has waited since it passed. A revocation must reach it, too.
+    ///
+    /// # Errors
+    /// See [`Self::admit`].
+    pub fn confirm(&self, request: &impl Governed) -> Result<(), Refusal> {
+        self.decide(&self.standing(), request).map(drop)
+    }
+
+    /// Lets the server send an ack to a subject that the client has chosen. The ack has text from the client, so the
+    /// client must be allowed to publish there, or to listen there and not be denied to publish.
+    ///
+    /// # Errors
+    /// See [`Self::admit`].
+    pub fn admit_inbox(&self, inbox: &str) -> Result<(), Refusal> {
+        let [subscribe, publish] = [Action::SubscribeToSubject, Action::PublishToSubject].map(|it| Need::on(it, inbox));
+        // The Go server does not check this, so its files have no line for it.
+        let is_free = self.standing().view.file.is_some() || (self.may(subscribe) && !self.is_denied(publish));
+        if is_free { Ok(()) } else { self.ask(publish).map(drop) }
+    }
+
     /// Whether [`Self::ask`] would succeed. Nothing is recorded, so this is for choosing what an answer contains.
     pub fn may(&self, need: Need<'_>) -> bool {
         let standing = self.standing();

@@ -37,8 +37,10 @@ impl Caller {
     ) -> Result<Result<R, E>, Refusal> {
         let need = request.need();
         self.admit_change(&request)?;
-        if need.resource.kind == Kind::Stream {
-            self.wait_for_turn(Limit::Changes, 1, Some(DELAY_MAX)).await?;
+        if need.resource.kind == Kind::Stream
+            && !self.wait_for_turn(Limit::Changes, 1, Some(DELAY_MAX)).await?.is_zero()
+        {
+            self.confirm(&request)?;
         }
         let mut record = self.begin_record(need.action.name(), need.resource);
         (record.before, record.after) = (self.settings_before(need), request.details());

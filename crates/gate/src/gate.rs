@@ -166,7 +166,12 @@ impl Shared {
 
     /// Refuses while the audit log loses records, if the settings say so.
     pub(crate) fn check_audit(&self) -> Result<(), Refusal> {
-        let refused = |_| Refusal::Unavailable("the audit log cannot be written: see the server's log".to_owned());
+        let refused = |_| {
+            Refusal::Unavailable(
+                "the audit log cannot be written: see the server's log; `liftbridge-admin --local` still works"
+                    .to_owned(),
+            )
+        };
         self.audit().and_then(AuditLog::refusal).map(refused).map_or(Ok(()), Err)
     }
 

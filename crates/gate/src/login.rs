@@ -38,27 +38,24 @@ impl Visitor {
     /// # Errors
     /// When they are wrong or came without encryption, or a store cannot be reached.
     pub async fn log_in(&self, credentials: &Credentials) -> Result<Login, Refusal> {
+        self.check_credentials(credentials).await.map(|login| self.succeed(login))
+    }
+
+    /// The same, but it records only a failure.
+    pub(crate) async fn check_credentials(&self, credentials: &Credentials) -> Result<Login, Refusal> {
         self.check_way(credentials.name())?;
-        let login = match credentials {
+        match credentials {
             Credentials::Password(name, password) => {
-                self.check_password(name, password, self.gate().logins.fingerprint(credentials)).await?
+                self.check_password(name, password, self.gate().logins.fingerprint(credentials)).await
             }
-            Credentials::Token(token) => self.check_token(token).await?,
-            Credentials::Malformed(reason) => {
-                return Err(self.fail(None, "failed", reason, Refusal::Malformed(reason)));
-            }
-        };
-        Ok(self.succeed(login))
+            Credentials::Token(token) => self.check_token(token).await,
+            Credentials::Malformed(reason) => Err(self.fail(None, "failed", reason, Refusal::Malformed(reason))),
+        }
     }
 
     /// Records a login that a door has refused by its own list of users.
     pub fn record_failed_login(&self, name: Option<&str>, reason: &str) {
         self.fail(name, "failed", reason, Refusal::WrongPassword);
-    }
-
-    /// The login of a client that needs no check here.
-    pub(crate) fn log_in_as(&self, identity: Identity) -> Login {
-        if identity.is_anonymous() { Login::of(identity) } else { self.succeed(Login::of(identity)) }
     }
 
     /// Refuses a login over a connection that others can read, and one that the audit log cannot record.
@@ -74,7 +71,11 @@ impl Visitor {
         self.gate().check_audit()
     }
 
-    fn succeed(&self, login: Login) -> Login {
+    /// Records a login, unless its client has no name.
+    pub(crate) fn succeed(&self, login: Login) -> Login {
+        if login.identity.is_anonymous() {
+            return login;
+        }
         counter!(LOGINS, "result" => "ok", "store" => login.identity.source.name()).increment(1);
         let actor = Actor { identity: login.identity.clone(), ..self.actor().clone() };
         let event =

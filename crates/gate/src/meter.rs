@@ -15,6 +15,8 @@ use crate::refusal::Refusal;
 /// A call settles with its account each time it has used this part of a second's rate. So most messages need no lock
 /// and no clock.
 const SETTLEMENTS_PER_SECOND: u64 = 200;
+/// The longest pause before a refusal. Some clients try again at once.
+const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Counts what a call with many messages uses of one rate. A message passes first and is paid for afterwards.
 #[derive(Debug)]
@@ -55,12 +57,10 @@ impl Caller {
         Meter { caller: self.clone(), limit, generation: 0, step: None, owed: 0 }
     }
 
-    /// Waits until a request may use this amount. Returns how long it has waited. If the client leaves first, the
-    /// amount is given back.
+    /// Waits until a request may use this amount. Returns how long it has waited.
     ///
     /// # Errors
-    /// When the wait would be longer than `patience`. The refusal comes after `patience`, because some clients try
-    /// again at once.
+    /// When the wait would be longer than `patience`. Then the request is not counted.
     pub async fn wait_for_turn(
         &self,
         limit: Limit,
@@ -69,24 +69,28 @@ impl Caller {
     ) -> Result<Duration, Refusal> {
         let Some(account) = self.account(limit) else { return Ok(Duration::ZERO) };
         let began = self.gate().uptime();
-        let (ticket, wait) = {
+        let taken = {
             let mut usage = account.usage.lock();
-            let ticket = usage.take(amount, began);
-            (ticket, usage.bucket.delay(ticket, began))
+            match usage.delay(began) {
+                wait if patience.is_some_and(|patience| wait > patience) => Err(wait),
+                wait => Ok((usage.take(amount, began), wait)),
+            }
         };
-        if wait.is_zero() {
-            return Ok(wait);
+        match taken {
+            Ok((_, Duration::ZERO)) => Ok(Duration::ZERO),
+            Ok((ticket, _)) => {
+                let mut unused = Unused { account: &account, ticket: Some(ticket), amount };
+                self.clone().delay(Arc::clone(&account), ticket).await;
+                unused.ticket = None;
+                Ok(self.gate().uptime() - began)
+            }
+            Err(wait) => {
+                let pause = patience.unwrap_or_default().min(REFUSAL_PAUSE_MAX);
+                self.gate().accounts.count_refusal(&account);
+                Box::pin(tokio::time::sleep(pause)).await;
+                Err(Refusal::Throttled { limit, wait: wait - pause })
+            }
         }
-        let mut unused = Unused { account: &account, amount };
-        if let Some(patience) = patience.filter(|patience| wait > *patience) {
-            drop(unused);
-            self.gate().accounts.count_refusal(&account);
-            Box::pin(tokio::time::sleep(patience)).await;
-            return Err(Refusal::Throttled { limit, wait: wait - patience });
-        }
-        self.clone().delay(Arc::clone(&account), ticket).await;
-        unused.amount = 0;
-        Ok(self.gate().uptime() - began)
     }
 
     fn account(&self, limit: Limit) -> Option<Arc<Account>> {
@@ -126,12 +130,14 @@ impl Drop for Counted<'_> {
 /// Gives an amount back when it is dropped.
 struct Unused<'a> {
     account: &'a Account,
+    /// `None` once the amount is used.
+    ticket: Option<Ticket>,
     amount: u64,
 }
 
 impl Drop for Unused<'_> {
     fn drop(&mut self) {
-        self.account.usage.lock().bucket.give_back(self.amount);
+        self.ticket.inspect(|ticket| self.account.usage.lock().give_back(*ticket, self.amount));
     }
 }
 

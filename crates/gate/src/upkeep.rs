@@ -31,6 +31,13 @@ impl Gate {
         Ok(())
     }
 
+    /// Whether rules are enforced while there is no rule and no superuser.
+    pub fn is_locked(&self) -> bool {
+        let view = self.0.view();
+        let has_no_way = view.file.is_none() && view.state.rules.is_empty() && self.0.config.superusers.is_empty();
+        view.mode == AccessMode::Enforce && has_no_way
+    }
+
     /// Runs until it is dropped. `copies_audit` says whether the audit log is copied to its stream.
     pub async fn run_upkeep(self, copies_audit: bool) {
         let copying = async {

@@ -23,6 +23,9 @@ const CALLERS_MAX: usize = 8;
 /// Whether the log already says that a certificate has no name.
 static HAS_WARNED: AtomicBool = AtomicBool::new(false);
 
+/// A caller, and the credentials that it has shown.
+type Remembered = (Option<Fingerprint>, Caller);
+
 /// One connection. Cheap to clone. It counts for quotas until the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Visitor(Arc<Connection>);
@@ -38,7 +41,7 @@ struct Connection {
     /// Its places in the quotas of its users.
     slots: Mutex<Vec<Slot>>,
     /// The latest last.
-    callers: Mutex<Vec<(Option<Fingerprint>, Caller)>>,
+    callers: Mutex<Vec<Remembered>>,
 }
 
 impl Gate {
@@ -98,14 +101,15 @@ impl Visitor {
         let credentials = credentials.filter(|_| is_heeded());
         let fingerprint = credentials.map(|credentials| gate.logins.fingerprint(credentials));
         let client_id = client_id.filter(|id| is_name(id));
-        let caller = match self.remembered(fingerprint.as_ref(), client_id) {
+        let remembered = self.find(&self.0.callers.lock(), fingerprint.as_ref(), client_id);
+        let caller = match remembered {
             Some(caller) => caller,
             None => {
                 let login = match credentials {
-                    Some(credentials) => Box::pin(self.log_in(credentials)).await?,
-                    None => self.log_in_as(self.0.actor.identity.clone()),
+                    Some(credentials) => Box::pin(self.check_credentials(credentials)).await?,
+                    None => Login::of(self.0.actor.identity.clone()),
                 };
-                self.remember(fingerprint, self.caller_for(login, client_id))
+                self.remember(fingerprint, login, client_id)
             }
         };
         self.count_connection(&caller).map(|()| caller)
@@ -117,7 +121,7 @@ impl Visitor {
     /// When the client has too many connections.
     pub fn caller_as(&self, identity: Identity, client_id: Option<&str>) -> Result<Caller, Refusal> {
         self.gate().broker()?;
-        let caller = self.caller_for(self.log_in_as(identity), client_id);
+        let caller = self.caller_for(self.succeed(Login::of(identity)), client_id);
         self.count_connection(&caller).map(|()| caller)
     }
 
@@ -140,17 +144,26 @@ impl Visitor {
         self.0.actor.from.map_or(std::net::Ipv4Addr::LOCALHOST.into(), |from| from.ip().to_canonical())
     }
 
-    fn remembered(&self, fingerprint: Option<&Fingerprint>, client_id: Option<&str>) -> Option<Caller> {
-        let is_same = |(known, caller): &&(Option<Fingerprint>, Caller)| {
-            known.as_ref() == fingerprint && caller.0.client_id.as_deref() == client_id
-        };
-        let caller = self.0.callers.lock().iter().rev().find(is_same)?.1.clone();
+    fn find(
+        &self,
+        callers: &[Remembered],
+        fingerprint: Option<&Fingerprint>,
+        client_id: Option<&str>,
+    ) -> Option<Caller> {
+        let is_same =
+            |(known, caller): &&Remembered| known.as_ref() == fingerprint && caller.0.client_id.as_deref() == client_id;
+        let caller = callers.iter().rev().find(is_same)?.1.clone();
         let is_valid = caller.0.login.is_fresh(self.gate().uptime()) && caller.check_login(&caller.standing()).is_ok();
         is_valid.then_some(caller)
     }
 
-    fn remember(&self, fingerprint: Option<Fingerprint>, caller: Caller) -> Caller {
+    fn remember(&self, fingerprint: Option<Fingerprint>, login: Login, client_id: Option<&str>) -> Caller {
         let mut callers = self.0.callers.lock();
+        // A client's first calls come together, and are one login.
+        if let Some(caller) = self.find(&callers, fingerprint.as_ref(), client_id) {
+            return caller;
+        }
+        let caller = self.caller_for(self.succeed(login), client_id);
         if callers.len() >= CALLERS_MAX {
             callers.remove(0);
         }

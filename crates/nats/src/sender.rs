@@ -55,10 +55,7 @@ impl Sender {
     /// Checks that the server may send the answer for a message on `subject` to `inbox`. The gate's rules count like
     /// those of [`Permissions::allow_answers_on`].
     pub(crate) fn check_answer(&mut self, subject: &str, inbox: &str) -> Result<(), Forbidden> {
-        let [subscribe, publish] = [Action::SubscribeToSubject, Action::PublishToSubject].map(|it| Need::on(it, inbox));
-        let caller = self.caller();
-        let is_allowed = || (caller.may(subscribe) && !caller.is_denied(publish)) || caller.ask(publish).is_ok();
-        if self.permissions.allow_answers_on(inbox) && is_allowed() {
+        if self.permissions.allow_answers_on(inbox) && self.caller().admit_inbox(inbox).is_ok() {
             return Ok(());
         }
         // A client that may not publish here must not learn from the error that a stream is on the subject.

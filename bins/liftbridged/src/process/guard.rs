@@ -68,6 +68,11 @@ impl Guard {
         let first_user = config.access.first_user.as_ref().map(|(name, password)| (&**name, password));
         self.gate.found(first_user).await.map_err(StartError::FirstUser)?;
         self.upkeep.spawn(self.gate.clone().run_upkeep(config.access.audit.stream));
+        if self.gate.is_locked() {
+            warn!(
+                "every client is refused, because there is no rule yet: add users and rules with `liftbridge-admin --local DIR`"
+            );
+        }
         if self.gate.mode() == AccessMode::Enforce && config.nats.is_some() {
             info!(
                 "the rules do not apply to messages from the NATS servers of `nats.servers`: these authorize their own clients"

@@ -141,7 +141,7 @@ fn a_sink_that_fails_is_trouble_until_the_gap_is_recorded() {
     writer.step(Instant::now());
     log.counter(&actor("ada", 1), "Publish", Resource::stream("orders")).add(9);
     writer.step(after_minutes(1));
-    assert!(log.refusal().unwrap().contains("(2 so far): cannot create"));
+    assert!(log.refusal().is_some_and(|text| text.starts_with("cannot create") && text.ends_with("(2 lost so far)")));
     fs::remove_file(&directory).unwrap();
     (0..2).for_each(|_| assert!(writer.step(after_minutes(1))));
     assert_eq!((log.trouble(), calls(&directory)), (None, vec!["Gap".to_owned(), "Publish".to_owned()]));

@@ -44,9 +44,14 @@ impl Bucket {
         ticket
     }
 
-    /// Gives back an amount that a client has taken and not used.
-    pub fn give_back(&mut self, amount: u64) {
-        self.granted += u128::from(amount) * PARTS;
+    /// Gives back the amount of a ticket that was not used, if nothing was taken after it. Otherwise the refund would
+    /// let earlier tickets pass before their time.
+    pub fn give_back(&mut self, ticket: Ticket, amount: u64) -> bool {
+        let is_last = self.taken == ticket.0 + u128::from(amount) * PARTS;
+        if is_last {
+            self.taken = ticket.0;
+        }
+        is_last
     }
 
     /// How long it is until the ticket is due, at the present rate.
@@ -89,13 +94,12 @@ mod tests {
     }
 
     #[test]
-    fn a_new_rate_and_an_unused_amount_change_running_delays() {
+    fn a_new_rate_changes_running_delays_and_a_refund_does_not() {
         let mut bucket = Bucket::new(100, SECOND, Duration::ZERO);
         bucket.take(1100, Duration::ZERO);
-        let ticket = bucket.take(1, Duration::ZERO);
+        let (ticket, unused) = (bucket.take(300, Duration::ZERO), bucket.take(9000, Duration::ZERO));
         bucket.set_rate(300, SECOND);
-        assert_eq!(bucket.delay(ticket, SECOND), 3 * SECOND);
-        bucket.give_back(600);
-        assert_eq!(bucket.delay(ticket, SECOND), SECOND);
+        assert_eq!([bucket.give_back(ticket, 300), bucket.give_back(unused, 9000)], [false, true]);
+        assert_eq!([bucket.delay(ticket, SECOND), delay_of(&mut bucket, 1, SECOND)], [3 * SECOND, 4 * SECOND]);
     }
 }

@@ -18,7 +18,7 @@ pub enum Holder {
     UserClient(Arc<str>, Arc<str>),
     /// The clients of this user.
     User(Arc<str>),
-    /// The clients that send this client id.
+    /// The clients that send this client id: those of each user or address by themselves.
     Client(Arc<str>),
     /// The clients in this network.
     Network(Network),

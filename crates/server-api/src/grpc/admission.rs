@@ -44,12 +44,10 @@ impl<T> Call<T> {
     pub(super) async fn in_turn(rpc: &str, deadline: Option<Instant>, request: Request<T>) -> Result<Self, Status> {
         let call = Self::of(request)?;
         let patience = match rpc {
-            // A consumer that is over its quota must stay in its group and store its position.
+            // A consumer that is over its quota must stay in its group. `SetCursor` counts its requests itself.
             "FetchConsumerGroupAssignments" | "SetCursor" | "WhoAmI" => return Ok(call),
-            "Publish" | "PublishToSubject" => None,
-            _ => {
-                Some(deadline.map_or(DELAY_MAX, |end| DELAY_MAX.min(end.saturating_duration_since(Instant::now()) / 2)))
-            }
+            "Publish" | "PublishToSubject" => patience_of_publish(deadline),
+            _ => Some(patience_of_call(deadline)),
         };
         call.caller.wait_for_turn(Limit::Requests, 1, patience).await.map_err(status::refused)?;
         Ok(call)
@@ -59,6 +57,16 @@ impl<T> Call<T> {
     pub(super) fn into_parts(self) -> (Caller, T) {
         (self.caller, self.request.into_inner())
     }
+}
+
+/// How long a quota may delay a call.
+pub(super) fn patience_of_call(deadline: Option<Instant>) -> Duration {
+    deadline.map_or(DELAY_MAX, |end| DELAY_MAX.min(end.saturating_duration_since(Instant::now()) / 2))
+}
+
+/// How long a quota may delay a publish. The rest of its time is for storing it, so that its client learns the outcome.
+pub(super) fn patience_of_publish(deadline: Option<Instant>) -> Option<Duration> {
+    deadline.map(|end| end.saturating_duration_since(Instant::now()) / 4 * 3)
 }
 
 /// Lets a request pass the gate.

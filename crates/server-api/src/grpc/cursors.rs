@@ -1,17 +1,24 @@
 //! The calls that set and fetch cursors.
 
+use liftbridge_auth::Limit;
 use liftbridge_proto::api;
+use liftbridge_types::group_of_cursor;
 use tonic::Status;
 
-use super::admission::{Call, admit};
+use super::admission::{Call, admit, patience_of_call};
 use super::serve::connection_id;
-use super::{ApiService, convert, status};
+use super::{ApiService, convert, deadline, status};
 
 impl ApiService {
     pub(super) async fn on_set_cursor(
         &self,
         Call { caller, request }: Call<api::SetCursorRequest>,
     ) -> Result<api::SetCursorResponse, Status> {
+        // A consumer that is over its quota must still store its group's position.
+        if group_of_cursor(&request.get_ref().cursor_id).is_none() {
+            let patience = patience_of_call(deadline(&request)?);
+            caller.wait_for_turn(Limit::Requests, 1, Some(patience)).await.map_err(status::refused)?;
+        }
         let connection_id = connection_id(&request);
         let set = convert::set_cursor(request.into_inner(), connection_id).map_err(|error| status::invalid(&error))?;
         let set = admit(&caller, set)?;

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use liftbridge_auth::Limit;
 use liftbridge_broker::{AckInbox, Acked, PublishError, PublishOutcome, PublishReply};
-use liftbridge_gate::Caller;
+use liftbridge_gate::{Caller, Governed};
 use liftbridge_proto::api;
 use liftbridge_types::{AckPolicy, duration_text};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use tonic::Status;
 
-use super::admission::{Call, admit};
+use super::admission::{Call, admit, patience_of_publish};
 use super::convert::ReplyTo;
 use super::deadline::deadline;
 use super::{ApiService, convert, status};
@@ -26,7 +27,8 @@ impl ApiService {
         Call { caller, request }: Call<api::PublishRequest>,
     ) -> Result<(api::PublishResponse, Duration), Status> {
         let _waits = self.lifetime.publishes.token();
-        let has_deadline = deadline(&request)?.is_some();
+        let deadline = deadline(&request)?;
+        let has_deadline = deadline.is_some();
         let compression = convert::wanted_compression(request.metadata()).map_err(|error| status::invalid(&error))?;
         let (mut publish, reply_to) =
             convert::publish(request.into_inner()).map_err(|(error, _)| status::invalid(&error))?;
@@ -34,7 +36,7 @@ impl ApiService {
         let policy = publish.ack_policy;
         let publish = admit(&caller, publish)?;
         let bytes = publish.request().message.payload_bytes();
-        let delay = self.wait_to_publish(&caller, bytes).await?;
+        let delay = self.wait_to_publish(&caller, (publish.request(), bytes), &reply_to, deadline).await?;
         let (reply, outcome) = PublishReply::one();
         // A refusal must come before the wait ends, or its reason would be lost.
         let broker = if has_deadline { self.broker.clone() } else { self.broker.answering_within(ACK_WAIT_MAX) };
@@ -54,13 +56,28 @@ impl ApiService {
         Ok((api::PublishResponse { ack, ..api::PublishResponse::default() }, delay))
     }
 
-    /// Waits until the client's quota lets a message pass. Returns how long that has taken.
-    pub(super) async fn wait_to_publish(&self, caller: &Caller, bytes: usize) -> Result<Duration, Status> {
-        tokio::select! {
-            biased;
-            waited = caller.wait_for_turn(Limit::Produce, bytes as u64, None) => waited.map_err(status::refused),
-            () = self.lifetime.stopping.cancelled() => Err(status::publish(&PublishError::ShuttingDown)),
+    /// Checks the inbox of a message that has passed the gate, and waits until the client's quota lets its bytes pass.
+    /// Returns how long that has taken.
+    pub(super) async fn wait_to_publish(
+        &self,
+        caller: &Caller,
+        (publish, bytes): (&impl Governed, usize),
+        reply_to: &ReplyTo,
+        deadline: Option<Instant>,
+    ) -> Result<Duration, Status> {
+        if !reply_to.ack_inbox.is_empty() {
+            caller.admit_inbox(&reply_to.ack_inbox).map_err(status::refused)?;
         }
+        let turn = caller.wait_for_turn(Limit::Produce, bytes as u64, patience_of_publish(deadline));
+        let delay = tokio::select! {
+            biased;
+            delay = turn => delay.map_err(status::refused)?,
+            () = self.lifetime.stopping.cancelled() => return Err(status::publish(&PublishError::ShuttingDown)),
+        };
+        if !delay.is_zero() {
+            caller.confirm(publish).map_err(status::refused)?;
+        }
+        Ok(delay)
     }
 
     /// Waits for the outcome of the message, for as long as the server runs.
@@ -105,7 +122,7 @@ fn refused_at_once(mut outcome: oneshot::Receiver<PublishOutcome>) -> Result<Opt
 mod tests {
     use std::future::{pending, ready};
 
-    use tokio::time::{Instant, timeout};
+    use tokio::time::timeout;
     use tonic::Code;
 
     use super::*;

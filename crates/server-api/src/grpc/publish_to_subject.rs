@@ -30,7 +30,7 @@ impl ApiService {
         let waits = policy != AckPolicy::None;
         let publish = admit(&caller, publish)?;
         let bytes = publish.request().message.payload_bytes();
-        let delay = self.wait_to_publish(&caller, bytes).await?;
+        let delay = self.wait_to_publish(&caller, (publish.request(), bytes), &reply_to, deadline).await?;
         let patience = deadline.filter(|_| waits).map(|deadline| deadline - Instant::now() + PATIENCE_SLACK);
         let (reply, outcome) = SubjectReply::one();
         let acks = ack_inbox(&reply_to, Some(subject.clone()), policy).and_then(|inbox| self.broker.acks_to(inbox));

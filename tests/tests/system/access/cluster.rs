@@ -45,6 +45,8 @@ async fn a_token_outlives_its_server_and_a_server_alone_keeps_its_rules() {
     let mut cluster = Cluster::start(3, &options).await;
     let anonymous = Client::with(cluster.members[0].running(), "").await;
     anonymous.put_user("root", &password("root")).await;
+    let remove = v1::RemoveNamedRequest { name: "root".into() };
+    assert_eq!(code(anonymous.access().remove_user(remove).await), Code::PermissionDenied, "also in `open`");
     let token = bearer(cluster.members[0].running(), "root").await;
     anonymous.access().set_access_mode(v1::SetAccessModeRequest { mode: "enforce".into() }).await.unwrap();
     assert_eq!(salt(cluster.members[1].running(), "eve").await, salt(cluster.members[2].running(), "eve").await);

@@ -22,6 +22,17 @@ async fn with_ada() -> (Server, Client, Client, TempDir) {
     (server, root, ada, data)
 }
 
+/// Waits until a second message waits behind the first, which alone takes 50,000 s.
+async fn until_delayed(root: &Client, client: Holder) {
+    let explain = v1::ExplainQuotaRequest { client: Some(client.to_wire()) };
+    let delayed = async {
+        while root.access().explain_quota(explain.clone()).await.unwrap().into_inner().quotas[0].delay_ms < 50_500_000 {
+            next_check().await;
+        }
+    };
+    within("the second message", delayed).await;
+}
+
 fn of_size(bytes: usize) -> wire::PublishRequest {
     requests::publish("orders", 0, &"x".repeat(bytes))
 }
@@ -56,14 +67,32 @@ async fn a_large_message_passes_and_a_new_quota_ends_the_delay_of_the_next() {
     assert!(client.api().publish(of_size(500_000)).await.unwrap().metadata().get(THROTTLED_MS).is_none());
     let mut api = client.api();
     let delayed = tokio::spawn(async move { api.publish(of_size(10_000)).await });
-    let explain = v1::ExplainQuotaRequest { client: Some(ada().to_wire()) };
-    // The use shows that the second message has arrived, and the first one alone takes 50,000 s.
-    while root.access().explain_quota(explain.clone()).await.unwrap().into_inner().quotas[0].delay_ms < 50_500_000 {
-        next_check().await;
-    }
+    until_delayed(&root, ada()).await;
     assert_eq!(Client::of(&server, "bob").await.publish("orders").await, Code::Ok);
     root.limit(ada(), Limit::Produce, 100 * RATE).await;
     assert!(within("the delayed ack", delayed).await.unwrap().unwrap().metadata().get(THROTTLED_MS).is_some());
+}
+
+#[tokio::test]
+async fn a_delayed_message_is_denied_after_a_revocation_and_a_client_id_shares_no_debt() {
+    let (server, root, client, _data) = with_ada().await;
+    root.limit(Holder::Client("app".into()), Limit::Produce, 10).await;
+    let of_app = |bytes| {
+        let mut request = Request::new(of_size(bytes));
+        request.metadata_mut().insert("client-id", "app".parse().unwrap());
+        request
+    };
+    client.api().publish(of_app(500_000)).await.unwrap();
+    let bob = Client::of(&server, "bob").await;
+    assert!(within("an ack", bob.api().publish(of_app(1))).await.unwrap().metadata().get(THROTTLED_MS).is_none());
+    let mut hurried = of_app(1);
+    hurried.set_timeout(Duration::from_secs(60));
+    assert_eq!(code(client.api().publish(hurried).await), Code::Unavailable);
+    let delayed = tokio::spawn(async move { client.api().publish(of_app(10_000)).await });
+    until_delayed(&root, Holder::UserClient("ada".into(), "app".into())).await;
+    root.add(&["deny ada all stream:orders"]).await;
+    root.limit(Holder::Client("app".into()), Limit::Produce, 100 * RATE).await;
+    assert_eq!(code(within("the answer", delayed).await.unwrap()), Code::PermissionDenied);
 }
 
 #[tokio::test]
@@ -76,7 +105,8 @@ async fn calls_over_their_rate_are_told_when_to_come_again_and_commits_are_not_c
         refusal.code() == Code::Unavailable && refusal.metadata().contains_key("grpc-retry-pushback-ms")
     };
     assert!((1..30).contains(&refusals.len()) && refusals.iter().all(is_told), "{refusals:?}");
-    let cursor = wire::SetCursorRequest { stream: "orders".into(), cursor_id: "c".into(), ..Default::default() };
+    let cursor =
+        wire::SetCursorRequest { stream: "orders".into(), cursor_id: "__group:g".into(), ..Default::default() };
     let calls = (0..30).map(async |_| client.api().set_cursor(cursor.clone()).await.err());
     assert!(!futures_util::future::join_all(calls).await.iter().flatten().any(is_told));
 }

@@ -25,6 +25,11 @@ fn api_cases() -> Vec<Case> {
     vec![
         ("CreateStream", requests::stream("s").encode_to_vec(), &["CreateStream stream:s", "AttachSubject subject:s"]),
         ("Publish", requests::publish("s", 0, "a").encode_to_vec(), &["Publish stream:s"]),
+        (
+            "Publish",
+            message!(wire::PublishRequest { stream: "s", ack_inbox: "acks" }),
+            &["Publish stream:s", "SubscribeToSubject subject:acks"],
+        ),
         ("PublishToSubject", message!(wire::PublishToSubjectRequest { subject: "s" }), &["PublishToSubject subject:s"]),
         ("Subscribe", requests::subscribe("s", 0).encode_to_vec(), &["Subscribe stream:s"]),
         ("Subscribe", message!(wire::SubscribeRequest { stream: "s", consumer: member }), of_group),

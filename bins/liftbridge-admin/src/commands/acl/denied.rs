@@ -42,7 +42,12 @@ pub(super) async fn run(
     let age = arguments.since.and_then(|since| i64::try_from(since.as_nanos()).ok()).unwrap_or(i64::MAX);
     let since = Timestamp::from_nanos(values::now().as_nanos().saturating_sub(age).max(0));
     let (mut merged, mut troubles) = (BTreeMap::new(), Vec::new());
-    for answer in access.denied(since).await? {
+    let answers = access.denied(since).await?;
+    // The metadata leaves out servers that are down. A caller without `ClusterStatus` cannot learn of those.
+    let members = access.status().await.map(|status| status.servers).unwrap_or_default();
+    let missing = members.iter().filter(|member| answers.iter().all(|answer| answer.server != member.id));
+    troubles.extend(missing.map(|member| format!("`{}`: it is down", member.id)));
+    for answer in answers {
         let denied = answer.denied.inspect_err(|error| troubles.push(format!("`{}`: {error}", answer.server)));
         for DeniedRequests { user, source, action, resource, count, last_at, rule, .. } in denied.unwrap_or_default() {
             let (sum, latest) = merged.entry((user, source, resource, action, rule)).or_insert((0_u64, last_at));
@@ -64,7 +69,7 @@ pub(super) async fn run(
 
 fn text(views: &[DeniedView]) -> String {
     if views.is_empty() {
-        return "no request was denied".to_owned();
+        return "no request was denied since the servers started".to_owned();
     }
     let cells = |view: &DeniedView| {
         let DeniedView { user, source, action, resource, count, last_at, denied_by, .. } = view;

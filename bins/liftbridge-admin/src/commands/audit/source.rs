@@ -57,7 +57,8 @@ impl StreamLines {
             Ok(subscription) => Some(subscription),
             Err(SubscribeError::NothingToRead { .. }) => None,
             Err(SubscribeError::Route(RouteError::UnknownStream { .. })) => {
-                let reason = "there is no such stream, or you may not read it; set `audit.stream: true` on the servers";
+                let reason = "there is no such stream, or you may not read it; set `audit.stream: true` on the servers, and \
+                              run `acl add NAME --allow read --stream __audit`";
                 return Err(Failure::BadInput { place: format!("`{AUDIT}`"), reason: reason.to_owned() });
             }
             Err(error) => return Err(error.into()),

@@ -156,7 +156,6 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
             Ok(policy) => policy,
             Err(error) => return refuse(Code::InvalidArgument, status::invalid_async(&error), correlation_id),
         };
-        self.delay = self.pass.spend(message.payload_bytes());
         let publish = Publish {
             stream,
             partition,
@@ -169,6 +168,7 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
         };
         match self.pass.admit(publish) {
             Ok(publish) => {
+                self.delay = self.pass.spend(publish.request().message.payload_bytes());
                 let ticket = pending.insert(PendingReply { correlation_id, ack_policy, arrived_at });
                 let reply = PublishReply::queued(self.replies.clone(), ticket);
                 self.waiting = self.publisher.publish(publish, reply);

@@ -146,8 +146,8 @@ impl<'a> Publishes<'a> {
         let partition = partition.or_else(|| partition_of_key(&message, stream));
         let partition =
             partition.unwrap_or_else(|| *self.keyless_partition.get_or_insert_with(|| self.api.next_partition(stream)));
-        self.delay = self.pass.spend(message.payload_bytes());
         let publish = self.pass.admit(publish_of(&self.name, partition, message, policy))?;
+        self.delay = self.pass.spend(publish.request().message.payload_bytes());
         let ticket = self.pending.insert((id.to_owned(), policy));
         self.server_waits.get_or_insert_with(|| self.api.lifetime.publishes.token());
         self.waiting = self.publisher.publish(publish, PublishReply::queued(self.replies.clone(), ticket));

@@ -93,12 +93,8 @@ impl Visitor {
     pub async fn caller(&self, credentials: Option<&Credentials>, client_id: Option<&str>) -> Result<Caller, Refusal> {
         let gate = self.gate();
         gate.broker()?;
-        let is_heeded = || {
-            let view = gate.view();
-            self.0.actor.identity.source != Source::Local
-                && (view.mode != AccessMode::Open || gate.knows_users(&view.state))
-        };
-        let credentials = credentials.filter(|_| is_heeded());
+        let credentials =
+            credentials.filter(|_| self.identity().source != Source::Local && self.0.gate.heeds_credentials());
         let fingerprint = credentials.map(|credentials| gate.logins.fingerprint(credentials));
         let client_id = client_id.filter(|id| is_name(id));
         let remembered = self.find(&self.0.callers.lock(), fingerprint.as_ref(), client_id);

@@ -32,7 +32,7 @@ class Issuer(Part):
         super().__init__(cleanup, command, directory / "issuer.log", "Uvicorn running", signal.SIGKILL)
 
     def token(self, user="ada", audience="liftbridge"):
-        """The ID token of a login by authorization code. Nobody follows the redirect."""
+        """The ID token of a login by authorization code. The test does not follow the redirect."""
         back = {"redirect_uri": f"{self.url}/unused"}
         query = back | {"client_id": audience, "response_type": "code", "scope": "openid profile"}
         redirect = self.http.post("/oauth2/authorize", params=query, data={"sub": user}).headers["location"]

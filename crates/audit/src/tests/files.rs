@@ -91,7 +91,7 @@ fn a_reader_keeps_its_limit_and_finishes_a_deleted_file() {
 }
 
 #[test]
-fn an_output_that_nobody_reads_delays_no_write_and_loses_nothing() {
+fn an_output_that_is_not_read_delays_no_write_and_loses_nothing() {
     let directory = tempdir().unwrap();
     let (mut sink, (pipe, output)) = (sink(directory.path()), std::io::pipe().unwrap());
     let stdout = StdoutSink::start(directory.path().to_owned(), 1, output);

@@ -76,7 +76,10 @@ impl ScramStart {
     pub fn challenge(self, verifier: Verifier, nonce: &str) -> (ScramServer, String) {
         let nonce = self.nonce + nonce;
         let message = format!("r={nonce},s={},i={}", STANDARD.encode(&verifier.salt), verifier.iterations);
-        (ScramServer { verifier, header: self.header, nonce, said: format!("{},{message}", self.bare) }, message)
+        (
+            ScramServer { verifier, header: self.header, nonce, auth_message: format!("{},{message}", self.bare) },
+            message,
+        )
     }
 }
 
@@ -87,7 +90,7 @@ pub struct ScramServer {
     header: String,
     nonce: String,
     /// The first two messages.
-    said: String,
+    auth_message: String,
 }
 
 impl ScramServer {
@@ -104,12 +107,12 @@ impl ScramServer {
         let Verifier { hash, stored_key, server_key, .. } = &self.verifier;
         let proof =
             STANDARD.decode(proof).ok().filter(|it| it.len() == stored_key.len()).ok_or(ScramError::Malformed)?;
-        let said = format!("{},{signed}", self.said);
-        let client_key = xor(&proof, &hash.hmac(stored_key, said.as_bytes()));
+        let auth_message = format!("{},{signed}", self.auth_message);
+        let client_key = xor(&proof, &hash.hmac(stored_key, auth_message.as_bytes()));
         if !is_same_secret(&hash.digest(&client_key), stored_key) {
             return Err(ScramError::WrongProof);
         }
-        Ok(format!("v={}", STANDARD.encode(hash.hmac(server_key, said.as_bytes()))))
+        Ok(format!("v={}", STANDARD.encode(hash.hmac(server_key, auth_message.as_bytes()))))
     }
 }
 
@@ -146,9 +149,10 @@ impl ScramClient {
             iterations.parse().ok().filter(|count| ITERATIONS.contains(count)).ok_or(ScramError::Malformed)?;
         let (verifier, client_key) = Verifier::derive(self.hash, password, &salt, iterations);
         let signed = format!("c=biws,r={nonce}");
-        let said = format!("{},{challenge},{signed}", self.bare);
-        self.expected = Some(format!("v={}", STANDARD.encode(self.hash.hmac(&verifier.server_key, said.as_bytes()))));
-        let proof = xor(&client_key, &self.hash.hmac(&verifier.stored_key, said.as_bytes()));
+        let auth_message = format!("{},{challenge},{signed}", self.bare);
+        self.expected =
+            Some(format!("v={}", STANDARD.encode(self.hash.hmac(&verifier.server_key, auth_message.as_bytes()))));
+        let proof = xor(&client_key, &self.hash.hmac(&verifier.stored_key, auth_message.as_bytes()));
         Ok(format!("{signed},p={}", STANDARD.encode(proof)))
     }
 

@@ -87,7 +87,8 @@ impl ClientBuilder {
         self
     }
 
-    /// How long the client waits for an ack. Default: 5 s.
+    /// How long the client waits for an ack. All tries of an idempotent message are within this time, so it should be
+    /// longer than the cluster needs to replace a leader. Default: 5 s.
     pub fn ack_timeout(mut self, timeout: Duration) -> Self {
         self.limits.ack_timeout = timeout;
         self
@@ -127,6 +128,14 @@ impl ClientBuilder {
     /// has them.
     pub fn without_batches(mut self) -> Self {
         self.limits.uses_batches = false;
+        self
+    }
+
+    /// Publishes messages under [`AckPolicy::All`](crate::AckPolicy::All) without a producer id and sequences. The
+    /// client then repeats a message with an unknown outcome only on request, and does not notice losses. Producers
+    /// with a name stay idempotent.
+    pub fn without_idempotence(mut self) -> Self {
+        self.limits.is_idempotent = false;
         self
     }
 

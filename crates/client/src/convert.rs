@@ -1,6 +1,7 @@
 //! Translates between the wire format and the types of this crate: the meaning of zeros, -1 and wrappers on the wire.
 
 mod admin;
+mod producers;
 
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use crate::streams::{NewStream, Partitions, ReplicationFactor};
 use crate::subscribe::{ReceivedMessage, Start, Stop, Subscribe};
 
 pub(crate) use admin::{cluster_status, explained_partition};
+pub(crate) use producers::{Answer, objection, partition_producers, publish_answer, stamp};
 
 /// "Every server" in `CreateStreamRequest.replicationFactor`.
 const REPLICATION_FACTOR_MAX: i32 = -1;
@@ -37,6 +39,7 @@ pub(crate) fn create_stream_request(stream: NewStream) -> wire::CreateStreamRequ
         encryption,
         compression,
         sync,
+        duplicate_window,
     } = stream.settings;
     let number = |n: Option<u64>| n.map(|n| wire::NullableInt64 { value: saturated_i64(u128::from(n)) });
     let milliseconds = |d: Option<Duration>| d.map(whole_milliseconds);
@@ -66,6 +69,7 @@ pub(crate) fn create_stream_request(stream: NewStream) -> wire::CreateStreamRequ
         encryption: flag(encryption),
         compression: compression.map(|compression| compression.to_string()).unwrap_or_default(),
         sync: sync.map(|sync| sync.to_string()).unwrap_or_default(),
+        duplicate_window: milliseconds(duplicate_window),
     }
 }
 
@@ -137,6 +141,7 @@ pub(crate) fn publish_request(stream: &str, partition: PartitionId, message: Out
         correlation_id: String::new(),
         ack_policy: ack_policy(message.ack_policy).into(),
         expected_offset: message.expected_offset.map_or(ANY_OFFSET, signed),
+        producer: None,
     }
 }
 
@@ -152,37 +157,11 @@ pub(crate) fn publish_to_subject_request(subject: &str, message: Outgoing) -> wi
     }
 }
 
-fn ack_policy(policy: AckPolicy) -> wire::AckPolicy {
+pub(crate) fn ack_policy(policy: AckPolicy) -> wire::AckPolicy {
     match policy {
         AckPolicy::Leader => wire::AckPolicy::Leader,
         AckPolicy::All => wire::AckPolicy::All,
         AckPolicy::None => wire::AckPolicy::None,
-    }
-}
-
-/// The outcome of one message of a publish stream.
-pub(crate) fn publish_outcome(response: wire::PublishResponse) -> Result<Ack, PublishError> {
-    match response.async_error {
-        Some(error) => Err(publish_error(error)),
-        None => response.ack.map_or_else(
-            || Err(PublishError::Internal { message: "the server sent an answer without an ack".to_owned() }),
-            acked,
-        ),
-    }
-}
-
-fn publish_error(error: wire::PublishAsyncError) -> PublishError {
-    use wire::publish_async_error::Code;
-    let code = error.code();
-    let message = error.message;
-    match code {
-        Code::NotFound => PublishError::NotFound { message },
-        Code::Readonly => PublishError::Readonly { message },
-        Code::IncorrectOffset => PublishError::IncorrectOffset,
-        Code::BadRequest => PublishError::BadRequest { message },
-        Code::PermissionDenied => PublishError::PermissionDenied { message },
-        Code::EncryptionFailed => PublishError::EncryptionFailed { message },
-        Code::Internal | Code::Unknown => PublishError::Internal { message },
     }
 }
 
@@ -197,6 +176,7 @@ pub(crate) fn acked(ack: wire::Ack) -> Result<Ack, PublishError> {
             offset: Offset::new(u64::try_from(ack.offset).unwrap_or(0)),
             received_at: time(ack.reception_timestamp),
             committed_at: time(ack.commit_timestamp),
+            duplicate: ack.duplicate,
         }),
         Error::IncorrectOffset => Err(PublishError::IncorrectOffset),
         Error::TooLarge => Err(PublishError::BadRequest { message: "message exceeds max replication size".to_owned() }),

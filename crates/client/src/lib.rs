@@ -26,7 +26,8 @@
 //!   While no leader is known, publishes go to any other broker. The client refreshes what it knows of the cluster
 //!   when a broker says that it is out of date.
 //! * **Retries.** The client repeats a call that was certainly not carried out until the call's time is over. So a
-//!   call can outlast the election of a new leader. It repeats a publish with an unknown outcome only on request
+//!   call can outlast the election of a new leader. It also repeats a publish with an unknown outcome: under
+//!   [`AckPolicy::All`] without storing it twice (see [`Producer`]), otherwise only on request
 //!   ([`Outgoing::at_least_once`]).
 //! * **Login.** The client sends its [`Credentials`] with every call, and never over a network without TLS. It does
 //!   not repeat a call that was refused for its credentials or rights.
@@ -45,6 +46,7 @@ mod credentials;
 mod cursors;
 mod error;
 mod groups;
+mod idempotence;
 mod limits;
 mod master_keys;
 mod produce;
@@ -79,6 +81,7 @@ pub use error::{
     RemoveMemberError, RouteError, SubscribeError, TrimError,
 };
 pub use groups::{GroupInfo, GroupMemberInfo};
+pub use idempotence::{Lost, PartitionProducers, ProducerInfo};
 pub use liftbridge_auth::{
     AccessMode, Action, ActionSet, Holder as QuotaHolder, InvalidHolder, InvalidPassword, InvalidRule, InvalidVerifier,
     Kind as ResourceKind, Limit as QuotaLimit, Member as RoleMember, Named, Network, Password, Quota, Resource, Rule,
@@ -86,8 +89,8 @@ pub use liftbridge_auth::{
 };
 pub use liftbridge_commitlog::{OpenBatch, RecordView, RecordViews};
 pub use liftbridge_types::{
-    AckPolicy, AppliedSetting, Compression, Header, Offset, PartitionId, SettingOverrides, StreamCompression,
-    StreamSetting, SyncPolicy, Timestamp, group_of_cursor,
+    AckPolicy, AppliedSetting, Compression, Header, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence,
+    SettingOverrides, StreamCompression, StreamSetting, SyncPolicy, Timestamp, group_of_cursor,
 };
 pub use master_keys::{KeysChange, ServerKeys};
 pub use produce::{PendingAck, Record, Stored, StreamProducer, StreamProducerBuilder};

@@ -40,6 +40,8 @@ pub(crate) struct Limits {
     pub compression: Compression,
     /// Whether `Producer` and `Subscription` use `liftbridge.v1.Batches` where they can.
     pub uses_batches: bool,
+    /// Whether producers without a name stamp their messages under `ALL`.
+    pub is_idempotent: bool,
     pub retries: RetryPlan,
 }
 
@@ -55,6 +57,7 @@ impl Default for Limits {
             window: ProducerWindow::default(),
             compression: Compression::NONE,
             uses_batches: true,
+            is_idempotent: true,
             retries: RetryPlan::DEFAULT,
         }
     }

@@ -6,6 +6,7 @@
 mod ack;
 mod append_call;
 mod carrier;
+mod encoded;
 mod line;
 mod memory;
 mod options;
@@ -18,13 +19,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use liftbridge_types::PartitionId;
 
 pub use ack::{PendingAck, Stored};
-pub(crate) use append_call::{AppendCall, IDLE_TIME_MAX, Unanswered};
+pub(crate) use append_call::{AppendCall, Appended, IDLE_TIME_MAX, Unanswered};
 pub use options::StreamProducerBuilder;
 pub use record::Record;
 pub(crate) use record::SERVERS_HEADERS;
 
 use crate::client::Client;
 use crate::error::PublishError;
+use crate::idempotence::Lost;
 use crate::produce::line::{Line, Shared};
 use crate::publish::partition_of_key;
 
@@ -39,8 +41,11 @@ impl Client {
 /// Publishes many messages to one stream, in batches. Cheap to clone; clones share everything.
 ///
 /// Messages of one partition are stored in the order in which they were sent, also when batches are sent again. A batch
-/// that was certainly not stored is sent again until the producer gives up. One that may have been stored is sent again
-/// only with [`StreamProducerBuilder::at_least_once`].
+/// that was certainly not stored is sent again until the producer gives up.
+///
+/// Under [`AckPolicy::All`](crate::AckPolicy::All) the producer is idempotent, as a [`Producer`](crate::Producer) is:
+/// it also sends a batch again that may have been stored, and the partition stores it only once. Otherwise such a batch
+/// is sent again only with [`StreamProducerBuilder::at_least_once`].
 ///
 /// When the last clone is dropped, the messages that were taken are still sent. [`StreamProducer::flush`] waits for
 /// them.
@@ -85,6 +90,11 @@ impl StreamProducer {
         for line in &self.0.lines {
             line.flushed().await;
         }
+    }
+
+    /// The losses that were found since the last call. Each loss is also logged as a warning.
+    pub fn take_losses(&self) -> Vec<Lost> {
+        self.0.shared.identity.losses().take()
     }
 
     fn push(&self, record: Record<'_>) -> Result<PendingAck, PublishError> {

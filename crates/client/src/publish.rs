@@ -6,6 +6,7 @@
 
 mod ack;
 mod ack_future;
+mod atomic;
 mod batch_lane;
 mod doubt;
 mod outbox;
@@ -36,6 +37,7 @@ use crate::client::Client;
 use crate::cluster::ApiClient;
 use crate::convert;
 use crate::error::{CallError, PublishError};
+use crate::idempotence::Lost;
 pub use crate::limits::ProducerWindow;
 use crate::publish::doubt::Doubt;
 use crate::publish::publisher::Company;
@@ -48,7 +50,9 @@ impl Client {
     ///
     /// If a message was certainly not stored, the client publishes it again within the request timeout
     /// ([`ClientBuilder::request_timeout`](crate::ClientBuilder::request_timeout)). So a publish can outlast the
-    /// election of a new leader. A message with an unknown outcome is repeated only with [`Outgoing::at_least_once`].
+    /// election of a new leader. Under [`AckPolicy::All`] it also repeats a message with an unknown outcome, within the
+    /// ack timeout and without storing it twice (see [`Producer`]). Other such messages are repeated only with
+    /// [`Outgoing::at_least_once`].
     ///
     /// # Errors
     /// When the message was refused, was not acknowledged in time, or could not be sent.
@@ -68,8 +72,7 @@ impl Client {
                 Ok(ack) => return Ok(ack),
                 Err(error) => error,
             };
-            let not_stored = matches!(error, PublishError::NotSent { .. }) || error.is_of_another_leader();
-            let repeat = not_stored || (message.repeats && error.outcome_unknown());
+            let repeat = error.is_passing() || (message.repeats && error.outcome_unknown());
             // Without time for a full try, stop here. A try that is cut short would make a certain outcome uncertain.
             if !repeat || !tries.go_on() || tries.time_left() < limits.ack_timeout / 2 {
                 return Err(error.or_doubt(doubt));
@@ -109,8 +112,26 @@ impl Client {
         Producer::new(self.publisher().clone(), window)
     }
 
+    /// Opens the producer with this name, and shuts out the process that had it: its messages fail with
+    /// [`PublishError::Fenced`] from now on. All messages of the producer are idempotent and published under
+    /// [`AckPolicy::All`]. It has a window of the client's default size.
+    ///
+    /// # Errors
+    /// When the name is invalid or belongs to another user, a later process has opened it at the same moment
+    /// ([`Code::AlreadyExists`]), the cluster is too old, or no broker answers.
+    pub async fn named_producer(&self, name: &str) -> Result<Producer, CallError> {
+        Ok(Producer::new(self.publisher().open_named(name).await?, self.router().limits().window))
+    }
+
+    /// The losses that were found since the last call, among the idempotent messages of [`Client::publish`],
+    /// [`Client::publish_atomic`] and [`Client::producer`]. Each loss is also logged as a warning.
+    pub fn take_losses(&self) -> Vec<Lost> {
+        self.publisher().identity().losses().take()
+    }
+
     /// Publishes to every partition that is attached to a matching subject, and waits for the first ack. There may be
-    /// several acks or none. The partitioner and the expected offset of `message` have no effect here.
+    /// several acks or none. The partitioner, the expected offset and the sequence of `message` have no effect here,
+    /// and the message is not idempotent.
     ///
     /// # Errors
     /// When no ack came in time, or the message was refused. There is also no ack when no stream is attached to the

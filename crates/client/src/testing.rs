@@ -4,13 +4,14 @@
 mod admin;
 mod auth;
 mod batches;
+mod producers;
 mod read;
+mod wire_proxy;
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::Stream;
 use futures_util::StreamExt;
@@ -19,10 +20,14 @@ use liftbridge_proto::api::api_server::{Api, ApiServer};
 use liftbridge_proto::v1::admin_server::AdminServer;
 use liftbridge_proto::v1::auth_server::AuthServer;
 use liftbridge_proto::v1::batches_server::BatchesServer;
+use liftbridge_proto::v1::producers_server::ProducersServer;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming};
+
+pub(crate) use producers::{Fault, Log};
+pub(crate) use wire_proxy::Wire;
 
 use crate::testing::admin::AdminScript;
 use crate::testing::batches::BatchesScript;
@@ -82,6 +87,7 @@ pub(crate) struct Script {
     pub(crate) auth: auth::AuthScript,
     pub(crate) batches: BatchesScript,
     pub(crate) batch_reads: read::ReadScript,
+    pub(crate) producers: producers::ProducersScript,
 }
 
 /// The metadata that all brokers of a cluster report.
@@ -89,6 +95,8 @@ pub(crate) struct Script {
 pub(crate) struct Cluster {
     pub(crate) brokers: Vec<wire::Broker>,
     streams: HashMap<String, wire::StreamMetadata>,
+    /// The one log of a cluster that knows producers. Without it, brokers answer only from their scripts.
+    pub(crate) log: Option<Log>,
 }
 
 /// A running scripted broker.
@@ -124,6 +132,7 @@ impl MockBroker {
         let mut server = server.layer(broker.doorman());
         let server =
             server.add_service(BatchesServer::new(broker.clone())).add_service(AuthServer::new(broker.clone()));
+        let server = server.add_service(ProducersServer::new(broker.clone()));
         tokio::spawn(server.add_service(api).add_service(admin).serve_with_incoming(TcpListenerStream::new(listener)));
         broker
     }
@@ -164,6 +173,7 @@ impl MockBroker {
         let stream = wire::StreamMetadata {
             name: name.to_owned(),
             subject: name.to_owned(),
+            creation_timestamp: 1,
             partitions: (0..partitions).map(|id| (id, partition(id))).collect(),
             ..wire::StreamMetadata::default()
         };
@@ -172,6 +182,11 @@ impl MockBroker {
 
     pub(crate) fn has_stream(&self, name: &str, partitions: i32) {
         self.has_stream_led_by(name, partitions, self);
+    }
+
+    /// Gives a stream a later time of creation.
+    pub(crate) fn make_stream_again(&self, name: &str) {
+        self.cluster().streams.get_mut(name).unwrap().creation_timestamp += 1;
     }
 
     pub(crate) fn edit_partition(&self, stream: &str, id: i32, edit: impl FnOnce(&mut wire::PartitionMetadata)) {
@@ -199,52 +214,6 @@ impl MockBroker {
             Some(status) => Err(status),
             None => Ok(Response::new(answer(&mut script))),
         }
-    }
-}
-
-/// A proxy between a broker and its clients. Cutting its connections looks like the death of the broker.
-pub(crate) struct Wire {
-    connections: Arc<Mutex<Vec<tokio::task::AbortHandle>>>,
-    /// Whether it refuses new connections.
-    is_down: Arc<AtomicBool>,
-}
-
-impl Wire {
-    /// Starts a proxy for the broker, and puts its address into the cluster's metadata.
-    pub(crate) async fn to(broker: &mut MockBroker) -> Self {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let target = std::mem::replace(&mut broker.address, listener.local_addr().unwrap());
-        for known in broker.cluster().brokers.iter_mut().filter(|known| known.port == i32::from(target.port())) {
-            known.port = broker.address.port().into();
-        }
-        let wire = Self { connections: Arc::default(), is_down: Arc::default() };
-        let (connections, is_down) = (Arc::clone(&wire.connections), Arc::clone(&wire.is_down));
-        tokio::spawn(async move {
-            while let Ok((mut near, _)) = listener.accept().await {
-                if is_down.load(Ordering::Acquire) {
-                    continue;
-                }
-                let mut far = tokio::net::TcpStream::connect(target).await.unwrap();
-                let copy = tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
-                connections.lock().push(copy.abort_handle());
-            }
-        });
-        wire
-    }
-
-    /// Cuts all connections. Clients can make new ones.
-    pub(crate) fn cut(&self) {
-        self.connections.lock().drain(..).for_each(|connection| connection.abort());
-    }
-
-    /// Cuts all connections and refuses new ones until [`Wire::repair`].
-    pub(crate) fn take_down(&self) {
-        self.is_down.store(true, Ordering::Release);
-        self.cut();
-    }
-
-    pub(crate) fn repair(&self) {
-        self.is_down.store(false, Ordering::Release);
     }
 }
 
@@ -445,8 +414,11 @@ impl Api for MockBroker {
 
 impl MockBroker {
     fn answer(&self, request: wire::PublishRequest) -> Option<Result<wire::PublishResponse, Status>> {
+        self.script().published.push(request.clone());
+        if self.cluster().log.is_some() {
+            return self.publish_to_log(request);
+        }
         let mut script = self.script();
-        script.published.push(request.clone());
         let wants_ack = request.ack_policy() != wire::AckPolicy::None;
         match script.acks.pop_front().unwrap_or(ScriptedAck::Ack) {
             ScriptedAck::Ack if wants_ack => {
@@ -469,7 +441,11 @@ impl MockBroker {
             ScriptedAck::Ack | ScriptedAck::Ignore => None,
             ScriptedAck::Refuse(code, message) => Some(Ok(wire::PublishResponse {
                 ack: Some(wire::Ack::default()),
-                async_error: Some(wire::PublishAsyncError { code: code.into(), message: message.to_owned() }),
+                async_error: Some(wire::PublishAsyncError {
+                    code: code.into(),
+                    message: message.to_owned(),
+                    last_sequence: None,
+                }),
                 correlation_id: request.correlation_id,
             })),
             ScriptedAck::Break(status) => Some(Err(status)),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use liftbridge_proto::api::api_client;
-use liftbridge_proto::v1::{access_client, admin_client, auth_client, batches_client};
+use liftbridge_proto::v1::{access_client, admin_client, auth_client, batches_client, producers_client};
 use parking_lot::Mutex;
 use tokio::net::UnixStream;
 use tonic::Code;
@@ -30,6 +30,8 @@ pub(crate) type ApiClient = api_client::ApiClient<Transport>;
 pub(crate) type AdminClient = admin_client::AdminClient<Transport>;
 /// The same for the service that takes and gives whole batches.
 pub(crate) type BatchesClient = batches_client::BatchesClient<Transport>;
+/// The same for the service of idempotent producers and atomic batches.
+pub(crate) type ProducersClient = producers_client::ProducersClient<Transport>;
 /// The same for the service of rules, roles, users and quotas.
 pub(crate) type AccessClient = access_client::AccessClient<Transport>;
 /// The same for the service of logins.
@@ -57,7 +59,7 @@ macro_rules! services {
     )*};
 }
 
-services!(ApiClient, AdminClient, BatchesClient, AccessClient, AuthClient);
+services!(ApiClient, AdminClient, BatchesClient, ProducersClient, AccessClient, AuthClient);
 
 impl Service for LoginClient {
     const IS_LOGIN: bool = true;

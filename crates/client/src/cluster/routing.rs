@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use liftbridge_proto::{METADATA, METADATA_COMPLETE, api as wire};
 use liftbridge_types::PartitionId;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status};
 use tracing::debug;
@@ -26,6 +28,9 @@ const PROBE_STREAM: &str = "__cursors";
 /// is the time that this check may take.
 const CALL_PATIENCE: Duration = Duration::from_millis(500);
 const SIGN_PATIENCE: Duration = Duration::from_secs(1);
+/// For how long the client avoids a broker that [`Router::until_silent`] has found. By then its partitions have other
+/// leaders.
+const AVOIDED_TIME: Duration = Duration::from_secs(5);
 
 /// Which replica may answer a read of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,12 +50,14 @@ pub(crate) struct Router {
     limits: Limits,
     /// The position in the list of addresses of the broker that answered last.
     preferred: AtomicUsize,
+    /// The broker that was last found silent, and when.
+    silent: Mutex<Option<(Address, Instant)>>,
 }
 
 impl Router {
     pub(crate) fn new(cache: MetadataCache, connections: Connections, limits: Limits) -> Self {
         let batch_support = BatchSupport::default();
-        Self { connections, cache, batch_support, limits, preferred: AtomicUsize::new(0) }
+        Self { connections, cache, batch_support, limits, preferred: AtomicUsize::new(0), silent: Mutex::default() }
     }
 
     pub(crate) fn limits(&self) -> &Limits {
@@ -216,6 +223,30 @@ impl Router {
         }
     }
 
+    /// Waits until the broker at `address` owes answers, gives none, and does not respond to any other call either.
+    /// `answer_count` says how many answers have come, or `None` if the caller would not turn to another broker now.
+    pub(crate) async fn until_silent(&self, address: &Address, answer_count: impl Fn() -> Option<u64>) -> CallError {
+        loop {
+            let before = answer_count();
+            tokio::time::sleep(CALL_PATIENCE).await;
+            let is_stuck = || before.is_some() && answer_count() == before;
+            if is_stuck()
+                && self.cache.addresses().len() > 1
+                && let Err(error) = Box::pin(self.ask_for_sign(address, SIGN_PATIENCE)).await
+                && error.code == Code::DeadlineExceeded
+                && is_stuck()
+            {
+                *self.silent.lock() = Some((address.clone(), Instant::now()));
+                return CallError { code: Code::Unavailable, ..error };
+            }
+        }
+    }
+
+    /// Whether this broker was silent a moment ago. Each call to it would use up a second of the time for an ack.
+    fn is_avoided(&self, address: &Address) -> bool {
+        self.silent.lock().as_ref().is_some_and(|(silent, since)| silent == address && since.elapsed() < AVOIDED_TIME)
+    }
+
     async fn ask_for_sign(&self, address: &Address, time: Duration) -> Result<(), CallError> {
         let request = wire::FetchMetadataRequest { streams: vec![PROBE_STREAM.to_owned()], groups: Vec::new() };
         let call = |mut client: ApiClient, request| async move { client.fetch_metadata(request).await };
@@ -233,16 +264,17 @@ impl Router {
         }
     }
 
-    /// Makes an API call that only the partition's leader answers. Repeats it while the leadership moves or brokers
+    /// Makes a call that only the partition's leader answers. Repeats it while the leadership moves or brokers
     /// are unavailable.
-    pub(crate) async fn call_leader<Q, R, F>(
+    pub(crate) async fn call_leader<S, Q, R, F>(
         &self,
         (stream, partition): (&str, PartitionId),
         patience: Patience,
         request: Q,
-        call: impl Fn(ApiClient, Request<Q>) -> F,
+        call: impl Fn(S, Request<Q>) -> F,
     ) -> Result<R, CallError>
     where
+        S: Service,
         Q: Clone,
         F: Future<Output = Result<Response<R>, Status>>,
     {
@@ -274,6 +306,7 @@ impl Router {
         let addresses = self.cache.addresses();
         let tried = usize::try_from(try_number).unwrap_or(usize::MAX);
         let position = self.preferred.load(Ordering::Relaxed).wrapping_add(tried) % addresses.len();
+        let position = (position + usize::from(self.is_avoided(&addresses[position]))) % addresses.len();
         (addresses[position].clone(), position)
     }
 
@@ -399,10 +432,10 @@ impl Router {
         partition: PartitionId,
     ) -> Result<Address, CallError> {
         let address = self.publish_address(stream, partition).await?;
-        if address != *left {
+        if address != *left && !self.is_avoided(&address) {
             return Ok(address);
         }
-        self.turn_away_from(left);
+        self.turn_away_from(&address);
         Ok(self.any_address(0).0)
     }
 }

@@ -33,7 +33,7 @@ fn numbers_the_api_cannot_carry_become_the_largest_it_can() {
 
 #[test]
 fn an_answer_with_neither_ack_nor_error_is_no_success() {
-    assert!(publish_outcome(wire::PublishResponse::default()).is_err());
+    assert!(matches!(publish_answer(None, None), Answer::Failed(_)));
 }
 
 #[test]

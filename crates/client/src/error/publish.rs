@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use liftbridge_proto::MAY_BE_STORED;
+use liftbridge_types::{Offset, Sequence};
 use thiserror::Error;
 use tracing::debug;
 
@@ -12,6 +14,8 @@ use crate::publish::may_be_stored;
 const NOT_LEADER: &str = "Server not partition leader";
 /// The answer of a server that is shutting down. Another server takes over its partitions in a moment.
 const STOPPING: &str = "server is shutting down";
+/// The text for an idempotent message that had to follow one that the partition did not store.
+const BEHIND_REFUSED: &str = "message was not stored, because a message before it was not";
 
 /// A message was not stored, or it is unknown whether it was.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -74,6 +78,23 @@ pub enum PublishError {
         /// The reason, as the server says it.
         message: String,
     },
+    /// The partition has a message with the same id, and the publisher asked for an error
+    /// ([`Outgoing::refuse_duplicate`](crate::Outgoing::refuse_duplicate)).
+    #[error("a message with this id is stored at offset {offset}")]
+    Duplicate {
+        /// The offset of that message.
+        offset: Offset,
+    },
+    /// This process has not stored the message, because its [sequence](crate::Outgoing::sequence) is not after the
+    /// producer's last one. The former process with the name may have stored a message with this sequence.
+    #[error("the producer has reached sequence {last} in this partition, and the message is not after that")]
+    OutOfSequence {
+        /// The sequence of the producer's last message in the partition.
+        last: Sequence,
+    },
+    /// A later process has opened the name of the producer. This producer cannot store messages any more.
+    #[error("a later process has opened the producer's name")]
+    Fenced,
     /// The broker refused the call as a whole.
     #[error(transparent)]
     Refused(CallError),
@@ -93,6 +114,22 @@ impl PublishError {
         Self::NotFound { message: format!("no such stream: {stream}") }
     }
 
+    /// The error of an idempotent message that is not sent again after the refusal of an earlier one.
+    pub(crate) fn behind_refused() -> Self {
+        Self::Internal { message: BEHIND_REFUSED.to_owned() }
+    }
+
+    /// The error of a message whose sequence is older than all that the partition remembers of its producer.
+    pub(crate) fn too_old_to_recognise() -> Self {
+        Self::Internal { message: format!("the partition does not remember the message's sequence{MAY_BE_STORED}") }
+    }
+
+    /// Whether the message was certainly not stored, for a reason that will be over in a moment.
+    pub(crate) fn is_passing(&self) -> bool {
+        let is_behind_refused = matches!(self, Self::Internal { message } if message == BEHIND_REFUSED);
+        matches!(self, Self::NotSent { .. }) || self.is_of_another_leader() || is_behind_refused
+    }
+
     /// Whether publishing the same message again may succeed. If [`PublishError::outcome_unknown`] is true as well,
     /// the message may then be stored twice.
     pub fn retryable(&self) -> bool {
@@ -107,6 +144,9 @@ impl PublishError {
             | Self::BadRequest { .. }
             | Self::PermissionDenied { .. }
             | Self::EncryptionFailed { .. }
+            | Self::Duplicate { .. }
+            | Self::OutOfSequence { .. }
+            | Self::Fenced
             | Self::Closed => false,
         }
     }

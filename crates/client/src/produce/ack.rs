@@ -22,10 +22,19 @@ pub struct Stored {
     pub copies: u32,
     /// How many of them had it on stable storage.
     pub synced: u32,
+    /// Whether the partition had the message already: it knew the message's id, or the producer had to send the batch
+    /// again. `offset` is then that of the stored message.
+    pub duplicate: bool,
 }
 
-/// The outcome of a batch: the place of its first message, or why it was not stored.
-pub(super) type Outcome = Result<Stored, PublishError>;
+/// What has become of a batch.
+#[derive(Debug)]
+pub(super) enum Outcome {
+    /// The place of its first message, or why it was not stored.
+    Whole(Result<Stored, PublishError>),
+    /// Its messages go one by one, and these are their fates.
+    Split(Vec<Arc<Fate>>),
+}
 
 /// The outcome of a batch, once it is known.
 #[derive(Debug, Default)]
@@ -41,6 +50,16 @@ impl Fate {
         self.outcome.get_or_init(|| outcome);
         let wakers = std::mem::take(&mut *self.wakers.lock());
         wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// The outcome of the message at this position.
+    fn poll_message(&self, index: u32, waker: &Waker) -> Poll<Result<Stored, PublishError>> {
+        match self.outcome_or_wake(waker) {
+            Some(Outcome::Whole(Ok(first))) => Poll::Ready(Ok(first.of_message(index))),
+            Some(Outcome::Whole(Err(error))) => Poll::Ready(Err(error.clone())),
+            Some(Outcome::Split(fates)) => fates[index as usize].poll_message(0, waker),
+            None => Poll::Pending,
+        }
     }
 
     /// The outcome. While there is none, `waker` is woken when it comes.
@@ -78,10 +97,6 @@ impl Future for PendingAck {
     type Output = Result<Stored, PublishError>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        match self.fate.outcome_or_wake(context.waker()) {
-            Some(Ok(first)) => Poll::Ready(Ok(first.of_message(self.index))),
-            Some(Err(error)) => Poll::Ready(Err(error.clone())),
-            None => Poll::Pending,
-        }
+        self.fate.poll_message(self.index, context.waker())
     }
 }

@@ -7,15 +7,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_proto::{NOT_STORED, NOT_STORED_REFUSED, api as wire, v1};
-use liftbridge_types::{Offset, PartitionId, Timestamp};
+use liftbridge_proto::{NOT_STORED, NOT_STORED_REFUSED, PARTLY_STORED, REASON, api as wire, v1};
+use liftbridge_types::{Offset, PartitionId, Sequence, Stamp, Timestamp};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::cluster::{Address, BatchesClient, Router};
+use crate::convert;
 use crate::error::CallError;
+use crate::idempotence::Objection;
 use crate::produce::ack::Stored;
 
 /// A call without batches ends after this time, because it takes memory in the client and in the server.
@@ -30,8 +32,21 @@ pub(crate) enum Unanswered {
     NotStored(CallError),
     /// They are not stored, and the first one never will be.
     Refused(CallError),
+    /// This call has not stored them, because of the stamp of the first one.
+    Objected(Objection),
+    /// They are not stored, because some messages of the first one are duplicates.
+    PartlyStored(CallError),
     /// They may be stored.
     MayBeStored(CallError),
+}
+
+/// The answer to a batch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Appended {
+    /// Where its first message is stored.
+    pub(crate) first: Stored,
+    /// Whether the partition has earlier messages with its ids. Its sequences are not stored then.
+    pub(crate) is_duplicate_id: bool,
 }
 
 /// A call that its server has begun. Dropping it breaks the call off.
@@ -71,24 +86,32 @@ impl AppendCall {
         Ok(Self { address: address.clone(), partition, naming, requests, answers })
     }
 
-    /// Sends a batch.
-    pub(crate) fn send(&mut self, batch: Bytes) {
+    /// Sends a batch. `stamp` is the stamp in its header, with the message that the batch has to follow.
+    pub(crate) fn send(&mut self, batch: Bytes, stamp: Option<Stamp>) {
+        let after = stamp.and_then(|stamp| stamp.after).map(Sequence::get);
+        let first = stamp.is_some() && after.is_none();
         // If the call is over, the next answer says why.
-        let _ = self.requests.send(v1::AppendRequest { batch, ..std::mem::take(&mut self.naming) });
+        let _ = self.requests.send(v1::AppendRequest { batch, after, first, ..std::mem::take(&mut self.naming) });
     }
 
-    /// Where the first message of the oldest batch without an answer is stored, or the end of the call. Cancel safe.
-    pub(crate) async fn answer(&mut self) -> Result<Stored, Unanswered> {
+    /// The answer to the oldest batch without one, or the end of the call. Cancel safe.
+    pub(crate) async fn answer(&mut self) -> Result<Appended, Unanswered> {
         let status = match self.answers.message().await {
-            Ok(Some(v1::AppendResponse { base_offset, append_time, copies, synced })) => {
+            Ok(Some(v1::AppendResponse { base_offset, append_time, copies, synced, duplicate, duplicate_id })) => {
                 let (offset, time) = (Offset::new(base_offset), Timestamp::from_nanos(append_time));
-                return Ok(Stored { partition: self.partition, offset, time, copies, synced });
+                let first = Stored { partition: self.partition, offset, time, copies, synced, duplicate };
+                return Ok(Appended { first, is_duplicate_id: duplicate_id });
             }
             Ok(None) => Status::unavailable("the server has ended the call"),
             Err(status) => status,
         };
+        if let Some(objection) = convert::objection(&status) {
+            return Err(Unanswered::Objected(objection));
+        }
         let cause = CallError::from_status(&self.address.to_string(), &status);
+        let is_partly_stored = status.metadata().get(REASON).is_some_and(|reason| reason == PARTLY_STORED);
         Err(match status.metadata().get(NOT_STORED) {
+            Some(_) if is_partly_stored => Unanswered::PartlyStored(cause),
             Some(how) if how == NOT_STORED_REFUSED => Unanswered::Refused(cause),
             Some(_) => Unanswered::NotStored(cause),
             None => Unanswered::MayBeStored(cause),

@@ -1,25 +1,23 @@
 //! The task that carries the batches of one partition to its leader, over one call after the other. It decides which
 //! batches are sent again.
 
-use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
-use liftbridge_commitlog::BatchBuilder;
 use liftbridge_proto::api as wire;
-use liftbridge_types::{AckPolicy, Compression};
+use liftbridge_types::AckPolicy;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Code;
 use tracing::debug;
 
 use crate::cluster::{Address, Read};
 use crate::error::{CallError, PublishError, RouteError};
-use crate::produce::ack::Fate;
-use crate::produce::append_call::{AppendCall, IDLE_TIME_MAX, Unanswered};
-use crate::produce::line::{Batch, Due, Line};
+use crate::idempotence::{Objection, Repair, Sequencer};
+use crate::produce::append_call::{AppendCall, Appended, IDLE_TIME_MAX, Unanswered};
+use crate::produce::encoded::Encoded;
+use crate::produce::line::{Due, Line};
 use crate::retry::Pauses;
 
 /// How many batches of one call a server reads before it has answered the first.
@@ -28,26 +26,12 @@ const UNDER_WAY_MAX: usize = 64;
 const UNDER_WAY_SMALL_MAX: usize = 5;
 /// With so many batches of all partitions without an outcome, only a full batch follows another one of its partition.
 const UNSETTLED_SMALL_MAX: usize = 256;
+/// After so many calls in a row without a stored batch, an objection is followed by a pause.
+const OBJECTIONS_WITHOUT_PAUSE: u32 = 2;
 /// Longer timeouts count as this one.
 const ACK_TIMEOUT_MAX: Duration = Duration::from_hours(24);
 /// How long a line waits for another one that asks for the leaders, before it asks itself.
 const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(1);
-
-thread_local! {
-    /// Compresses the batches of all partitions. A compressor is expensive to make, and may take megabytes.
-    static COMPRESSOR: RefCell<BatchBuilder> = RefCell::default();
-}
-
-/// An encoded batch, kept until its outcome is known.
-struct Encoded {
-    bytes: Bytes,
-    fate: Arc<Fate>,
-    held_bytes: usize,
-    /// When it got its first message.
-    began_at: Instant,
-    /// Why it may be stored already, if it was sent again after that.
-    doubt: Option<PublishError>,
-}
 
 /// How a call ended.
 enum CallEnd {
@@ -57,6 +41,10 @@ enum CallEnd {
     NotStored(CallError),
     /// The first batch without an answer was refused for good. The others were not stored.
     Refused(PublishError),
+    /// The first batch without an answer was refused for its stamp. The call has not stored the others.
+    Objected(Objection),
+    /// Some messages of the first batch without an answer are duplicates. The call has not stored any of the batches.
+    PartlyStored(PublishError),
     /// It is unknown whether the batches without an answer were stored.
     Unknown(PublishError),
 }
@@ -68,6 +56,8 @@ struct Batches {
     under_way: VecDeque<Encoded>,
     /// To be sent again, before any later one.
     again: VecDeque<Encoded>,
+    /// Stamps the batches, if the producer is idempotent.
+    sequencer: Option<Sequencer>,
     /// Whether a leader has stored a batch of this line. Then the cluster has the stream, and knows batches.
     has_stored: bool,
     /// How many calls in a row brought nothing.
@@ -83,7 +73,7 @@ pub(super) async fn run(line: Arc<Line>) {
         if batches.again.is_empty() {
             // Without a batch there is no need for a call.
             let Some(batch) = line.next_batch(Due::AtOnce).await else { return };
-            batches.again.push_back(line.encoded(batch));
+            batches.again.push_back(Encoded::new(batch));
         }
         let address = line.leader().await;
         let end = match &address {
@@ -109,19 +99,6 @@ impl Line {
         self.shared.router.read_address(&self.shared.stream, self.partition, Read::Leader).await
     }
 
-    fn encoded(&self, batch: Batch) -> Encoded {
-        let Batch { mut records, fate, held_bytes, began_at } = batch;
-        let bytes = match self.shared.options.compression {
-            Compression::NONE => records.encode(),
-            compression => COMPRESSOR.with_borrow_mut(|compressor| {
-                compressor.append(&mut records).expect("the compressor is empty");
-                compressor.compress_with(compression);
-                compressor.encode()
-            }),
-        };
-        Encoded { bytes: bytes.expect("a batch has at least one message"), fate, held_bytes, began_at, doubt: None }
-    }
-
     /// Makes one call. It lasts until no batch has come for a while, or until one of them is not stored.
     async fn call(&self, address: &Address, batches: &mut Batches, pauses: &mut Pauses) -> CallEnd {
         let router = &self.shared.router;
@@ -129,6 +106,13 @@ impl Line {
             AckPolicy::All => wire::AckPolicy::All,
             AckPolicy::Leader | AckPolicy::None => wire::AckPolicy::Leader,
         };
+        if ack_policy == wire::AckPolicy::All && batches.sequencer.is_none() {
+            match self.shared.identity.sequencer(&self.shared.stream, self.partition).await {
+                Ok(sequencer) => batches.sequencer = sequencer,
+                Err(cause) => return CallEnd::NotStored(cause),
+            }
+        }
+        batches.sequencer.iter().for_each(Sequencer::rewind);
         // The first time may not be enough for the first connection to a broker that is far away.
         let time = router.limits().append_begin_timeout.saturating_mul(batches.failures.saturating_add(1));
         let time = time.min(router.limits().connect_timeout);
@@ -146,7 +130,7 @@ impl Line {
 
     async fn converse(&self, call: &mut AppendCall, batches: &mut Batches, pauses: &mut Pauses) -> CallEnd {
         let ack_timeout = self.shared.router.limits().ack_timeout.min(ACK_TIMEOUT_MAX);
-        let Batches { under_way, again, has_stored, failures } = batches;
+        let Batches { under_way, again, sequencer, has_stored, failures } = batches;
         // When the leader last answered, or got a batch while it owed no answer.
         let mut heard_at = Instant::now();
         let (mut under_way_bytes, mut has_ended) = (0, false);
@@ -161,11 +145,11 @@ impl Line {
             tokio::select! {
                 biased;
                 answer = call.answer() => match answer {
-                    Ok(stored) => {
+                    Ok(appended) => {
                         heard_at = Instant::now();
                         if let Some(batch) = under_way.pop_front() {
-                            under_way_bytes -= batch.bytes.len();
-                            self.settle(&batch.fate, batch.held_bytes, Ok(stored));
+                            under_way_bytes -= batch.bytes();
+                            self.acknowledge(&batch, sequencer.as_ref(), appended);
                         }
                         pauses.reset();
                         (*has_stored, *failures) = (true, 0);
@@ -173,12 +157,13 @@ impl Line {
                     Err(unanswered) => return unanswered.into(),
                 },
                 next = self.next(again, due), if has_room && !has_ended => match next {
-                    Some(batch) => {
+                    Some(mut batch) => {
                         if under_way.is_empty() {
                             heard_at = Instant::now();
                         }
-                        call.send(batch.bytes.clone());
-                        under_way_bytes += batch.bytes.len();
+                        let (bytes, stamp) = batch.next_try(sequencer.as_ref(), self.shared.options.compression);
+                        call.send(bytes, stamp);
+                        under_way_bytes += batch.bytes();
                         under_way.push_back(batch);
                     }
                     None => has_ended = true,
@@ -196,40 +181,88 @@ impl Line {
     async fn next(&self, again: &mut VecDeque<Encoded>, due: Due) -> Option<Encoded> {
         match again.pop_front() {
             Some(batch) => Some(batch),
-            None => self.next_batch(due).await.map(|batch| self.encoded(batch)),
+            None => self.next_batch(due).await.map(Encoded::new),
         }
+    }
+
+    fn acknowledge(&self, batch: &Encoded, sequencer: Option<&Sequencer>, appended: Appended) {
+        if let Some((sequencer, stamp)) = sequencer.zip(batch.stamp) {
+            sequencer.settle(stamp.sequence, batch.count, !appended.is_duplicate_id);
+        }
+        self.settle(&batch.fate, batch.held_bytes, Ok(appended.first));
     }
 
     /// Decides about the batches without an answer. Returns whether to pause before the next call.
     fn after(&self, end: CallEnd, batches: &mut Batches) -> bool {
-        let Batches { under_way, again, .. } = batches;
-        let (error, repeats) = match end {
+        let Batches { under_way, again, sequencer, failures, .. } = batches;
+        let (error, needs_pause) = match end {
             CallEnd::Finished => return false,
-            CallEnd::Refused(error) => {
-                let refused = under_way.pop_front().or_else(|| again.pop_front());
-                refused.into_iter().for_each(|batch| self.fail(batch, &error));
+            CallEnd::PartlyStored(_) if under_way.front().is_some_and(|batch| batch.count > 1) => {
+                let parts = under_way.pop_front().map(Encoded::split).unwrap_or_default();
                 put_back(under_way, again);
+                put_back(&mut parts.into(), again);
                 return false;
+            }
+            CallEnd::Refused(error) | CallEnd::PartlyStored(error) => {
+                put_back(under_way, again);
+                again.pop_front().into_iter().for_each(|batch| self.fail(batch, &error));
+                return false;
+            }
+            CallEnd::Objected(objection) => {
+                put_back(under_way, again);
+                self.repair(objection, sequencer.as_ref(), again);
+                // One objection is news, and the next try succeeds. A leader that goes on objecting gets pauses.
+                *failures += 1;
+                (PublishError::behind_refused(), *failures > OBJECTIONS_WITHOUT_PAUSE)
             }
             CallEnd::NotStored(cause) => (PublishError::NotSent { cause }, true),
             CallEnd::Unknown(error) => {
                 for batch in under_way.iter_mut().filter(|batch| batch.doubt.is_none()) {
                     batch.doubt = Some(error.clone());
                 }
-                (error, self.shared.options.repeats)
+                // Batches get their outcomes in their order, so those before a lost one are lost with it.
+                let is_lost = |batch: &Encoded| batch.stamp.is_none() && !self.shared.options.repeats;
+                let lost_count = under_way.iter().rposition(is_lost).map_or(0, |at| at + 1);
+                under_way.drain(..lost_count).for_each(|batch| self.fail(batch, &error));
+                (error, true)
             }
         };
         debug!(stream = %self.shared.stream, partition = %self.partition, %error, count = under_way.len(), "an append call is over");
-        if repeats {
-            put_back(under_way, again);
-        } else {
-            under_way.drain(..).for_each(|batch| self.fail(batch, &error));
-        }
+        put_back(under_way, again);
         let is_given_up = |batch: &mut Encoded| batch.began_at.elapsed() >= self.shared.options.give_up_after;
-        while let Some(batch) = again.pop_front_if(is_given_up) {
+        while needs_pause && let Some(batch) = again.pop_front_if(is_given_up) {
             self.fail(batch, &error);
         }
-        true
+        needs_pause
+    }
+
+    /// Acts on the leader's objection to the first of `batches`. Those that stay are sent again.
+    fn repair(&self, objection: Objection, sequencer: Option<&Sequencer>, batches: &mut VecDeque<Encoded>) {
+        let Some(first) = batches.front_mut() else { return };
+        let repair = match sequencer.zip(first.stamp) {
+            Some((sequencer, stamp)) => sequencer.on_objection(stamp, objection),
+            None => Repair::Fail(objection.without_stamp()),
+        };
+        let error = match repair {
+            Repair::SendAgain => return,
+            Repair::SendAgainUnlessInDoubt => {
+                while let Some(batch) = batches.pop_front_if(|batch| batch.doubt.is_some()) {
+                    self.fail(batch, &PublishError::behind_refused());
+                }
+                return;
+            }
+            Repair::Passed { last } => {
+                first.doubt = None;
+                if first.has_ids() {
+                    // The leader has passed it over as a duplicate by ids, and that answer was lost. Without the stamp
+                    // the batch gets that answer again.
+                    return first.remove_stamp();
+                }
+                PublishError::OutOfSequence { last }
+            }
+            Repair::Fail(error) => error,
+        };
+        batches.pop_front().into_iter().for_each(|batch| self.fail(batch, &error));
     }
 
     /// Gives a batch up. If it may be stored since an earlier try, its publishers hear that.
@@ -260,6 +293,8 @@ impl From<Unanswered> for CallEnd {
         match unanswered {
             Unanswered::NotStored(cause) => Self::NotStored(cause),
             Unanswered::Refused(cause) => Self::Refused(refusal(cause)),
+            Unanswered::Objected(objection) => Self::Objected(objection),
+            Unanswered::PartlyStored(cause) => Self::PartlyStored(PublishError::Refused(cause)),
             Unanswered::MayBeStored(cause) => Self::Unknown(PublishError::OutcomeUnknown { cause }),
         }
     }

@@ -12,7 +12,8 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::Router;
 use crate::error::PublishError;
-use crate::produce::ack::{Fate, Outcome, PendingAck};
+use crate::idempotence::Identity;
+use crate::produce::ack::{Fate, Outcome, PendingAck, Stored};
 use crate::produce::carrier;
 use crate::produce::memory::Memory;
 use crate::produce::options::Options;
@@ -33,6 +34,7 @@ pub(super) struct Shared {
     pub(super) stream: String,
     pub(super) options: Options,
     pub(super) memory: Memory,
+    pub(super) identity: Identity,
     /// How many batches of all lines have begun and have no outcome yet.
     pub(super) unsettled: AtomicUsize,
     /// Held by the line that asks for the leaders.
@@ -195,8 +197,10 @@ impl Line {
         }
     }
 
-    /// Tells the publishers of a batch its outcome.
-    pub(super) fn settle(&self, fate: &Fate, held_bytes: usize, outcome: Outcome) {
+    /// Tells the publishers of a batch its outcome. Without `held_bytes` this is a part of a batch, and more follow.
+    pub(super) fn settle(&self, fate: &Fate, held_bytes: Option<usize>, outcome: Result<Stored, PublishError>) {
+        let outcome = Outcome::Whole(outcome);
+        let Some(held_bytes) = held_bytes else { return fate.resolve(outcome) };
         self.shared.memory.give_back(held_bytes);
         self.shared.unsettled.fetch_sub(1, Ordering::Relaxed);
         fate.resolve(outcome);

@@ -8,6 +8,7 @@ use liftbridge_types::{AckPolicy, Compression};
 
 use crate::client::Client;
 use crate::error::PublishError;
+use crate::idempotence::{Identity, Losses};
 use crate::produce::StreamProducer;
 use crate::produce::line::{Line, Shared};
 use crate::produce::memory::Memory;
@@ -95,14 +96,14 @@ impl StreamProducerBuilder {
         self
     }
 
-    /// For how long a batch that was certainly not stored is sent again, for example while a partition has no leader.
-    /// Default: 2 minutes.
+    /// For how long a batch is sent again, for example while a partition has no leader. Default: 2 minutes.
     pub fn give_up_after(mut self, time: Duration) -> Self {
         self.options.give_up_after = time.min(TIME_MAX);
         self
     }
 
-    /// Sends batches again whose outcome is unknown, so messages may be stored more than once.
+    /// Sends batches again whose outcome is unknown, so messages may be stored more than once. An idempotent producer
+    /// sends them again anyway, and stores them once.
     pub fn at_least_once(mut self) -> Self {
         self.options.repeats = true;
         self
@@ -119,7 +120,8 @@ impl StreamProducerBuilder {
         let found = found.ok_or_else(|| PublishError::no_stream(&stream))?;
         let (router, memory) = (Arc::clone(router), Memory::new(memory_bytes));
         let (unsettled, lookup) = (AtomicUsize::new(0), tokio::sync::Mutex::new(()));
-        let shared = Arc::new(Shared { router, stream, options, memory, unsettled, lookup });
+        let identity = Identity::unnamed(Arc::clone(&router), Losses::default());
+        let shared = Arc::new(Shared { router, stream, options, memory, identity, unsettled, lookup });
         let lines = found.partitions.iter().map(|partition| Line::new(Arc::clone(&shared), partition.id)).collect();
         Ok(StreamProducer::new(lines, shared))
     }

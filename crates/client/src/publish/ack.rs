@@ -18,4 +18,7 @@ pub struct Ack {
     /// When the ack policy was met. For a message that travelled in a batch, it is the client's time when the answer
     /// came, and not before `received_at`.
     pub committed_at: Option<Timestamp>,
+    /// Whether the partition had the message already: it knew the [id](crate::Outgoing::id), or the client had to send
+    /// the message again. `offset` is then that of the stored message.
+    pub duplicate: bool,
 }

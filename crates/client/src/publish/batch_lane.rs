@@ -3,22 +3,26 @@
 //! A lane only handles the case in which everything works. At the first trouble it ends, and a publish stream takes
 //! over the messages that have no outcome, in their order and with their deadlines. That stream finds other brokers,
 //! and gets the server's answer for each single message. So errors are the same with and without batches.
+//! Idempotent messages keep their sequences there, so the stream may also repeat those that a batch may have stored.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 
 use bytes::Bytes;
 use liftbridge_commitlog::BatchBuilder;
 use liftbridge_proto::api as wire;
-use liftbridge_types::{HEADER_COUNT_MAX, Header, PartitionId, Timestamp};
+use liftbridge_types::{HEADER_COUNT_MAX, Header, PartitionId, Sequence, Stamp, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::{Address, Router};
 use crate::error::{CallError, PublishError};
-use crate::produce::{AppendCall, IDLE_TIME_MAX, SERVERS_HEADERS, Stored, Unanswered};
+use crate::idempotence::Sequencer;
+use crate::produce::{AppendCall, Appended, IDLE_TIME_MAX, SERVERS_HEADERS, Stored, Unanswered};
+use crate::publish::outgoing::id_in;
 use crate::publish::publish_stream::Unsent;
 use crate::publish::{Ack, AckFuture, may_be_stored};
 
@@ -68,6 +72,8 @@ pub(crate) struct LaneEnd {
 pub(crate) struct BatchLane {
     pub(crate) to: Destination,
     router: Arc<Router>,
+    /// Stamps the batches, if the messages are idempotent.
+    sequencer: Option<Sequencer>,
     queue: Mutex<Queue>,
     /// Notified when the queue gets its first message, and when no more come.
     changed: Notify,
@@ -83,9 +89,12 @@ struct Queue {
 }
 
 /// Whether a batch does with this message what `PublishAsync` does. Streams with concurrency control refuse a message
-/// without an ack, which a batch cannot say, and a wrong offset would fail a whole batch.
-pub(crate) fn suits_batches(request: &wire::PublishRequest) -> bool {
+/// without an ack, which a batch cannot say. A wrong offset or a known id would fail a whole batch, and the sequences
+/// of a batch have no gaps.
+pub(crate) fn suits_batches(Unsent { request, sequence, .. }: &Unsent) -> bool {
     request.ack_policy() != wire::AckPolicy::None
+        && sequence.is_none()
+        && (request.headers.is_empty() || id_in(&request.headers).is_none())
         && request.expected_offset < 0
         && request.headers.len() <= HEADER_COUNT_MAX
         && bytes_in_batch(request) <= MESSAGE_BYTES_MAX
@@ -97,8 +106,8 @@ fn bytes_in_batch(request: &wire::PublishRequest) -> usize {
 }
 
 impl BatchLane {
-    pub(crate) fn new(router: Arc<Router>, to: Destination) -> Self {
-        Self { to, router, queue: Mutex::default(), changed: Notify::new() }
+    pub(crate) fn new(router: Arc<Router>, to: Destination, sequencer: Option<Sequencer>) -> Self {
+        Self { to, router, sequencer, queue: Mutex::default(), changed: Notify::new() }
     }
 
     /// Takes a message, or gives it back if the lane is closed. A message that does not suit the lane waits for the
@@ -138,6 +147,15 @@ impl BatchLane {
         std::mem::take(&mut queue.messages)
     }
 
+    /// Prepares the messages that the lane leaves to a stream. The stream stamps them again, in their order.
+    pub(crate) fn pass_on_sequencer(&self, messages: &mut [Taken]) {
+        let Some(sequencer) = &self.sequencer else { return };
+        sequencer.rewind();
+        for message in messages.iter_mut().filter(|message| message.unsent.request.ack_policy() == self.to.ack_policy) {
+            message.unsent.sequencer = Some(sequencer.clone());
+        }
+    }
+
     /// Makes the call of the lane.
     pub(crate) async fn carry(&self) -> LaneEnd {
         let Destination { stream, partition, leader, ack_policy, .. } = &self.to;
@@ -148,11 +166,18 @@ impl BatchLane {
             Err(cause) => return LaneEnd { again: Vec::new(), trouble: Some(cause) },
         };
         let mut under_way: VecDeque<Vec<Taken>> = VecDeque::new();
+        let (sent_count, answer_count) = (AtomicU64::new(0), AtomicU64::new(0));
+        let silent = self.router.until_silent(leader, || {
+            let count = answer_count.load(Ordering::Relaxed);
+            (self.sequencer.is_some() && count < sent_count.load(Ordering::Relaxed)).then_some(count)
+        });
+        tokio::pin!(silent);
         loop {
             while under_way.len() < UNDER_WAY_MAX
-                && let Some((batch, messages)) = self.next_batch()
+                && let Some((batch, stamp, messages)) = self.next_batch()
             {
-                call.send(batch);
+                call.send(batch, stamp);
+                sent_count.fetch_add(1, Ordering::Relaxed);
                 under_way.push_back(messages);
             }
             let deadline = under_way.front().and_then(|messages| messages.first()).map(|oldest| oldest.deadline);
@@ -162,7 +187,10 @@ impl BatchLane {
             tokio::select! {
                 biased;
                 answer = call.answer() => match answer {
-                    Ok(first) => self.acknowledge(under_way.pop_front().unwrap_or_default(), first),
+                    Ok(appended) => {
+                        answer_count.fetch_add(1, Ordering::Relaxed);
+                        self.acknowledge(under_way.pop_front().unwrap_or_default(), appended);
+                    }
                     Err(unanswered) => return end_with(unanswered, under_way.into_iter().flatten()),
                 },
                 () = sleep_until(deadline.unwrap_or_else(|| Instant::now() + IDLE_TIME_MAX)) => match deadline {
@@ -171,6 +199,7 @@ impl BatchLane {
                 },
                 // Publishers that wait for their acks wake together. The first one must not get a batch of its own.
                 () = self.changed.notified() => tokio::task::yield_now().await,
+                cause = &mut silent => return end_with(Unanswered::MayBeStored(cause), under_way.into_iter().flatten()),
             }
         }
         call.finish();
@@ -178,7 +207,7 @@ impl BatchLane {
     }
 
     fn takes(&self, message: &Taken) -> bool {
-        message.unsent.request.ack_policy() == self.to.ack_policy && suits_batches(&message.unsent.request)
+        message.unsent.request.ack_policy() == self.to.ack_policy && suits_batches(&message.unsent)
     }
 
     /// Whether the call gets no further batch.
@@ -188,9 +217,9 @@ impl BatchLane {
     }
 
     /// Takes the messages from the front of the queue that can go in one batch, and encodes them.
-    fn next_batch(&self) -> Option<(Bytes, Vec<Taken>)> {
+    fn next_batch(&self) -> Option<(Bytes, Option<Stamp>, Vec<Taken>)> {
         let mut bytes = 0;
-        let messages: Vec<Taken> = {
+        let mut messages: Vec<Taken> = {
             let mut queue = self.queue.lock();
             let fits = |message: &&Taken| {
                 let fits = bytes < BATCH_BYTES && self.takes(message);
@@ -204,7 +233,10 @@ impl BatchLane {
             return None;
         }
         let mut records = BatchBuilder::with_room_for(bytes);
-        for Taken { unsent: Unsent { request, .. }, .. } in &messages {
+        let stamp = self.sequencer.as_ref().map(|sequencer| sequencer.stamp(None, count_of(&messages)));
+        records.stamp_with(stamp.map(Into::into));
+        for (index, Taken { unsent: Unsent { request, sequence, .. }, .. }) in (0..).zip(&mut messages) {
+            *sequence = stamp.map(|first| first.sequence.plus(index));
             // As a server does with single messages: an empty key is none, its own headers are dropped, and the
             // others are sorted.
             let key = Some(&request.key[..]).filter(|key| !key.is_empty());
@@ -214,42 +246,64 @@ impl BatchLane {
             headers.sort_unstable_by(|a, b| a.name.cmp(&b.name));
             records.push(key, &request.value, &headers).expect("`suits_batches` limits the size and the headers");
         }
-        Some((records.encode()?, messages))
+        Some((records.encode()?, stamp, messages))
     }
 
-    /// Answers the publishers of a batch whose first message is stored at `first`.
-    fn acknowledge(&self, messages: Vec<Taken>, first: Stored) {
+    /// Answers the publishers of a batch.
+    fn acknowledge(&self, messages: Vec<Taken>, Appended { first, is_duplicate_id }: Appended) {
+        if let Some((sequencer, sequence)) = self.sequencer.as_ref().zip(messages.first().and_then(Taken::sequence)) {
+            sequencer.settle(sequence, count_of(&messages), !is_duplicate_id);
+        }
         // The answer to a batch does not say when it was committed.
         let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let now = Timestamp::from_nanos(i64::try_from(since_epoch.as_nanos()).unwrap_or(i64::MAX));
         for (index, mut message) in (0..).zip(messages) {
-            let Stored { partition, offset, time, .. } = first.of_message(index);
+            let Stored { partition, offset, time, duplicate, .. } = first.of_message(index);
             let (stream, partition_subject) =
                 (std::mem::take(&mut message.unsent.request.stream), self.to.subject.clone());
             let (received_at, committed_at) = (Some(time), Some(now.max(time)));
-            message.answer(Ok(Ack { stream, partition, partition_subject, offset, received_at, committed_at }));
+            message.answer(Ok(Ack {
+                stream,
+                partition,
+                partition_subject,
+                offset,
+                received_at,
+                committed_at,
+                duplicate,
+            }));
         }
     }
 
-    /// Gives up the messages of a call whose oldest one has reached its deadline.
+    /// Gives up the messages of a call whose oldest one has reached its deadline. Idempotent messages that have time
+    /// left are sent again.
     fn give_up(&self, messages: impl Iterator<Item = Taken>) -> LaneEnd {
         let (now, after) = (Instant::now(), self.router.limits().ack_timeout);
         let cause = CallError::timed_out(&self.to.leader.to_string(), "a message before it got no ack in time");
+        let mut again = Vec::new();
         for message in messages {
-            let error = match message.deadline <= now {
-                true => PublishError::AckTimeout { after },
-                false => PublishError::OutcomeUnknown { cause: cause.clone() },
-            };
-            message.answer(Err(error));
+            let unknown = PublishError::OutcomeUnknown { cause: cause.clone() };
+            if message.deadline <= now {
+                message.answer(Err(PublishError::AckTimeout { after }));
+            } else if message.sequence().is_some() {
+                again.push(Taken { doubt: Some(Box::new(unknown)), ..message });
+            } else {
+                message.answer(Err(unknown));
+            }
         }
-        LaneEnd { again: Vec::new(), trouble: Some(cause) }
+        LaneEnd { again, trouble: Some(cause) }
     }
+}
+
+fn count_of(batch: &[Taken]) -> u32 {
+    u32::try_from(batch.len()).expect("`BATCH_BYTES` limits the messages of a batch")
 }
 
 /// Decides about the messages that had no answer when the call ended.
 fn end_with(unanswered: Unanswered, messages: impl Iterator<Item = Taken>) -> LaneEnd {
     let cause = match unanswered {
-        Unanswered::Refused(_) => return LaneEnd { again: messages.collect(), trouble: None },
+        Unanswered::Refused(_) | Unanswered::PartlyStored(_) | Unanswered::Objected(_) => {
+            return LaneEnd { again: messages.collect(), trouble: None };
+        }
         Unanswered::NotStored(cause) => return LaneEnd { again: messages.collect(), trouble: Some(cause) },
         Unanswered::MayBeStored(cause) => cause,
     };
@@ -260,7 +314,7 @@ fn end_with(unanswered: Unanswered, messages: impl Iterator<Item = Taken>) -> La
     };
     let mut again = Vec::new();
     for message in messages {
-        if message.unsent.repeats && cause.retryable() {
+        if message.sequence().is_some() || (message.unsent.repeats && cause.retryable()) {
             again.push(Taken { doubt: Some(Box::new(error.clone())), ..message });
         } else {
             message.answer(Err(error.clone()));
@@ -270,6 +324,10 @@ fn end_with(unanswered: Unanswered, messages: impl Iterator<Item = Taken>) -> La
 }
 
 impl Taken {
+    fn sequence(&self) -> Option<Sequence> {
+        self.unsent.sequence
+    }
+
     /// Gives back the place in the window first, so that it is free when the publisher gets the answer.
     fn answer(self, outcome: Result<Ack, PublishError>) {
         drop(self.unsent);

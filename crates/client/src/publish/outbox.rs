@@ -9,8 +9,10 @@ use std::task::{Context, Poll, Waker, ready};
 use futures_util::Stream;
 use liftbridge_proto::api as wire;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
+
+use crate::publish::route::Route;
 
 /// How many jumps in the order of ids are remembered for one call. Older ones concern messages that were answered
 /// long ago.
@@ -25,12 +27,16 @@ pub(crate) struct Numbered {
     /// After this time the message is not given to any call, and its publisher is told that it was not sent.
     /// Deadlines ascend with the ids.
     pub(crate) deadline: Instant,
+    /// The route of a stamped message. No call gets the message while the route [is held](Route::is_held).
+    pub(crate) route: Option<Route>,
 }
 
 /// The messages that the publishers have handed over and that no call has taken yet.
 #[derive(Debug)]
 pub(crate) struct Outbox {
     state: Mutex<State>,
+    /// Notified when messages are held back.
+    has_held: Notify,
 }
 
 #[derive(Debug)]
@@ -45,6 +51,8 @@ struct State {
     /// The messages that the current call gets first. Earlier calls did not take them, or a broker refused them.
     again: VecDeque<Numbered>,
     given: Given,
+    /// Ids of messages that the call did not get because their route is held. `pending` gives them again.
+    held: Vec<u64>,
     /// Ids of messages that no call gets, because their deadline has passed. Their publishers will be told.
     overdue: Vec<u64>,
     /// The id of the last message whose publisher was told that the deadline has passed.
@@ -126,12 +134,14 @@ impl Outbox {
                 call: 0,
                 again,
                 given,
+                held: Vec::new(),
                 overdue,
                 last_expired: 0,
                 is_retired: false,
                 end: End::Open,
                 waker: None,
             }),
+            has_held: Notify::new(),
         })
     }
 
@@ -174,13 +184,24 @@ impl Outbox {
         state.wake();
     }
 
-    /// Gives the call messages again that its broker has refused. `refused` chooses them. It gets the id of the last
-    /// message that has left the queue, and no message leaves the queue before the chosen ones.
-    pub(crate) fn give_again(&self, refused: impl FnOnce(u64) -> Vec<Numbered>) {
+    /// Gives the call messages again that its broker has refused, or that were held back. `choose` gets the id of the
+    /// last message that has left the queue, and the result of [`Outbox::take_held`]. No message leaves the queue
+    /// before the chosen ones.
+    pub(crate) fn give_again(&self, choose: impl FnOnce(u64, Vec<u64>) -> Vec<Numbered>) {
         let mut state = self.state.lock();
-        let refused = refused(state.left_queue);
-        state.again.extend(refused);
+        let chosen = choose(state.left_queue, std::mem::take(&mut state.held));
+        state.again.extend(chosen);
         state.wake();
+    }
+
+    /// The ids of the messages that were held back since the last call of this. The caller has to give them again.
+    pub(crate) fn take_held(&self) -> Vec<u64> {
+        std::mem::take(&mut self.state.lock().held)
+    }
+
+    /// Waits until a message is held back.
+    pub(crate) async fn until_held(&self) {
+        self.has_held.notified().await;
     }
 
     /// The ids of messages that were put back or refused, and that the broker of the last call did not take after
@@ -210,7 +231,7 @@ impl Outbox {
     pub(crate) fn expire(&self, id: u64) -> bool {
         let mut state = self.state.lock();
         state.last_expired = id;
-        let was_passed_over = state.overdue.contains(&id);
+        let was_passed_over = state.overdue.contains(&id) || state.held.contains(&id);
         state.overdue.retain(|overdue| *overdue > id);
         if let Some(at) = state.again.iter().position(|message| message.id == id) {
             state.again.remove(at);
@@ -269,11 +290,14 @@ impl State {
                 self.left_queue = message.id;
                 message
             };
-            if Instant::now() < message.deadline {
+            if message.deadline <= Instant::now() {
+                self.pass_over(&message);
+            } else if message.route.as_ref().is_some_and(Route::is_held) {
+                self.held.push(message.id);
+            } else {
                 self.given.push(message.id);
                 return Poll::Ready(Some(message));
             }
-            self.pass_over(&message);
         }
     }
 
@@ -306,125 +330,13 @@ impl Stream for Requests {
         if state.call != self.call {
             return Poll::Ready(None);
         }
-        state.poll_call(context).map(|message| message.map(|message| message.request))
+        let next = state.poll_call(context);
+        if !state.held.is_empty() {
+            self.outbox.has_held.notify_one();
+        }
+        next.map(|message| message.map(|message| message.request))
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use futures_util::{FutureExt, StreamExt};
-
-    use super::*;
-
-    const TIME: Duration = Duration::from_secs(5);
-
-    fn message(id: u64) -> Numbered {
-        let request = wire::PublishRequest { correlation_id: id.to_string(), ..Default::default() };
-        Numbered { id, request, deadline: Instant::now() + TIME }
-    }
-
-    fn ids(requests: &mut Requests, count: usize) -> Vec<u64> {
-        let next = |_| requests.next().now_or_never().flatten().map(|request| request.correlation_id.parse().unwrap());
-        (0..count).filter_map(next).collect()
-    }
-
-    #[tokio::test]
-    async fn a_count_tells_which_messages_a_call_was_given_and_did_not_take_in() {
-        let (sender, queue) = mpsc::channel(16);
-        let outbox = Outbox::new(queue);
-        (1..=9).for_each(|id| sender.try_send(message(id)).unwrap());
-        let mut first = outbox.begin_call();
-        assert_eq!(ids(&mut first, 5), [1, 2, 3, 4, 5]);
-        assert_eq!(outbox.end_call(), 5);
-        assert!(ids(&mut first, 1).is_empty(), "the call has ended");
-        assert_eq!([0, 2, 5, 6].map(|count| outbox.last_taken(count)), [0, 2, 5, 5]);
-
-        // Message 3 was answered in the meantime, or its publisher wants no answer.
-        outbox.put_back([2, 4, 5].map(message).into());
-        let mut second = outbox.begin_call();
-        assert_eq!(ids(&mut second, 5), [2, 4, 5, 6, 7]);
-        assert_eq!(outbox.end_call(), 5);
-        assert_eq!([0, 1, 3, 4, 5, u64::MAX].map(|count| outbox.last_taken(count)), [0, 2, 5, 6, 7, 7]);
-
-        drop(sender);
-        assert_eq!(ids(&mut outbox.begin_call(), 9), [8, 9]);
-    }
-
-    #[tokio::test]
-    async fn a_call_that_is_left_ends_and_the_next_one_has_the_queue() {
-        let (sender, queue) = mpsc::channel(16);
-        let outbox = Outbox::new(queue);
-        (1..=3).for_each(|id| sender.try_send(message(id)).unwrap());
-        let mut call = outbox.begin_call();
-        assert_eq!(ids(&mut call, 2), [1, 2]);
-        outbox.leave_call();
-        assert_eq!(call.next().now_or_never(), Some(None));
-        assert_eq!(ids(&mut outbox.begin_call(), 2), [3]);
-    }
-
-    #[tokio::test]
-    async fn a_retired_outbox_takes_nothing_and_gives_what_it_has_until_its_call_is_left() {
-        let (sender, queue) = mpsc::channel(16);
-        let outbox = Outbox::new(queue);
-        (1..=2).for_each(|id| sender.try_send(message(id)).unwrap());
-        let mut call = outbox.begin_call();
-        outbox.retire();
-        assert!(sender.try_send(message(3)).is_err());
-        assert_eq!(ids(&mut call, 3), [1, 2]);
-        assert_eq!(call.next().now_or_never(), None);
-        outbox.leave_call();
-        assert_eq!(call.next().now_or_never(), Some(None));
-    }
-
-    #[tokio::test]
-    async fn a_message_that_is_given_once_more_does_not_make_later_ones_look_untaken() {
-        let (sender, queue) = mpsc::channel(16);
-        let outbox = Outbox::new(queue);
-        (1..=5).for_each(|id| sender.try_send(message(id)).unwrap());
-        let mut call = outbox.begin_call();
-        assert_eq!(ids(&mut call, 4), [1, 2, 3, 4]);
-        outbox.give_again(|left_queue| {
-            assert_eq!(left_queue, 4);
-            vec![message(2)]
-        });
-        assert_eq!(ids(&mut call, 2), [2, 5]);
-        assert_eq!([1, 4, 5, 6].map(|count| outbox.last_taken(count)), [1, 4, 4, 5]);
-        let not_taken = [4, 5, 6, u64::MAX].map(|count| Vec::from_iter(outbox.not_taken_again(count)));
-        assert_eq!(not_taken, [vec![2], vec![], vec![], vec![]], "the second copy of message 2 is the fifth message");
-    }
-
-    #[tokio::test]
-    async fn no_broker_has_a_message_that_was_put_back_and_is_not_sent_after_its_time() {
-        let (sender, queue) = mpsc::channel(16);
-        let outbox = Outbox::new(queue);
-        (1..=3).for_each(|id| sender.try_send(message(id)).unwrap());
-        assert_eq!(ids(&mut outbox.begin_call(), 3), [1, 2, 3]);
-        outbox.end_call();
-        outbox.put_back([2, 3].map(message).into());
-        assert_eq!([1, 2].map(|id| outbox.expire(id)), [true, false]);
-        assert_eq!(ids(&mut outbox.begin_call(), 3), [3]);
-        assert!(outbox.expire(3));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_message_whose_time_is_over_is_not_given_to_a_call_any_more() {
-        let (sender, queue) = mpsc::channel(16);
-        let outbox = Outbox::new(queue);
-        (1..=2).for_each(|id| sender.try_send(message(id)).unwrap());
-        let late = message(1);
-        tokio::time::advance(TIME).await;
-        (3..=4).for_each(|id| sender.try_send(message(id)).unwrap());
-        assert!(!outbox.is_empty());
-        outbox.put_back(vec![late]);
-        let mut call = outbox.begin_call();
-        assert_eq!(ids(&mut call, 2), [3, 4]);
-        assert_eq!((outbox.last_taken(1), outbox.last_taken(2)), (3, 4));
-        assert_eq!([1, 2, 3].map(|id| outbox.expire(id)), [false, false, true]);
-        assert!(outbox.is_empty());
-        sender.try_send(message(5)).unwrap();
-        tokio::time::advance(TIME).await;
-        assert!(outbox.is_empty(), "nothing is left that could be sent");
-    }
-}
+mod tests;

@@ -4,7 +4,10 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_types::{AckPolicy, Offset, PartitionId, TIME_TO_LIVE_HEADER, duration_text};
+use liftbridge_types::{
+    AckPolicy, DUPLICATE_HEADER, MESSAGE_ID_HEADER, Offset, PartitionId, Sequence, TIME_TO_LIVE_HEADER, duration_text,
+    message_id,
+};
 
 use crate::publish::{Partitioner, RoundRobin};
 
@@ -16,10 +19,12 @@ pub struct Outgoing {
     pub(crate) key: Option<Bytes>,
     pub(crate) value: Bytes,
     pub(crate) headers: HashMap<String, Bytes>,
-    pub(crate) partitioner: Partitioner,
+    /// `None` if the publisher has not chosen a partition.
+    pub(crate) partitioner: Option<Partitioner>,
     pub(crate) ack_policy: AckPolicy,
     pub(crate) expected_offset: Option<Offset>,
     pub(crate) repeats: bool,
+    pub(crate) sequence: Option<Sequence>,
 }
 
 impl Outgoing {
@@ -29,10 +34,11 @@ impl Outgoing {
             key: None,
             value: value.into(),
             headers: HashMap::new(),
-            partitioner: Partitioner::default(),
+            partitioner: None,
             ack_policy: AckPolicy::default(),
             expected_offset: None,
             repeats: false,
+            sequence: None,
         }
     }
 
@@ -54,6 +60,28 @@ impl Outgoing {
         self.header(TIME_TO_LIVE_HEADER, duration_text(time))
     }
 
+    /// Gives the message an id of 1 to 256 bytes. If its partition has stored a message with this id within the
+    /// stream's duplicate window, it is not stored again. It gets the offset of that message, and
+    /// [`Ack::duplicate`](crate::Ack::duplicate).
+    ///
+    /// Each partition has its own ids, so choose the partition [`by_key`](Self::by_key) or [`by_id`](Self::by_id).
+    pub fn id(self, id: impl Into<Bytes>) -> Self {
+        self.header(MESSAGE_ID_HEADER, id)
+    }
+
+    /// Makes a message whose [id](Self::id) is known fail with [`PublishError::Duplicate`](crate::PublishError).
+    pub fn refuse_duplicate(self) -> Self {
+        self.header(DUPLICATE_HEADER, "refuse")
+    }
+
+    /// Gives the message of a [named producer](crate::Client::named_producer) this sequence, for example its position
+    /// in a source. In each partition the sequences must ascend, in steps of less than 2^30. A message with the
+    /// sequence of a stored one is not stored. See [`Producer::last_sequence`](crate::Producer::last_sequence).
+    pub fn sequence(mut self, sequence: Sequence) -> Self {
+        self.sequence = Some(sequence);
+        self
+    }
+
     /// Sends it to this partition.
     pub fn partition(self, partition: PartitionId) -> Self {
         self.partitioner(Partitioner::Fixed(partition))
@@ -64,6 +92,11 @@ impl Outgoing {
         self.partitioner(Partitioner::ByKey)
     }
 
+    /// Sends it to the partition of its [id](Self::id), by the same rule as for keys.
+    pub fn by_id(self) -> Self {
+        self.partitioner(Partitioner::ById)
+    }
+
     /// Sends it to the next partition in turn.
     pub fn round_robin(self, turns: &RoundRobin) -> Self {
         self.partitioner(Partitioner::RoundRobin(turns.clone()))
@@ -71,7 +104,7 @@ impl Outgoing {
 
     /// Sets how its partition is chosen.
     pub fn partitioner(mut self, partitioner: Partitioner) -> Self {
-        self.partitioner = partitioner;
+        self.partitioner = Some(partitioner);
         self
     }
 
@@ -89,10 +122,18 @@ impl Outgoing {
 
     /// Publishes the message again when its outcome is unknown, so it may be stored more than once.
     /// [`crate::Client::publish`] repeats it within the request timeout. A [`crate::Producer`] repeats it when the
-    /// connection breaks, and keeps the order of the messages.
+    /// connection breaks, and keeps the order of the messages. Under [`AckPolicy::All`] the client does that anyway
+    /// within the ack timeout, and stores the message only once.
     pub fn at_least_once(mut self) -> Self {
         self.repeats = true;
         self
+    }
+
+    /// Its partition, if the stream has `count` partitions.
+    pub(crate) fn partition_among(&self, count: u32) -> PartitionId {
+        let Some(partitioner) = &self.partitioner else { return PartitionId::default() };
+        let key = if matches!(partitioner, Partitioner::ById) { id_in(&self.headers) } else { self.key.as_deref() };
+        partitioner.choose(key.unwrap_or_default(), count)
     }
 
     /// Its size in bytes, as the window counts it.
@@ -100,4 +141,9 @@ impl Outgoing {
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
         self.key.as_ref().map_or(0, Bytes::len) + self.value.len() + headers
     }
+}
+
+/// The id of a message with these headers. An invalid id counts as an empty one. The server refuses it.
+pub(crate) fn id_in(headers: &HashMap<String, Bytes>) -> Option<&[u8]> {
+    message_id(headers.iter().map(|(name, value)| (name.as_bytes(), &value[..]))).unwrap_or(Some(&[]))
 }

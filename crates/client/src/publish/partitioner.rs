@@ -12,6 +12,8 @@ pub enum Partitioner {
     Fixed(PartitionId),
     /// The partition of the message's key, see [`partition_of_key`].
     ByKey,
+    /// The partition that the message's id would have as a key. A message without an id counts as one without a key.
+    ById,
     /// All partitions in turn.
     RoundRobin(RoundRobin),
 }
@@ -23,11 +25,11 @@ impl Default for Partitioner {
 }
 
 impl Partitioner {
-    /// Chooses among `count` partitions for a message with this key.
+    /// Chooses among `count` partitions for a message with this key or id.
     pub(crate) fn choose(&self, key: &[u8], count: u32) -> PartitionId {
         match self {
             Self::Fixed(partition) => *partition,
-            Self::ByKey => partition_of_key(key, count),
+            Self::ByKey | Self::ById => partition_of_key(key, count),
             Self::RoundRobin(turns) => turns.next(count),
         }
     }

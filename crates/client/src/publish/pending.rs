@@ -1,24 +1,31 @@
 //! The publishers that wait for acks on one publish stream: correlation ids and deadlines.
 
+mod entry;
+mod repetition;
+
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 use liftbridge_proto::api as wire;
-use liftbridge_types::PartitionId;
+use liftbridge_types::Sequence;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::debug;
 
+pub(crate) use entry::Again;
+
 use crate::cluster::Address;
-use crate::convert;
+use crate::convert::{self, Answer};
 use crate::error::{CallError, PublishError};
-use crate::publish::Ack;
+use crate::idempotence::Sequencer;
 use crate::publish::batch_lane::Taken;
 use crate::publish::outbox::{Numbered, Outbox};
+use crate::publish::pending::entry::Entry;
 use crate::publish::publish_stream::Unsent;
 use crate::publish::route::Route;
 use crate::publish::window::WindowSlot;
+use crate::publish::{Ack, may_be_stored};
 use crate::retry::shortest_try;
 
 /// What is kept of a message until it is acknowledged or given up.
@@ -31,20 +38,18 @@ pub(crate) struct UnackedMessage {
     pub(crate) route: Route,
     /// Whether the message may be sent again although it may have been stored.
     pub(crate) repeats: bool,
+    /// See [`Unsent`] for these two.
+    pub(crate) sequencer: Option<Sequencer>,
+    pub(crate) sequence: Option<Sequence>,
 }
 
-#[derive(Debug)]
-struct Entry {
-    waiting: UnackedMessage,
-    deadline: Instant,
-    /// The message, for the next broker if this one does not take it.
-    request: wire::PublishRequest,
-    /// The error of an earlier broker that may have stored the message. The message was sent again after that.
-    doubt: Option<Box<PublishError>>,
-    /// Whether the broker refused the message because another broker leads, and it has not been sent again yet.
-    is_refused: bool,
-    /// The answer of the last broker that refused the message.
-    refusal: Option<Box<PublishError>>,
+/// What the stream has to do after an answer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Resolved {
+    /// Whether the broker refused the message because another broker leads.
+    pub(crate) leads_elsewhere: bool,
+    /// Whether stamped messages wait to be sent again. This may have been the last answer that they wait for.
+    pub(crate) has_refused_stamps: bool,
 }
 
 /// The messages of one stream that have no outcome yet.
@@ -63,13 +68,17 @@ struct State {
     entries: BTreeMap<u64, Entry>,
     /// Whether some of the entries may be refused. Otherwise there is no need to look for them.
     has_refused: bool,
+    /// The same for the entries with a stamp.
+    has_refused_stamps: bool,
+    /// How many answers have come.
+    answer_count: u64,
     /// Whether the broker may have messages whose answers no publisher waits for.
     has_unwatched: bool,
     closed: bool,
 }
 
 /// A refused message that is not sent again, and the refusal for its publisher.
-type Overtaken = (Entry, PublishError);
+type Failed = (Entry, PublishError);
 
 /// Messages whose deadline has passed.
 #[derive(Debug, Default)]
@@ -108,8 +117,9 @@ impl Pending {
     /// Gives a message of a lane its id, and waits for its answer until the deadline that it has. Call this in the
     /// order of the messages, and before [`Pending::enqueue`].
     pub(crate) fn take_over(&self, message: Taken, route: &Route) -> Numbered {
-        let Taken { unsent: Unsent { request, place, repeats }, reply, deadline, doubt } = message;
-        let waiting = reply.map(|reply| UnackedMessage { reply, place, route: route.clone(), repeats });
+        let Taken { unsent: Unsent { request, place, repeats, sequencer, sequence }, reply, deadline, doubt } = message;
+        let waiting =
+            reply.map(|reply| UnackedMessage { reply, place, route: route.clone(), repeats, sequencer, sequence });
         self.state.lock().insert(request, route, waiting, deadline, doubt)
     }
 
@@ -119,37 +129,34 @@ impl Pending {
         self.state.lock().has_unwatched
     }
 
-    /// Passes an answer to the publisher that waits for it. If the broker refused the message because another broker
-    /// leads, the message was not stored: it is kept to be sent again, unless a later message of its partition may be
-    /// stored. Returns whether the broker refused it for that reason.
-    pub(crate) fn resolve(&self, mut response: wire::PublishResponse) -> bool {
+    /// Passes an answer to the publisher that waits for it, or keeps the message to send it again (see [`repetition`]).
+    pub(crate) fn resolve(&self, response: wire::PublishResponse) -> Resolved {
         // Older servers give the message's id only in its ack.
         let id = match (&response.ack, response.correlation_id.is_empty()) {
             (Some(ack), true) => ack.correlation_id.parse(),
-            _ => std::mem::take(&mut response.correlation_id).parse::<u64>(),
+            _ => response.correlation_id.parse::<u64>(),
         };
-        let outcome = convert::publish_outcome(response);
-        let refusal = outcome.as_ref().err().filter(|error| error.is_of_another_leader());
-        let leads_elsewhere = refusal.is_some();
-        let answered = id.ok().and_then(|id| {
-            let mut state = self.state.lock();
-            match refusal {
-                Some(refusal) => {
-                    let next_try_ends = Instant::now() + shortest_try(self.ack_timeout);
-                    state.take_refused(id, refusal, next_try_ends).map(|entry| (entry, Vec::new()))
-                }
-                None => state.take_answered(id),
-            }
-        });
-        match answered {
-            Some((entry, overtaken)) => {
-                answer_overtaken(overtaken);
-                entry.answer(outcome);
-            }
-            None if leads_elsewhere => debug!(?outcome, "a message is kept that was refused"),
-            None => debug!(?outcome, "an answer without a publisher that waits for it"),
+        let answer = convert::publish_answer(response.ack, response.async_error);
+        let leads_elsewhere = matches!(&answer, Answer::Failed(error) if error.is_of_another_leader());
+        let next_try_ends = || Instant::now() + shortest_try(self.ack_timeout);
+        let mut failed = Vec::new();
+        let mut state = self.state.lock();
+        let settled = id.ok().and_then(|id| state.on_answer((id, answer), next_try_ends, &mut failed));
+        let resolved = Resolved { leads_elsewhere, has_refused_stamps: state.has_refused_stamps };
+        drop(state);
+        answer_failed(failed);
+        match settled {
+            Some((entry, outcome)) => entry.answer(outcome),
+            None => debug!(leads_elsewhere, "a message is sent again, or no publisher waits for its answer"),
         }
-        leads_elsewhere
+        resolved
+    }
+
+    /// How many answers have come. `None` unless messages are outstanding and all of them are stamped: only then it
+    /// harms no message to break the call off.
+    pub(crate) fn answer_count_if_all_stamped(&self) -> Option<u64> {
+        let state = self.state.lock();
+        (!state.entries.is_empty() && state.entries.values().all(Entry::is_stamped)).then_some(state.answer_count)
     }
 
     /// The deadline of the next message. Without messages, the earliest deadline that a new one could have.
@@ -170,72 +177,82 @@ impl Pending {
         let overdue = self.state.lock().take_overdue(now, outbox);
         let is_unanswered = !overdue.unanswered.is_empty();
         for entry in overdue.unanswered {
-            entry.answer(Err(PublishError::AckTimeout { after: self.ack_timeout }));
+            entry.answer(PublishError::AckTimeout { after: self.ack_timeout });
         }
         for entry in overdue.behind {
             let cause = CallError::timed_out(&address.to_string(), "a message before it got no ack in time");
-            entry.answer(Err(PublishError::OutcomeUnknown { cause }));
+            entry.answer(PublishError::OutcomeUnknown { cause });
         }
         for mut entry in overdue.unsent {
             let refusal = entry.refusal.take().map(|refusal| *refusal);
-            entry.answer(Err(refusal.unwrap_or_else(|| PublishError::NotSent { cause: unsent.clone() })));
+            entry.answer(refusal.unwrap_or_else(|| PublishError::NotSent { cause: unsent.clone() }));
         }
         is_unanswered
     }
 
-    /// Called when a call has ended with `cause`. The call was given messages up to the id `given`. The broker may
-    /// have taken the messages up to the id `taken`, except those in `not_taken`. The publishers of these messages
-    /// get an error, unless the broker refused the message or it may be repeated. Returns the messages for the next
-    /// call, oldest first.
-    pub(crate) fn lose(&self, taken: u64, given: u64, not_taken: &HashSet<u64>, cause: &CallError) -> Vec<Numbered> {
+    /// Called when a call has ended with `cause`. Its broker may have taken the first `taken_count` messages. The
+    /// publishers of these messages get an error, unless the broker refused the message or it may be repeated. The
+    /// other messages are put back for the next call.
+    pub(crate) fn lose(&self, outbox: &Outbox, taken_count: u64, cause: &CallError) {
+        let (taken, not_taken) = (outbox.last_taken(taken_count), outbox.not_taken_again(taken_count));
         let unknown = PublishError::OutcomeUnknown { cause: cause.clone() };
-        let (lost, overtaken, again) = {
-            let mut state = self.state.lock();
-            // If the cause is not temporary, do not repeat the messages: one of them has broken the call and would
-            // break the next one, too.
-            let in_doubt = |id: &u64, entry: &Entry| !entry.is_refused && !not_taken.contains(id);
-            let is_lost =
-                |id: &u64, entry: &mut Entry| in_doubt(id, entry) && !(entry.waiting.repeats && cause.retryable());
-            let lost: Vec<(u64, Entry)> = state.entries.extract_if(..=taken, is_lost).collect();
-            lost.iter().for_each(|(id, entry)| entry.may_be_stored(*id));
-            let overtaken = state.take_overtaken(u64::MAX);
-            for (id, entry) in &mut state.entries {
-                if *id <= taken && in_doubt(id, entry) {
-                    entry.doubt = Some(Box::new(unknown.clone()));
-                }
-                entry.is_refused = false;
-            }
-            state.has_refused = false;
-            (lost, overtaken, state.entries.range(..=given).map(|(id, entry)| entry.numbered(*id)).collect())
+        // If the cause is not temporary, do not repeat the messages: one of them has broken the call and would break
+        // the next one, too.
+        let repeats = |entry: &Entry| match entry.is_stamped() {
+            true => cause.retryable() || may_be_stored(&cause.message),
+            false => cause.retryable() && entry.waiting.repeats,
         };
-        answer_overtaken(overtaken);
-        lost.into_iter().for_each(|(_, entry)| entry.answer(Err(unknown.clone())));
-        again
+        let in_doubt = |id: &u64, entry: &Entry| !entry.is_refused() && !not_taken.contains(id);
+        let mut state = self.state.lock();
+        state.keep_held(outbox.take_held());
+        let is_lost = |id: &u64, entry: &mut Entry| in_doubt(id, entry) && !repeats(entry);
+        let lost: Vec<(u64, Entry)> = state.entries.extract_if(..=taken, is_lost).collect();
+        lost.iter().for_each(|(id, entry)| entry.may_be_stored(*id));
+        for (id, entry) in state.entries.range_mut(..=taken).filter(|(id, entry)| in_doubt(id, entry)) {
+            entry.doubt = Some(Box::new(unknown.clone()));
+            if entry.is_stamped() {
+                entry.may_be_stored(*id);
+                entry.keep(Again::AfterPause, unknown.clone());
+            }
+        }
+        state.has_refused = true;
+        let overtaken = state.take_overtaken(u64::MAX);
+        (state.has_refused, state.has_refused_stamps) = (false, false);
+        outbox.put_back(state.renew(outbox.left_queue(), |_| true));
+        drop(state);
+        answer_failed(overtaken);
+        lost.into_iter().for_each(|(_, entry)| entry.answer(unknown.clone()));
     }
 
     /// Called when a broker has refused to receive this message. Every other broker would refuse it as well.
     pub(crate) fn refuse(&self, id: u64, cause: &CallError) {
         let refused = self.state.lock().entries.remove(&id);
         if let Some(entry) = refused {
-            entry.answer(Err(PublishError::Refused(cause.clone())));
+            entry.answer(PublishError::Refused(cause.clone()));
         }
     }
 
-    /// Whether the broker has answered all messages up to the id `last`.
-    pub(crate) fn is_settled(&self, last: u64) -> bool {
-        self.state.lock().entries.range(..=last).all(|(_, entry)| entry.is_refused)
+    /// Whether the broker has answered all messages up to the id `last` that it was given.
+    pub(crate) fn is_settled(&self, last: u64, outbox: &Outbox) -> bool {
+        let mut state = self.state.lock();
+        state.keep_held(outbox.take_held());
+        state.entries.range(..=last).all(|(_, entry)| entry.is_refused())
     }
 
-    /// Gives the refused messages to the call again, oldest first, except those that could be stored after a later
-    /// message of their partition.
-    pub(crate) fn repeat_refused(&self, outbox: &Outbox) {
-        let overtaken = {
-            let mut state = self.state.lock();
-            let overtaken = state.take_overtaken(u64::MAX);
-            outbox.give_again(|left_queue| state.take_repeatable(left_queue));
-            overtaken
-        };
-        answer_overtaken(overtaken);
+    /// Gives the refused messages to the call again that are due `now`, oldest first, except those that could be stored
+    /// after a later message of their partition. Returns whether stamped messages still wait.
+    pub(crate) fn repeat_refused(&self, outbox: &Outbox, now: Again) -> bool {
+        let mut state = self.state.lock();
+        let mut overtaken = Vec::new();
+        outbox.give_again(|left_queue, held| {
+            state.keep_held(held);
+            overtaken = state.take_overtaken(u64::MAX);
+            state.take_repeatable(left_queue, now)
+        });
+        let has_refused_stamps = state.has_refused_stamps;
+        drop(state);
+        answer_failed(overtaken);
+        has_refused_stamps
     }
 
     /// The streams and partitions of all waiting messages.
@@ -257,7 +274,7 @@ impl Pending {
             state.closed = true;
             std::mem::take(&mut state.entries)
         };
-        given_up.into_values().for_each(|entry| entry.answer(Err(error.clone())));
+        given_up.into_values().for_each(|entry| entry.answer(error.clone()));
     }
 
     /// Closes the stream if no publisher waits and the queue `is_empty`. Returns whether the stream is closed.
@@ -273,7 +290,7 @@ impl Pending {
 }
 
 impl State {
-    /// Gives a message the next id.
+    /// Gives a message the next id, and its stamp if it is idempotent.
     fn insert(
         &mut self,
         mut request: wire::PublishRequest,
@@ -286,64 +303,18 @@ impl State {
         let id = self.last_id;
         request.correlation_id = id.to_string();
         self.last_deadline = Some(deadline);
-        if let Some(waiting) = waiting {
-            let request = request.clone();
-            self.entries.insert(id, Entry { waiting, deadline, request, doubt, is_refused: false, refusal: None });
-        } else {
+        let Some(waiting) = waiting else {
             // No answer will say whether this message was stored, so assume that it was.
-            route.note_stored(id);
+            route.note_stored(id, false);
             self.has_unwatched = true;
-        }
-        Numbered { id, request, deadline }
-    }
-
-    /// Called when a broker has refused a message because another one leads. Keeps the message to send it again. Takes
-    /// it out if a later message of its partition may be stored, or if its deadline is before `next_try_ends`.
-    fn take_refused(&mut self, id: u64, refusal: &PublishError, next_try_ends: Instant) -> Option<Entry> {
-        let entry = self.entries.get_mut(&id)?;
-        if entry.is_overtaken(id) || entry.deadline <= next_try_ends {
-            return self.entries.remove(&id);
-        }
-        (entry.is_refused, entry.refusal) = (true, Some(Box::new(refusal.clone())));
-        self.has_refused = true;
-        None
-    }
-
-    /// Takes out a message that has its final answer, and the refused messages before it in its partition.
-    fn take_answered(&mut self, id: u64) -> Option<(Entry, Vec<Overtaken>)> {
-        let entry = self.entries.remove(&id)?;
-        entry.may_be_stored(id);
-        Some((entry, self.take_overtaken(id)))
-    }
-
-    /// Takes out the refused messages with ids below `end` that a later message of their partition has overtaken. If
-    /// they were sent again, the partition would have them in the wrong order.
-    fn take_overtaken(&mut self, end: u64) -> Vec<Overtaken> {
-        if !self.has_refused {
-            return Vec::new();
-        }
-        let overtaken = self.entries.extract_if(..end, |id, entry| entry.is_refused && entry.is_overtaken(*id));
-        overtaken.filter_map(|(_, mut entry)| entry.refusal.take().map(|refusal| (entry, *refusal))).collect()
-    }
-
-    /// The refused messages that can be sent again now, oldest first. The others wait for the answer to a later message
-    /// of their partition that a broker may have. Messages after the id `left_queue` were not sent yet.
-    fn take_repeatable(&mut self, left_queue: u64) -> Vec<Numbered> {
-        let (mut repeatable, mut under_way) = (Vec::new(), HashSet::new());
-        self.has_refused = false;
-        for (id, entry) in self.entries.range_mut(..=left_queue).rev() {
-            let route = entry.waiting.route.identity();
-            if !entry.is_refused {
-                under_way.insert(route);
-            } else if under_way.contains(&route) {
-                self.has_refused = true;
-            } else {
-                entry.is_refused = false;
-                repeatable.push(entry.numbered(*id));
-            }
-        }
-        repeatable.reverse();
-        repeatable
+            return Numbered { id, request, deadline, route: None };
+        };
+        let stamp = waiting.sequencer.as_ref().map(|sequencer| sequencer.stamp(waiting.sequence, 1));
+        request.producer = stamp.map(convert::stamp);
+        let entry = Entry { waiting, deadline, request, stamp, doubt, again: None, refusal: None };
+        let numbered = entry.numbered(id);
+        self.entries.insert(id, entry);
+        numbered
     }
 
     /// Takes out the messages whose deadline has passed. If a broker did not acknowledge such a message, all later
@@ -353,7 +324,7 @@ impl State {
         let (mut overdue, mut stuck) = (Overdue::default(), HashSet::new());
         while let Some(first) = self.entries.first_entry().filter(|first| first.get().deadline <= now) {
             let (id, entry) = first.remove_entry();
-            let was_given = outbox.expire(id) && !entry.is_refused;
+            let was_given = outbox.expire(id) && !entry.is_refused();
             if !was_given && entry.doubt.is_none() {
                 overdue.unsent.push(entry);
                 continue;
@@ -365,39 +336,15 @@ impl State {
             }
             overdue.unanswered.push(entry);
         }
-        let is_behind = |_: &u64, entry: &mut Entry| stuck.contains(&entry.waiting.route.identity());
+        // No broker has a stamped message that waits to be sent again.
+        let is_behind = |_: &u64, entry: &mut Entry| {
+            stuck.contains(&entry.waiting.route.identity()) && !(entry.is_stamped() && entry.is_refused())
+        };
         overdue.behind = self.entries.extract_if(.., is_behind).map(|(_, entry)| entry).collect();
         overdue
     }
 }
 
-fn answer_overtaken(overtaken: Vec<Overtaken>) {
-    overtaken.into_iter().for_each(|(entry, refusal)| entry.answer(Err(refusal)));
-}
-
-impl Entry {
-    /// Notes that this message, whose id is `id`, may be stored.
-    fn may_be_stored(&self, id: u64) {
-        self.waiting.route.note_stored(id);
-    }
-
-    /// Whether a later message of the partition may be stored. `id` is the id of this message.
-    fn is_overtaken(&self, id: u64) -> bool {
-        self.waiting.route.is_overtaken(id)
-    }
-
-    fn numbered(&self, id: u64) -> Numbered {
-        Numbered { id, request: self.request.clone(), deadline: self.deadline }
-    }
-
-    /// Answers the publisher. Gives back the place in the window and the route first, so that they are free when the
-    /// publisher gets the answer.
-    fn answer(self, outcome: Result<Ack, PublishError>) {
-        let outcome = outcome.map_err(|error| error.or_doubt(self.doubt.map(|doubt| *doubt)));
-        let UnackedMessage { reply, place, route, .. } = self.waiting;
-        drop((place, route));
-        let partition = PartitionId::from_wire(self.request.partition).unwrap_or_default();
-        // Sending fails if the publisher dropped the future. It does not need the outcome.
-        let _ = reply.send(outcome.map(|ack| Ack { partition, ..ack }));
-    }
+fn answer_failed(failed: Vec<Failed>) {
+    failed.into_iter().for_each(|(entry, refusal)| entry.answer(refusal));
 }

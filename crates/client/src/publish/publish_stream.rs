@@ -3,14 +3,14 @@
 //! order.
 
 mod leader_watch;
+mod repeater;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use liftbridge_proto::{ANSWER_WITHIN, COMPRESSION, MESSAGES_TAKEN, api as wire};
-use liftbridge_types::{Compression, PartitionId};
+use liftbridge_types::{Compression, PartitionId, Sequence};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -20,6 +20,7 @@ use tracing::debug;
 
 use crate::cluster::{Address, ApiClient, Router};
 use crate::error::{CallError, PublishError};
+use crate::idempotence::Sequencer;
 use crate::publish::AckFuture;
 use crate::publish::batch_lane::Taken;
 use crate::publish::outbox::{Numbered, Outbox, Requests};
@@ -51,6 +52,10 @@ pub(crate) struct Unsent {
     pub(crate) place: WindowSlot,
     /// Whether the message may be sent again although it may have been stored.
     pub(crate) repeats: bool,
+    /// Stamps the message, if it is idempotent. A lane uses its own sequencer instead.
+    pub(crate) sequencer: Option<Sequencer>,
+    /// The sequence that its publisher has chosen, or that it had in a batch.
+    pub(crate) sequence: Option<Sequence>,
 }
 
 impl PublishStream {
@@ -136,13 +141,16 @@ impl PublishStream {
                 false => Err(unsent),
             };
         }
-        let Unsent { mut request, place, repeats } = unsent;
+        let Unsent { mut request, place, repeats, sequencer, sequence } = unsent;
         let (reply, answer) = oneshot::channel();
-        let mut waiting = Some(UnackedMessage { reply, place, route: Route::clone(&route), repeats });
+        let mut waiting =
+            Some(UnackedMessage { reply, place, route: Route::clone(&route), repeats, sequencer, sequence });
         pending.enqueue(slot, &mut request, &route, &mut waiting);
         match waiting {
             None => Ok(AckFuture::waiting(answer)),
-            Some(UnackedMessage { place, .. }) => Err(Unsent { request, place, repeats }),
+            Some(UnackedMessage { place, sequencer, .. }) => {
+                Err(Unsent { request, place, repeats, sequencer, sequence })
+            }
         }
     }
 
@@ -167,8 +175,10 @@ struct Way {
     router: Arc<Router>,
     /// Notified when messages go to a broker that may not lead their partition.
     leader_unknown: Notify,
-    /// Notified when a broker has refused messages because it does not lead.
+    /// Notified when refused messages wait for a pause.
     refused: Notify,
+    /// Notified when an answer has come while stamped messages wait to be sent again.
+    answered: Notify,
     /// Notified when the client has ended a call.
     left: Notify,
     /// Whether the stream takes no more messages because other brokers lead. Publishers then wait for the end of the
@@ -215,6 +225,7 @@ impl Way {
             router,
             leader_unknown: Notify::new(),
             refused: Notify::new(),
+            answered: Notify::new(),
             left: Notify::new(),
             is_retired: AtomicBool::new(false),
             is_stand_in,
@@ -244,6 +255,9 @@ impl Way {
                 biased;
                 end = self.call(&address, outbox, requests, fruitless_calls) => end,
                 () = self.overstayed(outbox) => CallEnd { error: ended(&address), taken_count: None },
+                error = self.router.until_silent(&address, || self.pending.answer_count_if_all_stamped()) => {
+                    CallEnd { error, taken_count: None }
+                }
             };
             let given_count = outbox.end_call();
             let refused = refused_message(&error, taken_count, given_count);
@@ -260,8 +274,7 @@ impl Way {
             }
             // Do this before any pause. During the pause, publishers may have to be told that their messages were not
             // sent.
-            let (last_taken, not_taken) = (outbox.last_taken(taken_count), outbox.not_taken_again(taken_count));
-            outbox.put_back(self.pending.lose(last_taken, outbox.left_queue(), &not_taken, &error));
+            self.pending.lose(outbox, taken_count, &error);
             if self.pending.close_if_idle(|| outbox.is_empty()) {
                 return error;
             }
@@ -293,7 +306,7 @@ impl Way {
     /// includes all messages that the call still gets.
     fn leave_if_settled(&self, outbox: &Outbox) {
         let last = if self.is_retired() { u64::MAX } else { outbox.left_queue() };
-        if self.pending.is_settled(last) {
+        if self.pending.is_settled(last, outbox) {
             outbox.leave_call();
             self.left.notify_one();
         }
@@ -308,23 +321,6 @@ impl Way {
             if outbox.was_left() {
                 return;
             }
-        }
-    }
-
-    /// Sends refused messages again to the same broker while it still answers other messages. The broker refused them
-    /// because it does not lead, and by then it forwards them.
-    async fn repeat_refused(&self, outbox: &Outbox) -> Infallible {
-        let retries = &self.router.limits().retries;
-        let (mut pauses, mut last) = (retries.pauses(), Instant::now());
-        loop {
-            self.refused.notified().await;
-            if last.elapsed() > 2 * retries.pause_max {
-                // These refusals are about another change of leaders.
-                pauses.reset();
-            }
-            pauses.pause().await;
-            last = Instant::now();
-            self.pending.repeat_refused(outbox);
         }
     }
 
@@ -368,7 +364,11 @@ impl Way {
         let mut answers = client.publish_async(request).await?.into_inner();
         let mut has_refused = false;
         while let Some(response) = answers.message().await? {
-            if self.pending.resolve(response) {
+            let resolved = self.pending.resolve(response);
+            if resolved.has_refused_stamps {
+                self.answered.notify_one();
+            }
+            if resolved.leads_elsewhere {
                 self.router.turn_away_from(address);
                 self.refused.notify_one();
                 has_refused = true;

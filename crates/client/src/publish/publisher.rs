@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 
 use liftbridge_proto::api as wire;
-use liftbridge_types::{Compression, PartitionId};
+use liftbridge_types::{AckPolicy, Compression, PartitionId};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tonic::Code;
@@ -14,6 +14,8 @@ use tracing::debug;
 use crate::cluster::{Address, Router};
 use crate::convert;
 use crate::error::{CallError, PublishError};
+use crate::idempotence::{Identity, Losses};
+use crate::publish::atomic::IdleIdentities;
 use crate::publish::batch_lane::{BatchLane, Destination, LaneEnd, suits_batches};
 use crate::publish::publish_stream::{PublishStream, Unsent};
 use crate::publish::route::Route;
@@ -77,12 +79,17 @@ impl Assigned {
 /// lead, it ends after its messages, and the next messages wait for that.
 ///
 /// A partition gets a lane only while it has no message on a stream. Then all its messages take the lane. When the lane
-/// ends, its messages and the partition move to a stream in one step, under the lock of `lines`.
+/// ends, its messages and the partition move to a stream in one step, under the lock of `lines`. So the
+/// messages of a partition get their sequences in one place at a time, in the order in which they are sent.
 #[derive(Debug)]
 pub(crate) struct Publisher {
     router: Arc<Router>,
     window: Window,
     lines: Arc<Mutex<Lines>>,
+    identity: Identity,
+    idle_identities: IdleIdentities,
+    /// The publishers of the client's producers with a name. They are closed together with this one.
+    named: Mutex<Vec<Weak<Publisher>>>,
 }
 
 #[derive(Debug, Default)]
@@ -96,8 +103,40 @@ struct Lines {
 
 impl Publisher {
     pub(crate) fn new(router: Arc<Router>) -> Self {
+        Self::with_identity(Identity::unnamed(Arc::clone(&router), Losses::default()), router)
+    }
+
+    fn with_identity(identity: Identity, router: Arc<Router>) -> Self {
         let window = Window::new(router.limits().window);
-        Self { router, window, lines: Arc::default() }
+        let (idle_identities, named) = (IdleIdentities::default(), Mutex::default());
+        Self { router, window, lines: Arc::default(), identity, idle_identities, named }
+    }
+
+    /// The publisher of a producer with a name. It has its own lines, because its messages have their own sequences.
+    pub(crate) async fn open_named(&self, name: &str) -> Result<Arc<Self>, CallError> {
+        let identity = Identity::open_named(Arc::clone(&self.router), name).await?;
+        let publisher = Arc::new(Self::with_identity(identity, Arc::clone(&self.router)));
+        let mut named = self.named.lock();
+        named.retain(|known| known.strong_count() > 0);
+        named.push(Arc::downgrade(&publisher));
+        publisher.lines.lock().closed = self.check_open().is_err();
+        Ok(publisher)
+    }
+
+    pub(super) fn router(&self) -> &Router {
+        &self.router
+    }
+
+    pub(super) fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    pub(super) fn idle_identities(&self) -> &IdleIdentities {
+        &self.idle_identities
+    }
+
+    pub(super) fn check_open(&self) -> Result<(), PublishError> {
+        if self.lines.lock().closed { Err(PublishError::Closed) } else { Ok(()) }
     }
 
     /// The window of publishes that do not use a producer.
@@ -109,18 +148,28 @@ impl Publisher {
     pub(crate) async fn send(
         &self,
         stream: &str,
-        message: Outgoing,
+        mut message: Outgoing,
         window: &Window,
         company: Company,
     ) -> Result<AckFuture, PublishError> {
+        if self.identity.named_id().is_some() {
+            message.ack_policy = AckPolicy::All;
+            if self.identity.is_fenced() {
+                return Ok(AckFuture::failed(PublishError::Fenced));
+            }
+        } else if message.sequence.is_some() {
+            let message = "only the messages of a producer with a name can have a sequence".to_owned();
+            return Ok(AckFuture::failed(PublishError::BadRequest { message }));
+        }
         let place = window.enter(message.payload_bytes()).await?;
         let Some(partition) = self.partition(stream, &message).await.map_err(PublishError::unsent)? else {
             return Ok(AckFuture::failed(PublishError::no_stream(stream)));
         };
-        let repeats = message.repeats;
-        let mut unsent = Unsent { request: convert::publish_request(stream, partition, message), place, repeats };
+        let (repeats, sequence) = (message.repeats, message.sequence);
+        let request = convert::publish_request(stream, partition, message);
+        let mut unsent = Unsent { request, place, repeats, sequencer: None, sequence };
         loop {
-            let sent = match self.line(partition, &unsent.request, company).await? {
+            let sent = match self.line(partition, &mut unsent, company).await? {
                 Line::Stream(stream, route) => stream.send(unsent, route).await,
                 Line::Lane(lane) => lane.send(unsent).map_err(|given_back| *given_back),
             };
@@ -135,25 +184,25 @@ impl Publisher {
     /// The partition of a message. `None` if that depends on the stream, and there is no such stream. A guess could put
     /// the message into the wrong partition of a stream that is being created.
     async fn partition(&self, stream: &str, message: &Outgoing) -> Result<Option<PartitionId>, CallError> {
-        if let Partitioner::Fixed(partition) = message.partitioner {
-            return Ok(Some(partition));
+        if matches!(message.partitioner, None | Some(Partitioner::Fixed(_))) {
+            return Ok(Some(message.partition_among(0)));
         }
         let Some(stream) = self.router.stream_of_any_broker(stream).await? else { return Ok(None) };
-        let key = message.key.as_deref().unwrap_or_default();
-        Ok(Some(message.partitioner.choose(key, u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX))))
+        Ok(Some(message.partition_among(u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX))))
     }
 
-    /// The line that the partition is bound to, or else one to its leader.
-    async fn line(
-        &self,
-        partition: PartitionId,
-        request: &wire::PublishRequest,
-        company: Company,
-    ) -> Result<Line, PublishError> {
-        let stream = &request.stream;
-        if let Some(found) = self.lines.lock().binding(stream, partition)? {
+    /// The line that the partition is bound to, or else one to its leader. Gives an idempotent message its sequencer.
+    async fn line(&self, partition: PartitionId, unsent: &mut Unsent, company: Company) -> Result<Line, PublishError> {
+        let Unsent { request, sequencer, .. } = unsent;
+        let bound = self.lines.lock().binding(&request.stream, partition)?;
+        let lane_has_it = matches!(&bound, Some(Line::Lane(lane)) if lane.to.ack_policy == wire::AckPolicy::All);
+        if request.ack_policy() == wire::AckPolicy::All && !lane_has_it {
+            *sequencer = self.identity.sequencer(&request.stream, partition).await.map_err(PublishError::unsent)?;
+        }
+        if let Some(found) = bound {
             return Ok(found);
         }
+        let stream = &unsent.request.stream;
         let address = Box::pin(self.router.publish_address(stream, partition)).await.map_err(PublishError::unsent)?;
         let mut lines = self.lines.lock();
         if let Some(found) = lines.binding(stream, partition)? {
@@ -164,10 +213,10 @@ impl Publisher {
             return Ok(Line::Stream(Arc::clone(stream), route.clone()));
         }
         if company == Company::OneOfMany
-            && let Some(to) = self.lane_destination(partition, request, &address)
+            && let Some(to) = self.lane_destination(partition, unsent, &address)
             && lines.may_open_lane_to(&address)
         {
-            let lane = Arc::new(BatchLane::new(Arc::clone(&self.router), to));
+            let lane = Arc::new(BatchLane::new(Arc::clone(&self.router), to, unsent.sequencer.clone()));
             let task = tokio::spawn(run_lane(Arc::clone(&lane), Arc::clone(&self.router), Arc::downgrade(&self.lines)));
             lines.lanes.push(OpenLane { lane: Arc::clone(&lane), task: Some(task) });
             return Ok(Line::Lane(lane));
@@ -187,15 +236,10 @@ impl Publisher {
     }
 
     /// Where a lane would go that begins with this message. `None` if it cannot go to `address` in a batch.
-    fn lane_destination(
-        &self,
-        partition: PartitionId,
-        request: &wire::PublishRequest,
-        address: &Address,
-    ) -> Option<Destination> {
-        let limits = self.router.limits();
+    fn lane_destination(&self, partition: PartitionId, unsent: &Unsent, address: &Address) -> Option<Destination> {
+        let (limits, request) = (self.router.limits(), &unsent.request);
         // The client's compression is only for streams that leave the choice to it. The server knows which these are.
-        if !limits.uses_batches || limits.compression != Compression::NONE || !suits_batches(request) {
+        if !limits.uses_batches || limits.compression != Compression::NONE || !suits_batches(unsent) {
             return None;
         }
         if !self.router.batch_support().is_expected_at(address) {
@@ -210,6 +254,13 @@ impl Publisher {
     /// Takes no more messages and waits until the streams have ended. Brokers end them when all messages are
     /// answered. The wait is limited by the ack timeout of the last message.
     pub(crate) async fn close(&self) {
+        self.lines.lock().closed = true;
+        let named: Vec<_> = self.named.lock().iter().filter_map(Weak::upgrade).collect();
+        let all = named.iter().map(|publisher| &**publisher).chain([self]);
+        futures_util::future::join_all(all.map(Self::close_lines)).await;
+    }
+
+    async fn close_lines(&self) {
         let lanes = {
             let mut lines = self.lines.lock();
             lines.closed = true;
@@ -244,6 +295,7 @@ async fn run_lane(lane: Arc<BatchLane>, router: Arc<Router>, lines: Weak<Mutex<L
     let mut lines = lines.lock();
     lines.lanes.retain(|open| !Arc::ptr_eq(&open.lane, &lane));
     messages.extend(lane.close());
+    lane.pass_on_sequencer(&mut messages);
     debug!(stream, %partition, ?trouble, left_count = messages.len(), "a lane is over");
     if trouble.as_ref().is_some_and(|trouble| trouble.code == Code::Unimplemented) {
         router.batch_support().note_missing_at(leader);

@@ -1,34 +1,57 @@
 //! What the outstanding messages of one partition share.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Keeps a partition on its publish stream. Each outstanding message of the partition holds a clone of this. As long as
 /// there are clones, the partition stays on its stream.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Route {
+pub(crate) struct Route(Arc<Shared>);
+
+/// The same for all clones of a route, and different for other routes that exist at the same time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct RouteId(usize);
+
+#[derive(Debug, Default)]
+struct Shared {
     /// The id of the partition's last message that may be stored. Earlier messages must not be sent again after it.
-    last_stored: Arc<AtomicU64>,
+    last_stored: AtomicU64,
+    /// The same among the messages without a stamp. The leader itself keeps stamped messages in their order.
+    last_stored_without_stamp: AtomicU64,
+    /// Whether a stamped message waits to be sent again. The leader would refuse the stamped messages behind it.
+    is_held: AtomicBool,
 }
 
 impl Route {
     /// Whether there are clones of this.
     pub(crate) fn is_shared(&self) -> bool {
-        Arc::strong_count(&self.last_stored) > 1
+        Arc::strong_count(&self.0) > 1
     }
 
     /// Notes that the message with this id may be stored.
-    pub(crate) fn note_stored(&self, id: u64) {
-        self.last_stored.fetch_max(id, Ordering::Relaxed);
+    pub(crate) fn note_stored(&self, id: u64, is_stamped: bool) {
+        self.0.last_stored.fetch_max(id, Ordering::Relaxed);
+        if !is_stamped {
+            self.0.last_stored_without_stamp.fetch_max(id, Ordering::Relaxed);
+        }
     }
 
-    /// Whether a message after the one with this id may be stored.
-    pub(crate) fn is_overtaken(&self, id: u64) -> bool {
-        self.last_stored.load(Ordering::Relaxed) > id
+    /// Whether the message with this id could be stored after a later one if it were sent again.
+    pub(crate) fn is_overtaken(&self, id: u64, is_stamped: bool) -> bool {
+        let last = if is_stamped { &self.0.last_stored_without_stamp } else { &self.0.last_stored };
+        last.load(Ordering::Relaxed) > id
     }
 
-    /// The same for all clones, and different for other routes that exist at the same time.
-    pub(crate) fn identity(&self) -> *const AtomicU64 {
-        Arc::as_ptr(&self.last_stored)
+    /// Sets whether stamped messages of the partition are kept from the call.
+    pub(crate) fn set_held(&self, is_held: bool) {
+        self.0.is_held.store(is_held, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.0.is_held.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn identity(&self) -> RouteId {
+        RouteId(Arc::as_ptr(&self.0).addr())
     }
 }

@@ -54,6 +54,7 @@ async fn the_refusal_of_one_broker_counts_more_than_that_the_next_one_is_not_the
 async fn a_new_stream_is_sent_as_asked_for() {
     let broker = MockBroker::start().await;
     let settings = SettingOverrides {
+        duplicate_window: Some(Duration::from_secs(9)),
         retention_max_bytes: Some(1),
         retention_max_messages: Some(2),
         retention_max_age: Some(Duration::from_secs(3)),
@@ -81,6 +82,7 @@ async fn a_new_stream_is_sent_as_asked_for() {
     let number = |value| Some(wire::NullableInt64 { value });
     let flag = |value| Some(wire::NullableBool { value });
     let expected = wire::CreateStreamRequest {
+        duplicate_window: Some(wire::NullableInt64 { value: 9000 }),
         subject: "bar.*".to_owned(),
         name: "foo".to_owned(),
         group: "baz".to_owned(),

@@ -50,7 +50,7 @@ impl MockBroker {
         script.stored.push((partition, values.collect()));
         let base_offset = script.next_offset;
         script.next_offset += u64::from(batch.header().record_count);
-        Ok(v1::AppendResponse { base_offset, append_time: 1, copies: 1, synced: 1 })
+        Ok(v1::AppendResponse { base_offset, append_time: 1, copies: 1, synced: 1, ..Default::default() })
     }
 }
 
@@ -74,7 +74,12 @@ impl Batches for MockBroker {
         let answers = unfold(Some(call), |call| async {
             let (broker, mut requests, mut partition) = call?;
             while let Some(Ok(request)) = requests.next().await {
-                let answer = broker.append_one(*partition.get_or_insert(request.partition), &request);
+                let has_log = broker.cluster().log.is_some();
+                let answer = match has_log {
+                    true => broker.append_to_log(&request),
+                    false => Some(broker.append_one(*partition.get_or_insert(request.partition), &request)),
+                };
+                let Some(answer) = answer else { continue };
                 if !broker.script().batches.is_silent {
                     let goes_on = answer.is_ok().then_some((broker, requests, partition));
                     return Some((answer, goes_on));

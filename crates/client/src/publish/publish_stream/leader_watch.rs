@@ -115,7 +115,8 @@ mod tests {
         for number in 0..2 {
             let partition = PartitionId::new(number).unwrap();
             let request = convert::publish_request("foo", partition, Outgoing::new(""));
-            let unsent = Unsent { request, place: window.enter(0).await.unwrap(), repeats: false };
+            let place = window.enter(0).await.unwrap();
+            let unsent = Unsent { request, place, repeats: false, sequencer: None, sequence: None };
             let _ack = stream.send(unsent, Route::default()).await.unwrap();
         }
         broker.edit_partition("foo", 1, |partition| partition.leader.clear());

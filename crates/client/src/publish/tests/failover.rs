@@ -65,16 +65,27 @@ async fn a_refusal_that_comes_after_the_ack_of_a_later_message_is_final() {
     for _ in 0..2 {
         let (reply, answer) = oneshot::channel();
         let place = window.enter(0).await.unwrap();
-        let mut waiting = Some(UnackedMessage { reply, place, route: Route::clone(&route), repeats: false });
+        let mut waiting = Some(UnackedMessage {
+            reply,
+            place,
+            route: Route::clone(&route),
+            repeats: false,
+            sequencer: None,
+            sequence: None,
+        });
         let slot = sender.reserve().await.unwrap();
         assert!(pending.enqueue(slot, &mut wire::PublishRequest::default(), &route, &mut waiting));
         answers.push(answer);
     }
     let ack = Some(wire::Ack::default());
     pending.resolve(wire::PublishResponse { correlation_id: "2".to_owned(), ack, ..Default::default() });
-    let refusal = wire::PublishAsyncError { code: AsyncCode::Internal.into(), message: NOT_LEADER_TEXT.to_owned() };
+    let refusal = wire::PublishAsyncError {
+        code: AsyncCode::Internal.into(),
+        message: NOT_LEADER_TEXT.to_owned(),
+        last_sequence: None,
+    };
     let refusal = wire::PublishResponse { correlation_id: "1".to_owned(), async_error: Some(refusal), ack: None };
-    assert!(pending.resolve(refusal));
+    assert!(pending.resolve(refusal).leads_elsewhere);
     assert!(answers.remove(0).await.unwrap().is_err());
     assert!(answers.remove(0).await.unwrap().is_ok());
 }

@@ -75,6 +75,20 @@ pub const NOT_STORED_YET: &str = "yet";
 /// The first one was refused for good. The others can be sent again.
 pub const NOT_STORED_REFUSED: &str = "refused";
 
+/// A [`REASON`] of an `Append` call: the batch does not follow the producer's last message. See [`LAST_SEQUENCE`].
+pub const OUT_OF_SEQUENCE: &str = "out-of-sequence";
+/// A [`REASON`] of an `Append` call: a later process has opened the producer's name.
+pub const FENCED: &str = "fenced";
+/// A [`REASON`] of an `Append` call: the partition knows no message of the producer.
+pub const UNKNOWN_PRODUCER: &str = "unknown-producer";
+/// A [`REASON`] of an `Append` or `PublishBatch` call: some messages are duplicates, but the batch repeats no
+/// stored one.
+pub const PARTLY_STORED: &str = "partly-stored";
+
+/// A trailer of an `Append` call that ended with [`OUT_OF_SEQUENCE`]. It is the sequence of the producer's last message
+/// in the partition, as a decimal number.
+pub const LAST_SEQUENCE: &str = "liftbridge-last-sequence";
+
 /// A header of any call. It is the name that a program gives itself, so that it can have its own quota.
 pub const CLIENT_ID: &str = "client-id";
 

@@ -273,6 +273,9 @@ fn each_kind_of_damage_is_named() {
 
 #[test]
 fn fields_of_a_newer_schema_are_passed_over() {
-    let newer = [Field::int(2), Field::bytes("why"), Field::long(7), Field::bytes("more")];
-    assert_eq!(decode(&encoded(&newer)), Ok(api::PublishAsyncError { code: 2, message: "why".to_owned() }));
+    let newer = [Field::int(2), Field::bytes("why"), Field::Absent, Field::long(7), Field::bytes("more")];
+    assert_eq!(
+        decode(&encoded(&newer)),
+        Ok(api::PublishAsyncError { code: 2, message: "why".to_owned(), last_sequence: None })
+    );
 }

@@ -17,6 +17,7 @@ fn generate(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
         "liftbridge/v1/nats.proto",
         "liftbridge/v1/batches.proto",
         "liftbridge/v1/access.proto",
+        "liftbridge/v1/producers.proto",
     ];
     let mut ours = protox::compile(files, [env!("CARGO_MANIFEST_DIR")])?;
     let mut api = ours.clone();

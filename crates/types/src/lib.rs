@@ -11,8 +11,10 @@ mod duration_text;
 mod go_duration;
 mod host_port;
 mod message;
+mod message_id;
 mod names;
 mod position;
+mod producer;
 mod rfc3339;
 mod setting_texts;
 mod size_text;
@@ -31,12 +33,20 @@ pub use duration_text::{
 };
 pub use go_duration::parse as parse_go_duration;
 pub use host_port::{HostPort, InvalidAddress, WrittenAddress, bracketed, is_loopback, is_wildcard, parse_host};
-pub use message::{HEADER_COUNT_MAX, Header, MESSAGE_BYTES_LIMIT, Message, REPLY_HEADER, SUBJECT_HEADER};
+pub use message::{
+    ATOMIC_BYTES_MAX, ATOMIC_MESSAGES_MAX, HEADER_COUNT_MAX, Header, MESSAGE_BYTES_LIMIT, Message, REPLY_HEADER,
+    SUBJECT_HEADER,
+};
+pub use message_id::{
+    DUPLICATE_HEADER, InvalidMessageId, MESSAGE_ID_BYTES_MAX, MESSAGE_ID_HEADER, NATS_MESSAGE_ID_HEADER, message_id,
+    refuses_duplicate,
+};
 pub use names::{
-    BrokerId, ConsumerId, GroupId, InvalidName, NAME_BYTES_MAX, PartitionId, StreamId, StreamName, cursor_of_group,
-    group_of_cursor,
+    BrokerId, ConsumerId, GroupId, InvalidName, NAME_BYTES_MAX, PartitionId, ProducerName, StreamId, StreamName,
+    cursor_of_group, group_of_cursor,
 };
 pub use position::{BrokerIncarnation, GroupEpoch, LeaderEpoch, Offset, PartitionEpoch};
+pub use producer::{InvalidStamp, ProducerEpoch, ProducerId, Sequence, Stamp};
 pub use rfc3339::TimeText;
 pub use setting_texts::AppliedSetting;
 pub use size_text::{InvalidSize, parse as parse_size, write as size_text};

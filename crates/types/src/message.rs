@@ -5,6 +5,12 @@ use bytes::Bytes;
 /// The upper limit for the server's maximum message size, in bytes of [`Message::payload_bytes`].
 pub const MESSAGE_BYTES_LIMIT: usize = 64 * 1024 * 1024;
 
+/// The most messages of an atomic batch.
+pub const ATOMIC_MESSAGES_MAX: usize = 10_000;
+
+/// The most bytes of an atomic batch, as the sum of [`Message::payload_bytes`].
+pub const ATOMIC_BYTES_MAX: usize = 1024 * 1024;
+
 /// The most headers that a publisher may give a message.
 pub const HEADER_COUNT_MAX: usize = 4094;
 
@@ -37,6 +43,11 @@ pub struct Message {
 }
 
 impl Message {
+    /// The names and values of the headers.
+    pub fn header_pairs(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.headers.iter().map(|header| (&header.name[..], &header.value[..]))
+    }
+
     /// The size of the key, the value, and the header names and values. Size limits and admission count these bytes.
     #[inline]
     pub fn payload_bytes(&self) -> usize {

@@ -119,6 +119,10 @@ name! {
     /// The id that a consumer chose for itself, unique in its group.
     ConsumerId, check_length
 }
+name! {
+    /// The name under which one process after another publishes as the same producer.
+    ProducerName, check_length
+}
 
 /// The id of a stream: the index in the metadata log of the change that created it. A stream that is deleted and
 /// created again under the same name has another id.

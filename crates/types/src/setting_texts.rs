@@ -27,6 +27,7 @@ impl AppliedSetting {
             | StreamSetting::CleanerInterval
             | StreamSetting::SegmentMaxAge
             | StreamSetting::AutoPauseTime
+            | StreamSetting::DuplicateWindow
             | StreamSetting::Sync => duration_text::parse(&self.value).ok().map(duration_text::readable),
             StreamSetting::RetentionMaxMessages
             | StreamSetting::CompactMaxGoroutines
@@ -70,6 +71,7 @@ impl StreamSettings {
             StreamSetting::OptimisticConcurrencyControl => self.optimistic_concurrency_control.to_string(),
             StreamSetting::Encryption => self.encryption.to_string(),
             StreamSetting::Compression => self.compression.to_string(),
+            StreamSetting::DuplicateWindow => duration(self.duplicate_window),
             StreamSetting::Sync => match self.sync {
                 SyncPolicy::Interval(interval) => duration(interval),
                 policy @ (SyncPolicy::Commit | SyncPolicy::Never) => policy.to_string(),

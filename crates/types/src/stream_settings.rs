@@ -55,6 +55,8 @@ pub struct SettingOverrides {
     pub compression: Option<StreamCompression>,
     /// When messages are synced to disk, and so when they may count as committed.
     pub sync: Option<SyncPolicy>,
+    /// For how long a message with the id of a stored one is not stored again; zero = ids are not compared.
+    pub duplicate_window: Option<Duration>,
 }
 
 impl SettingOverrides {
@@ -81,6 +83,7 @@ impl SettingOverrides {
             encryption: changes.encryption.or(self.encryption),
             compression: changes.compression.or(self.compression),
             sync: changes.sync.or(self.sync),
+            duplicate_window: changes.duplicate_window.or(self.duplicate_window),
         }
     }
 
@@ -104,6 +107,7 @@ impl SettingOverrides {
                 StreamSetting::Encryption => self.encryption = None,
                 StreamSetting::Compression => self.compression = None,
                 StreamSetting::Sync => self.sync = None,
+                StreamSetting::DuplicateWindow => self.duplicate_window = None,
             }
         }
         self
@@ -129,6 +133,7 @@ pub enum StreamSetting {
     Encryption,
     Compression,
     Sync,
+    DuplicateWindow,
 }
 
 /// There is no setting with this name.
@@ -141,7 +146,7 @@ pub struct UnknownSetting {
 
 impl StreamSetting {
     /// Every setting with its name. The names are stored in the metadata, so never reuse one.
-    const NAMES: [(Self, &'static str); 15] = [
+    const NAMES: [(Self, &'static str); 16] = [
         (Self::RetentionMaxBytes, "retention-max-bytes"),
         (Self::RetentionMaxMessages, "retention-max-messages"),
         (Self::RetentionMaxAge, "retention-max-age"),
@@ -157,6 +162,7 @@ impl StreamSetting {
         (Self::Encryption, "encryption"),
         (Self::Compression, "compression"),
         (Self::Sync, "sync"),
+        (Self::DuplicateWindow, "duplicate-window"),
     ];
 
     /// Every setting.
@@ -231,6 +237,8 @@ pub struct StreamSettings {
     pub encryption: bool,
     /// When messages are synced to disk, and so when they may count as committed.
     pub sync: SyncPolicy,
+    /// For how long a message with the id of a stored one is not stored again; zero = ids are not compared.
+    pub duplicate_window: Duration,
 }
 
 impl Default for StreamSettings {
@@ -252,6 +260,7 @@ impl Default for StreamSettings {
             compression: StreamCompression::default(),
             encryption: false,
             sync: SyncPolicy::Commit,
+            duplicate_window: Duration::from_mins(2),
         }
     }
 }
@@ -260,6 +269,9 @@ impl StreamSettings {
     /// The shortest time between two runs of retention, before a segment is rolled for its age, and before an idle
     /// partition pauses itself. With a shorter time, a partition would be busy with nothing else.
     pub const INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+    /// The longest window for message ids.
+    pub const DUPLICATE_WINDOW_MAX: Duration = Duration::from_hours(24);
 
     /// The age at which the newest segment of a compacted stream is closed, unless a setting gives a lower one. Only
     /// closed segments are compacted, and a small stream would never fill one.
@@ -305,6 +317,7 @@ impl StreamSettings {
             compression: overrides.compression.unwrap_or(self.compression),
             encryption: overrides.encryption.unwrap_or(self.encryption),
             sync: overrides.sync.unwrap_or(self.sync),
+            duplicate_window: overrides.duplicate_window.unwrap_or(self.duplicate_window),
         }
     }
 }

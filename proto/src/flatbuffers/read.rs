@@ -168,7 +168,8 @@ impl<'a> Table<'a> {
         Ok(self.buffer.bytes.slice_ref(self.text(slot)?.as_bytes()))
     }
 
-    pub(super) fn table(&self, slot: usize) -> Result<Option<Table<'a>>, Malformed> {
+    /// A table within this one; `None` if it is absent.
+    pub fn table(&self, slot: usize) -> Result<Option<Table<'a>>, Malformed> {
         self.position(slot).map(|at| self.buffer.table(at)).transpose()
     }
 

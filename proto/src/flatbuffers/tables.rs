@@ -28,13 +28,14 @@ macro_rules! tables {
 
 tables! {
     api::PublishRequest {
-        key, value, stream, partition, headers, ack_inbox, correlation_id, ack_policy, expected_offset
+        key, value, stream, partition, headers, ack_inbox, correlation_id, ack_policy, expected_offset, producer
     }
+    api::ProducerStamp { id, epoch, sequence, after, first }
     api::Ack {
         stream, partition_subject, msg_subject, offset, ack_inbox, correlation_id, ack_policy, reception_timestamp,
-        commit_timestamp, ack_error
+        commit_timestamp, ack_error, duplicate, duplicate_id
     }
-    api::PublishAsyncError { code, message }
+    api::PublishAsyncError { code, message, last_sequence }
     api::PublishResponse { ack, async_error, correlation_id }
     api::Consumer { group_id, group_epoch, consumer_id }
     api::SubscribeRequest {
@@ -45,8 +46,8 @@ tables! {
         offset, key, value, timestamp, stream, partition, subject, reply_subject, headers, ack_inbox, correlation_id,
         ack_policy
     }
-    v1::AppendRequest { stream, partition, ack_policy, expected_offset, batch }
-    v1::AppendResponse { base_offset, append_time, copies, synced }
+    v1::AppendRequest { stream, partition, ack_policy, expected_offset, batch, after, first }
+    v1::AppendResponse { base_offset, append_time, copies, synced, duplicate, duplicate_id }
     v1::ReadResponse { batches, high_watermark }
 }
 
@@ -82,6 +83,10 @@ values! {
     Option<u64>:
         |number| number.map_or(Field::Absent, Field::Wide),
         |table, slot| Ok(table.scalar(slot)?.map(u64::from_le_bytes));
+    // As `ulong = null`, like every number that can be absent.
+    Option<u32>:
+        |number| number.map_or(Field::Absent, |number| Field::Wide(number.into())),
+        |table, slot| Ok(table.scalar(slot)?.map(|it| u32::try_from(u64::from_le_bytes(it)).unwrap_or(u32::MAX)));
     String: |text| Field::bytes(text), |table, slot| table.text(slot).map(str::to_owned);
     Bytes: |bytes| Field::bytes(bytes), |table, slot| table.bytes(slot);
     HashMap<String, Bytes>:

@@ -4317,7 +4317,7 @@ pub struct MetadataCommand {
     pub version: u32,
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -4384,7 +4384,36 @@ pub mod metadata_command {
         /// Needs feature level 5.
         #[prost(message, tag = "29")]
         ChangeAccess(super::AccessCommand),
+        /// Needs feature level 6.
+        #[prost(message, tag = "30")]
+        OpenProducer(super::OpenProducerCommand),
     }
+}
+/// A process begins to publish under a producer's name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenProducerCommand {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub owner: ::prost::alloc::string::String,
+    /// An id that no producer has. A new name gets it.
+    #[prost(uint64, tag = "3")]
+    pub fresh_id: u64,
+    #[prost(int64, tag = "4")]
+    pub at: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamedProducerState {
+    /// The command that opened the name last.
+    #[prost(message, optional, tag = "1")]
+    pub opened: ::core::option::Option<OpenProducerCommand>,
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+    #[prost(uint32, tag = "3")]
+    pub epoch: u32,
+    /// The id that the name had before its epochs ran out.
+    #[prost(uint64, optional, tag = "4")]
+    pub former_id: ::core::option::Option<u64>,
 }
 /// Registers a started broker with its address for clients.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4708,6 +4737,9 @@ pub struct StreamOverrides {
     /// As in `commit`, `never` or `100ms`.
     #[prost(string, optional, tag = "15")]
     pub sync: ::core::option::Option<::prost::alloc::string::String>,
+    /// Needs feature level 6.
+    #[prost(message, optional, tag = "16")]
+    pub duplicate_window: ::core::option::Option<Span>,
 }
 /// A length of time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4769,6 +4801,9 @@ pub struct MetadataState {
     /// Absent: rules, users and quotas were never changed.
     #[prost(message, optional, tag = "11")]
     pub access: ::core::option::Option<AccessSnapshot>,
+    /// By name, ascending.
+    #[prost(message, repeated, tag = "12")]
+    pub producers: ::prost::alloc::vec::Vec<NamedProducerState>,
 }
 /// Activity events that are not published yet.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5192,7 +5227,7 @@ pub struct RaftSnapshot {
 pub struct MetadataRejection {
     #[prost(
         oneof = "metadata_rejection::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27"
     )]
     pub reason: ::core::option::Option<metadata_rejection::Reason>,
 }
@@ -5250,6 +5285,10 @@ pub mod metadata_rejection {
         ReplicaCount(u32),
         #[prost(message, tag = "25")]
         Access(super::AccessRejected),
+        #[prost(string, tag = "26")]
+        ProducerOfAnother(::prost::alloc::string::String),
+        #[prost(uint32, tag = "27")]
+        TooManyProducerNames(u32),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5471,6 +5510,9 @@ pub struct ReplicationAppend {
     pub previous: ::core::option::Option<LogTail>,
     #[prost(uint64, tag = "2")]
     pub high_watermark: u64,
+    /// For a follower whose log is empty: the producers and message ids before `previous`. Empty: there are none.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub producers: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", repeated, tag = "15")]
     pub batches: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
@@ -5828,8 +5870,35 @@ pub struct ForwardedPublish {
     /// The compression, such as `zstd:1`, if the stream lets publishers choose it. Empty: none.
     #[prost(string, tag = "10")]
     pub compression: ::prost::alloc::string::String,
+    /// This field and the next one need feature level 6.
+    #[prost(message, optional, tag = "11")]
+    pub stamp: ::core::option::Option<ForwardedStamp>,
+    /// The further messages of an atomic batch.
+    #[prost(message, repeated, tag = "12")]
+    pub rest: ::prost::alloc::vec::Vec<ForwardedMessage>,
     #[prost(bytes = "bytes", tag = "15")]
     pub value: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForwardedStamp {
+    #[prost(uint64, tag = "1")]
+    pub producer: u64,
+    #[prost(uint32, tag = "2")]
+    pub epoch: u32,
+    #[prost(uint32, tag = "3")]
+    pub sequence: u32,
+    /// Absent: it is the first message of its epoch.
+    #[prost(uint32, optional, tag = "4")]
+    pub after: ::core::option::Option<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ForwardedMessage {
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+    #[prost(message, repeated, tag = "3")]
+    pub headers: ::prost::alloc::vec::Vec<ForwardedHeader>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForwardedHeader {
@@ -5866,6 +5935,8 @@ pub struct ForwardedAck {
     pub acked_at: i64,
     #[prost(message, optional, tag = "4")]
     pub route: ::core::option::Option<ForwardedRoute>,
+    #[prost(enumeration = "ForwardedDuplicate", tag = "5")]
+    pub duplicate: i32,
 }
 /// The partition a message went to.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5883,7 +5954,7 @@ pub struct ForwardedRoute {
 pub struct PublishRefusal {
     #[prost(
         oneof = "publish_refusal::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31"
     )]
     pub reason: ::core::option::Option<publish_refusal::Reason>,
 }
@@ -5938,6 +6009,27 @@ pub mod publish_refusal {
         Stopped(super::Empty),
         #[prost(message, tag = "22")]
         InvalidTimeToLive(super::Empty),
+        #[prost(message, tag = "23")]
+        InvalidMessageId(super::Empty),
+        #[prost(message, tag = "24")]
+        StampNeedsAll(super::Empty),
+        /// The sequence of the producer's last message.
+        #[prost(uint32, tag = "25")]
+        OutOfSequence(u32),
+        /// As above. Whether the message was stored is unknown.
+        #[prost(uint32, tag = "26")]
+        SequenceForgotten(u32),
+        #[prost(message, tag = "27")]
+        Fenced(super::Empty),
+        #[prost(message, tag = "28")]
+        UnknownProducer(super::Empty),
+        #[prost(message, tag = "29")]
+        TooManyProducers(super::Empty),
+        #[prost(message, tag = "30")]
+        PartlyStored(super::Empty),
+        /// Whether it stays is unknown.
+        #[prost(message, tag = "31")]
+        NotCommitted(super::Empty),
     }
 }
 /// The offset that was expected, and the one the message would have got.
@@ -6079,6 +6171,39 @@ impl ForwardedAckPolicy {
             "FORWARDED_ACK_POLICY_LEADER" => Some(Self::Leader),
             "FORWARDED_ACK_POLICY_ALL" => Some(Self::All),
             "FORWARDED_ACK_POLICY_NONE" => Some(Self::None),
+            _ => None,
+        }
+    }
+}
+/// How the leader has recognised a message that was stored before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ForwardedDuplicate {
+    None = 0,
+    Stamp = 1,
+    Id = 2,
+    RefusedId = 3,
+}
+impl ForwardedDuplicate {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "FORWARDED_DUPLICATE_NONE",
+            Self::Stamp => "FORWARDED_DUPLICATE_STAMP",
+            Self::Id => "FORWARDED_DUPLICATE_ID",
+            Self::RefusedId => "FORWARDED_DUPLICATE_REFUSED_ID",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "FORWARDED_DUPLICATE_NONE" => Some(Self::None),
+            "FORWARDED_DUPLICATE_STAMP" => Some(Self::Stamp),
+            "FORWARDED_DUPLICATE_ID" => Some(Self::Id),
+            "FORWARDED_DUPLICATE_REFUSED_ID" => Some(Self::RefusedId),
             _ => None,
         }
     }
@@ -7685,6 +7810,11 @@ pub struct AppendRequest {
     /// The offset that the first message must get, for streams with optimistic concurrency control. Absent: any.
     #[prost(uint64, optional, tag = "4")]
     pub expected_offset: ::core::option::Option<u64>,
+    /// For a batch with a stamp, as in `proto.ProducerStamp`.
+    #[prost(uint32, optional, tag = "5")]
+    pub after: ::core::option::Option<u32>,
+    #[prost(bool, tag = "6")]
+    pub first: bool,
     /// One batch. The leader fills in the first 44 bytes. Of these, the client has to set only the magic and the length.
     #[prost(bytes = "bytes", tag = "15")]
     pub batch: ::prost::bytes::Bytes,
@@ -7703,6 +7833,11 @@ pub struct AppendResponse {
     /// How many of them had it on stable storage.
     #[prost(uint32, tag = "4")]
     pub synced: u32,
+    /// As in `proto.Ack`.
+    #[prost(bool, tag = "5")]
+    pub duplicate: bool,
+    #[prost(bool, tag = "6")]
+    pub duplicate_id: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadResponse {
@@ -7811,6 +7946,9 @@ pub mod batches_client {
         /// trailer `liftbridge-not-stored` says what to do: after `yet`, send all batches that were not answered again, in
         /// their order; after `refused`, leave the first of them out. Without the trailer they may have been stored. Only the
         /// leader of the partition accepts batches.
+        ///
+        /// The header of a batch may have a producer's stamp (docs/exactly-once.md). A batch that is stored already is answered
+        /// with `duplicate`. A batch that is refused for its stamp or its message ids has the trailer `liftbridge-reason`.
         pub async fn append(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::AppendRequest>,
@@ -7888,6 +8026,9 @@ pub mod batches_server {
         /// trailer `liftbridge-not-stored` says what to do: after `yet`, send all batches that were not answered again, in
         /// their order; after `refused`, leave the first of them out. Without the trailer they may have been stored. Only the
         /// leader of the partition accepts batches.
+        ///
+        /// The header of a batch may have a producer's stamp (docs/exactly-once.md). A batch that is stored already is answered
+        /// with `duplicate`. A batch that is refused for its stamp or its message ids has the trailer `liftbridge-reason`.
         async fn append(
             &self,
             request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
@@ -8112,6 +8253,571 @@ pub mod batches_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "liftbridge.v1.Batches";
     impl<T> tonic::server::NamedService for BatchesServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenProducerRequest {
+    /// A producer with a name keeps its id. Each call raises its epoch, and all partitions then refuse the former process.
+    /// Empty: a new id with epoch 0.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenProducerResponse {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(uint32, tag = "2")]
+    pub epoch: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PublishBatchRequest {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// NONE counts as LEADER.
+    #[prost(enumeration = "crate::api::AckPolicy", tag = "3")]
+    pub ack_policy: i32,
+    /// The offset that the first message must get, for streams with optimistic concurrency control. Absent: any.
+    #[prost(uint64, optional, tag = "4")]
+    pub expected_offset: ::core::option::Option<u64>,
+    /// The stamp of the first message. The others have the next sequences.
+    #[prost(message, optional, tag = "5")]
+    pub producer: ::core::option::Option<crate::api::ProducerStamp>,
+    /// 1 to 10,000 messages, with at most 1 MiB of keys, values and headers together.
+    #[prost(message, repeated, tag = "6")]
+    pub messages: ::prost::alloc::vec::Vec<BatchedMessage>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchedMessage {
+    /// Empty: none.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+    #[prost(map = "string, bytes", tag = "3")]
+    pub headers: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::bytes::Bytes,
+    >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PublishBatchResponse {
+    /// The ack of the first message. The others have the next offsets.
+    #[prost(message, optional, tag = "1")]
+    pub ack: ::core::option::Option<crate::api::Ack>,
+    /// Set only for the codes from 100 on, as in the answer of `Publish`.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<crate::api::PublishAsyncError>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeProducersRequest {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// Describe only this producer. Absent: the 1,000 producers that have published last.
+    #[prost(uint64, optional, tag = "3")]
+    pub producer_id: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeProducersResponse {
+    /// The one that has published last comes first.
+    #[prost(message, repeated, tag = "1")]
+    pub producers: ::prost::alloc::vec::Vec<DescribedProducer>,
+    /// How many producers and message ids the partition knows.
+    #[prost(uint64, tag = "2")]
+    pub producer_count: u64,
+    #[prost(uint64, tag = "3")]
+    pub message_id_count: u64,
+    /// The window for message ids in milliseconds: as the stream sets it, and as far as memory allows. 0: ids are not
+    /// compared.
+    #[prost(uint64, tag = "4")]
+    pub duplicate_window_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub kept_window_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribedProducer {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(uint32, tag = "2")]
+    pub epoch: u32,
+    /// Empty: it has none.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// Its last message in the partition. The time is in Unix nanoseconds.
+    #[prost(uint32, tag = "4")]
+    pub last_sequence: u32,
+    #[prost(uint64, tag = "5")]
+    pub last_offset: u64,
+    #[prost(int64, tag = "6")]
+    pub last_time: i64,
+    /// Whether that message is committed. Otherwise a change of leader may still remove it.
+    #[prost(bool, tag = "7")]
+    pub committed: bool,
+}
+/// Generated client implementations.
+pub mod producers_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct ProducersClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl ProducersClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> ProducersClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ProducersClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ProducersClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Gives out the id and the epoch for the stamps of a producer. Any server answers. UNIMPLEMENTED: some server of the
+        /// cluster is too old. PERMISSION_DENIED: the name belongs to another user. ABORTED: another process has opened the name
+        /// at the same moment, and later. RESOURCE_EXHAUSTED: there are too many names.
+        pub async fn open_producer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OpenProducerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OpenProducerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Producers/OpenProducer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Producers", "OpenProducer"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stores messages in a row in one partition: all of them or none. Any server answers. Errors are those of `Publish`.
+        pub async fn publish_batch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PublishBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PublishBatchResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Producers/PublishBatch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Producers", "PublishBatch"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// What one partition knows of producers and message ids. Its leader answers. NOT_FOUND: there is no such partition.
+        /// FAILED_PRECONDITION: another server leads it, or it is paused.
+        pub async fn describe_producers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeProducersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeProducersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Producers/DescribeProducers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Producers", "DescribeProducers"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod producers_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ProducersServer.
+    #[async_trait]
+    pub trait Producers: std::marker::Send + std::marker::Sync + 'static {
+        /// Gives out the id and the epoch for the stamps of a producer. Any server answers. UNIMPLEMENTED: some server of the
+        /// cluster is too old. PERMISSION_DENIED: the name belongs to another user. ABORTED: another process has opened the name
+        /// at the same moment, and later. RESOURCE_EXHAUSTED: there are too many names.
+        async fn open_producer(
+            &self,
+            request: tonic::Request<super::OpenProducerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OpenProducerResponse>,
+            tonic::Status,
+        >;
+        /// Stores messages in a row in one partition: all of them or none. Any server answers. Errors are those of `Publish`.
+        async fn publish_batch(
+            &self,
+            request: tonic::Request<super::PublishBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PublishBatchResponse>,
+            tonic::Status,
+        >;
+        /// What one partition knows of producers and message ids. Its leader answers. NOT_FOUND: there is no such partition.
+        /// FAILED_PRECONDITION: another server leads it, or it is paused.
+        async fn describe_producers(
+            &self,
+            request: tonic::Request<super::DescribeProducersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeProducersResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct ProducersServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ProducersServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ProducersServer<T>
+    where
+        T: Producers,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/liftbridge.v1.Producers/OpenProducer" => {
+                    #[allow(non_camel_case_types)]
+                    struct OpenProducerSvc<T: Producers>(pub Arc<T>);
+                    impl<
+                        T: Producers,
+                    > tonic::server::UnaryService<super::OpenProducerRequest>
+                    for OpenProducerSvc<T> {
+                        type Response = super::OpenProducerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OpenProducerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Producers>::open_producer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = OpenProducerSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Producers/PublishBatch" => {
+                    #[allow(non_camel_case_types)]
+                    struct PublishBatchSvc<T: Producers>(pub Arc<T>);
+                    impl<
+                        T: Producers,
+                    > tonic::server::UnaryService<super::PublishBatchRequest>
+                    for PublishBatchSvc<T> {
+                        type Response = super::PublishBatchResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PublishBatchRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Producers>::publish_batch(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PublishBatchSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Producers/DescribeProducers" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeProducersSvc<T: Producers>(pub Arc<T>);
+                    impl<
+                        T: Producers,
+                    > tonic::server::UnaryService<super::DescribeProducersRequest>
+                    for DescribeProducersSvc<T> {
+                        type Response = super::DescribeProducersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeProducersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Producers>::describe_producers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeProducersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ProducersServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "liftbridge.v1.Producers";
+    impl<T> tonic::server::NamedService for ProducersServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -78,6 +78,9 @@ pub struct CreateStreamRequest {
     /// `100ms`.
     #[prost(string, tag = "1002")]
     pub sync: ::prost::alloc::string::String,
+    /// For how long a message with the id of a stored one is not stored again, at most 24 hours. 0: ids are not compared.
+    #[prost(message, optional, tag = "1003")]
+    pub duplicate_window: ::core::option::Option<NullableInt64>,
 }
 /// The stream exists and its partitions are being led, or will be in a moment.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -229,6 +232,28 @@ pub struct PublishRequest {
     /// Other streams ignore it.
     #[prost(int64, tag = "9")]
     pub expected_offset: i64,
+    /// An extension: with it, the message is stored at most once, however often it is sent. Needs the policy ALL.
+    #[prost(message, optional, tag = "100")]
+    pub producer: ::core::option::Option<ProducerStamp>,
+}
+/// An extension: the producer of a message, and the message's place among that producer's messages in its partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProducerStamp {
+    /// The answer of `liftbridge.v1.Producers.OpenProducer`.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(uint32, tag = "2")]
+    pub epoch: u32,
+    /// The number of this message: 0 to 2,147,483,647, and then 0 again.
+    #[prost(uint32, tag = "3")]
+    pub sequence: u32,
+    /// The sequence of the producer's last message in the partition. Absent: the number before, or none before 0.
+    #[prost(uint32, optional, tag = "4")]
+    pub after: ::core::option::Option<u32>,
+    /// The partition has no earlier message of this epoch, whatever `sequence` and `after` are. Field 5 is kept for
+    /// transactions.
+    #[prost(bool, tag = "6")]
+    pub first: bool,
 }
 /// Why a message of a PublishAsync stream was not stored.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -238,6 +263,9 @@ pub struct PublishAsyncError {
     /// The reason for a person to read.
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
+    /// An extension, with OUT_OF_SEQUENCE: the sequence of the producer's last message in the partition.
+    #[prost(uint32, optional, tag = "100")]
+    pub last_sequence: ::core::option::Option<u32>,
 }
 /// Nested message and enum types in `PublishAsyncError`.
 pub mod publish_async_error {
@@ -271,6 +299,15 @@ pub mod publish_async_error {
         EncryptionFailed = 6,
         /// The publisher may not publish here.
         PermissionDenied = 7,
+        /// The following values are extensions, for messages with a stamp or the header `Liftbridge-Duplicate`.
+        /// The message was stored before. The ack has its offset.
+        Duplicate = 100,
+        /// The producer's last message in the partition is not the one that this message has to follow.
+        OutOfSequence = 101,
+        /// A later process has opened the producer's name.
+        Fenced = 102,
+        /// The message has to follow another one, and the partition knows no message of the producer.
+        UnknownProducer = 103,
     }
     impl Code {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -287,6 +324,10 @@ pub mod publish_async_error {
                 Self::IncorrectOffset => "INCORRECT_OFFSET",
                 Self::EncryptionFailed => "ENCRYPTION_FAILED",
                 Self::PermissionDenied => "PERMISSION_DENIED",
+                Self::Duplicate => "DUPLICATE",
+                Self::OutOfSequence => "OUT_OF_SEQUENCE",
+                Self::Fenced => "FENCED",
+                Self::UnknownProducer => "UNKNOWN_PRODUCER",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -300,6 +341,10 @@ pub mod publish_async_error {
                 "INCORRECT_OFFSET" => Some(Self::IncorrectOffset),
                 "ENCRYPTION_FAILED" => Some(Self::EncryptionFailed),
                 "PERMISSION_DENIED" => Some(Self::PermissionDenied),
+                "DUPLICATE" => Some(Self::Duplicate),
+                "OUT_OF_SEQUENCE" => Some(Self::OutOfSequence),
+                "FENCED" => Some(Self::Fenced),
+                "UNKNOWN_PRODUCER" => Some(Self::UnknownProducer),
                 _ => None,
             }
         }
@@ -311,7 +356,7 @@ pub struct PublishResponse {
     /// Where the message was stored. Present but empty beside an error, for clients that look at nothing else.
     #[prost(message, optional, tag = "1")]
     pub ack: ::core::option::Option<Ack>,
-    /// Set when the message was not stored; PublishAsync only.
+    /// Set when the message was not stored. Publish sets it only for the codes from 100 on.
     #[prost(message, optional, tag = "2")]
     pub async_error: ::core::option::Option<PublishAsyncError>,
     /// The id the publisher gave the message; PublishAsync only.
@@ -707,6 +752,13 @@ pub struct Ack {
     pub commit_timestamp: i64,
     #[prost(enumeration = "ack::Error", tag = "10")]
     pub ack_error: i32,
+    /// An extension: the message was stored before, and `offset` is that of the first one. The times are those of this
+    /// repetition.
+    #[prost(bool, tag = "100")]
+    pub duplicate: bool,
+    /// An extension: the duplicate was recognised by its message id. If it has a stamp, its sequence is not stored.
+    #[prost(bool, tag = "101")]
+    pub duplicate_id: bool,
 }
 /// Nested message and enum types in `Ack`.
 pub mod ack {

@@ -11,6 +11,7 @@ mod clean;
 mod compact;
 mod durability;
 mod preallocation;
+mod producer_file;
 mod repair;
 mod reset;
 mod splice;

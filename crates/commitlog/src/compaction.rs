@@ -105,6 +105,8 @@ pub struct Compaction {
     /// Whether the log changed so that a rewritten segment could not be put in place.
     pub(crate) is_outdated: bool,
     pub(crate) totals: CompactionTotals,
+    /// See [`Compaction::keep_only_stamps_of`].
+    pub(crate) needed_stamps: Option<Vec<Range<Offset>>>,
 }
 
 /// Limits for the files that the pass writes.
@@ -164,6 +166,13 @@ impl Compaction {
         result
     }
 
+    /// Lets the pass remove the header of a batch with a producer's stamp when no record of it is left, unless the
+    /// batch overlaps one of these ranges. The ranges must not overlap each other. By default all such headers stay.
+    pub fn keep_only_stamps_of(&mut self, mut offsets: Vec<Range<Offset>>) {
+        offsets.sort_unstable_by_key(|offsets| offsets.start);
+        self.needed_stamps = Some(offsets);
+    }
+
     /// The work done so far.
     pub fn totals(&self) -> CompactionTotals {
         self.totals
@@ -203,7 +212,8 @@ impl Compaction {
         while let Some(segment) = self.next_segment().filter(|segment| rewrite.has_room_for(segment)) {
             let stored_times = self.stored_times.get(self.next).copied().flatten();
             self.next += 1;
-            let rule = Rule { keys: &self.keys, now: self.now, stored_times, compared_end: self.compared_end() };
+            let (compared_end, needed_stamps) = (self.compared_end(), self.needed_stamps.as_deref());
+            let rule = Rule { keys: &self.keys, now: self.now, stored_times, compared_end, needed_stamps };
             if !rewrite.add(&segment, &rule, watch)? {
                 self.totals.damaged_segments += 1;
                 self.left_from.get_or_insert(segment.base());

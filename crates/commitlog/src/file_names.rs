@@ -18,6 +18,9 @@ pub(crate) const COMMITTED_END: &str = "committed-end";
 pub(crate) const KNOWN_DAMAGE: &str = "known-damage";
 /// Damaged offsets that this log gave up, although another log may still have the records.
 pub(crate) const SET_ASIDE: &str = "set-aside";
+/// What the log's user knows of the producers before some offset.
+pub(crate) const PRODUCERS: &str = "producers";
+
 /// Suffix of a file that is marked for removal. It is unlinked later, at the latest by the next opening.
 pub(crate) const RELEASED_SUFFIX: &str = ".deleted";
 

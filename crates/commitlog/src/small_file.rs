@@ -15,7 +15,12 @@ const ASIDE_SUFFIX: &str = ".aside";
 /// Replaces `name` with `content`. The content is durable when this returns. The rename is durable after the next
 /// `sync_directory`; until then, a crash may bring back the old content.
 pub(crate) fn replace(storage: &dyn Storage, name: &str, content: &[u8]) -> Result<(), LogError> {
-    write_and_rename(storage, &format!("{name}{TEMPORARY_SUFFIX}"), name, &[content])
+    replace_by_parts(storage, name, &[content])
+}
+
+/// Like [`replace`], for a content in several parts.
+pub(crate) fn replace_by_parts(storage: &dyn Storage, name: &str, content: &[&[u8]]) -> Result<(), LogError> {
+    write_and_rename(storage, &format!("{name}{TEMPORARY_SUFFIX}"), name, content)
 }
 
 /// Replaces the file `name` durably, or creates it. The parts of its new content are first written to the file

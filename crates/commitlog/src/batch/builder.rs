@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use liftbridge_types::{Codec, Compression, Header, LeaderEpoch, Offset, TIME_TO_LIVE_HEADER, Timestamp};
 
-use crate::batch::header::{BATCH_BYTES_MAX, BatchHeader, HEADER_BYTES};
+use crate::batch::header::{BATCH_BYTES_MAX, BatchHeader, HEADER_BYTES, ProducerStamp};
 use crate::codec::Cursor;
 use crate::compression::Packer;
-use crate::record::{MOVED_BYTES_MAX, RecordTooLarge, encode_record, move_record};
+use crate::record::{MOVED_BYTES_MAX, RecordParts, RecordTooLarge, encode_record, move_record};
 
 /// Records of at least this size move to another builder by swapping buffers. Smaller ones are copied.
 const HANDED_OVER_BYTES_MIN: usize = 64 * 1024;
@@ -28,6 +28,14 @@ impl Standing {
     }
 }
 
+/// What the header of a batch says about its records.
+#[derive(Clone, Copy, Debug, Default)]
+struct Marks {
+    may_expire: bool,
+    has_message_ids: bool,
+    producer: Option<ProducerStamp>,
+}
+
 /// Encodes records into one batch. It can be reused, and after the first batches it needs no allocation per record.
 ///
 /// Record `n` gets the batch's base offset plus `n` and the batch's time plus `n` nanoseconds. So times strictly
@@ -37,8 +45,7 @@ pub struct BatchBuilder {
     /// Space for the header, followed by the records.
     batch: Vec<u8>,
     record_count: u32,
-    /// Whether any record has a time to live.
-    may_expire: bool,
+    marks: Marks,
     compression: Compression,
     /// Holds the sealed batch if it is compressed.
     packer: Packer,
@@ -57,7 +64,7 @@ impl BatchBuilder {
         Self {
             batch: vec![0; HEADER_BYTES],
             record_count: 0,
-            may_expire: false,
+            marks: Marks::default(),
             compression: Compression::NONE,
             packer,
         }
@@ -67,7 +74,13 @@ impl BatchBuilder {
     pub fn with_room_for(bytes: usize) -> Self {
         let mut batch = Vec::with_capacity(HEADER_BYTES + bytes);
         batch.resize(HEADER_BYTES, 0);
-        Self { batch, record_count: 0, may_expire: false, compression: Compression::NONE, packer: Packer::default() }
+        Self {
+            batch,
+            record_count: 0,
+            marks: Marks::default(),
+            compression: Compression::NONE,
+            packer: Packer::default(),
+        }
     }
 
     /// Adds a record. The caller decides when the batch is large enough, see [`BatchBuilder::bytes`].
@@ -79,13 +92,13 @@ impl BatchBuilder {
         let delta = self.record_count;
         encode_record(&mut self.batch, room, delta, i64::from(delta), key, value, headers)?;
         self.record_count += 1;
-        self.may_expire |= headers.iter().any(|header| header.name == TIME_TO_LIVE_HEADER);
+        self.marks.may_expire |= headers.iter().any(|header| header.name == TIME_TO_LIVE_HEADER);
         Ok(())
     }
 
     /// Moves all records of another builder to the end of this one. If this builder is empty, it also takes over the
-    /// compression of the other one. This way, other threads can encode records, and the thread that builds the batch
-    /// only copies them.
+    /// compression and the stamp of the other one. This way, other threads can encode records, and the thread that
+    /// builds the batch only copies them.
     ///
     /// # Errors
     /// When the batch would exceed [`BATCH_BYTES_MAX`]. Both builders are unchanged.
@@ -96,7 +109,7 @@ impl BatchBuilder {
         if self.is_empty() && other.bytes() >= HANDED_OVER_BYTES_MIN {
             std::mem::swap(&mut self.batch, &mut other.batch);
             std::mem::swap(&mut self.record_count, &mut other.record_count);
-            std::mem::swap(&mut self.may_expire, &mut other.may_expire);
+            self.marks = std::mem::take(&mut other.marks);
             return Ok(());
         }
         let limit = (BATCH_BYTES_MAX as usize).saturating_sub(self.batch.len());
@@ -106,6 +119,7 @@ impl BatchBuilder {
             return Err(RecordTooLarge::Bytes { bytes, limit });
         }
         if self.is_empty() {
+            self.marks.producer = other.marks.producer;
             self.batch.extend_from_slice(records);
             self.record_count = other.record_count;
         } else {
@@ -116,7 +130,8 @@ impl BatchBuilder {
                 self.record_count += 1;
             }
         }
-        self.may_expire |= other.may_expire;
+        self.marks.may_expire |= other.marks.may_expire;
+        self.marks.has_message_ids |= other.marks.has_message_ids;
         other.clear();
         Ok(())
     }
@@ -140,7 +155,7 @@ impl BatchBuilder {
     pub fn clear(&mut self) {
         self.batch.truncate(HEADER_BYTES);
         self.record_count = 0;
-        self.may_expire = false;
+        self.marks = Marks::default();
         self.packer.clear();
     }
 
@@ -154,6 +169,31 @@ impl BatchBuilder {
     /// The compression of batches that are sealed from now on.
     pub fn compression(&self) -> Compression {
         self.compression
+    }
+
+    /// Names the producer of this batch, and the sequence of its first record. The log stores the stamp and does not
+    /// check it. The next batch of this builder has no stamp.
+    pub fn stamp_with(&mut self, producer: Option<ProducerStamp>) {
+        self.marks.producer = producer;
+    }
+
+    /// Sets the flag of this batch that tells replicas to look for message ids in its records. Versions of this library
+    /// without this function refuse such a batch.
+    pub fn announce_message_ids(&mut self) {
+        self.marks.has_message_ids = true;
+    }
+
+    /// Copies each record to a builder of its own, with the same compression and without a stamp. Each comes with the
+    /// bytes of its key, value and headers.
+    pub fn split(&self) -> impl Iterator<Item = (Self, usize)> {
+        let mut cursor = Cursor::new(self.batch.get(HEADER_BYTES..).unwrap_or_default());
+        (0..self.record_count).map(move |_| {
+            let marks = Marks { may_expire: self.marks.may_expire, ..Marks::default() };
+            let mut single = Self { record_count: 1, marks, compression: self.compression, ..Self::new() };
+            let record = RecordParts::decode(&mut cursor).expect("`push` encoded it");
+            record.encode_into(&mut single.batch, record.offset_delta).expect("its time is as far ahead as its offset");
+            (single, record.payload_bytes())
+        })
     }
 
     /// Fills in the header and returns it with the whole batch. It can be called again with other values, for example
@@ -181,10 +221,11 @@ impl BatchBuilder {
             bytes: u32::try_from(batch.len()).expect("`push` keeps the batch within BATCH_BYTES_MAX"),
             last_offset_delta: self.record_count.saturating_sub(1),
             record_count: self.record_count,
-            producer: None,
+            producer: self.marks.producer,
             codec,
             is_encrypted: false,
-            may_expire: self.may_expire,
+            may_expire: self.marks.may_expire,
+            has_message_ids: self.marks.has_message_ids,
         };
         header.encode_into(batch);
         (header, batch)
@@ -202,8 +243,10 @@ impl BatchBuilder {
     }
 
     /// A builder with the records of a batch that was encoded elsewhere. `batch` begins with space for a header.
-    pub(super) fn of_encoded(batch: Vec<u8>, record_count: u32, may_expire: bool) -> Self {
-        Self { batch, record_count, may_expire, compression: Compression::NONE, packer: Packer::default() }
+    pub(super) fn of_encoded(batch: Vec<u8>, header: &BatchHeader) -> Self {
+        let BatchHeader { record_count, may_expire, has_message_ids, producer, .. } = *header;
+        let marks = Marks { may_expire, has_message_ids, producer };
+        Self { batch, record_count, marks, compression: Compression::NONE, packer: Packer::default() }
     }
 
     /// Returns the sealed batch and empties the builder. The batch keeps the memory it was built in, and the builder
@@ -235,7 +278,7 @@ impl BatchBuilder {
     /// The uncompressed batch in the memory in which it was built. The builder is empty then, and continues in `next`.
     fn take_memory(&mut self, next: Vec<u8>) -> Bytes {
         self.record_count = 0;
-        self.may_expire = false;
+        self.marks = Marks::default();
         std::mem::replace(&mut self.batch, next).into()
     }
 

@@ -45,13 +45,15 @@ struct Last {
 }
 
 impl Condenser {
-    /// Adds `batch` without the records that `fate` removes. Returns how many records were removed or expired.
+    /// Adds `batch` without the records that `fate` removes. Returns how many records were removed or expired. If no
+    /// record is left, the batch keeps its stamp only with `needs_stamp`.
     ///
     /// # Errors
     /// When the records are malformed. Nothing was added then.
     pub(crate) fn push(
         &mut self,
         batch: &Batch,
+        needs_stamp: bool,
         mut fate: impl FnMut(Offset, &RecordParts<'_>) -> Fate,
     ) -> Result<u32, BatchError> {
         let header = *batch.header();
@@ -78,6 +80,9 @@ impl Condenser {
             record_count += u32::from(fate != Fate::Goes);
             changed_count += u32::from(fate != Fate::Stays);
         }
+        let producer = header.producer.filter(|_| record_count > 0 || needs_stamp);
+        let is_changed = changed_count > 0 || producer != header.producer;
+        let header = BatchHeader { producer, ..header };
         if record_count == 0 && self.last.as_mut().is_some_and(|last| last.span(&header)) {
             self.bytes.truncate(at);
         } else {
@@ -85,7 +90,7 @@ impl Condenser {
             let codec = self.pack_again(at, batch, changed_count > 0);
             let bytes = u32::try_from(self.bytes.len() - at).expect("a batch does not grow by losing records");
             let header = BatchHeader { record_count, bytes, codec, ..header };
-            self.last = Some(Last { at, header, is_changed: changed_count > 0 });
+            self.last = Some(Last { at, header, is_changed });
         }
         Ok(changed_count)
     }
@@ -151,7 +156,7 @@ impl Last {
     fn span(&mut self, emptied: &BatchHeader) -> bool {
         let continues = self.header.end_offset() == emptied.base_offset
             && self.header.leader_epoch == emptied.leader_epoch
-            // The header of a producer's last batch shows its latest sequence number.
+            // The offsets that a batch with a stamp covers tell its sequences.
             && self.header.producer.is_none()
             && emptied.producer.is_none();
         let delta = emptied.last_offset_delta.checked_add(1).and_then(|n| self.header.last_offset_delta.checked_add(n));
@@ -201,7 +206,7 @@ mod tests {
                 Some(key) if gone.as_bytes().contains(&key[0]) => Fate::Goes,
                 _ => Fate::Stays,
             };
-            condenser.push(batch, fate).unwrap();
+            condenser.push(batch, true, fate).unwrap();
             bytes.extend(condenser.take_settled());
         }
         bytes.extend(condenser.take_all());

@@ -3,11 +3,14 @@
 //! the way through the server, the replicas and the readers.
 
 use bytes::Bytes;
-use liftbridge_types::{Codec, InvalidTimeToLive, LeaderEpoch, Offset, TIME_TO_LIVE_HEADER, Timestamp, time_to_live};
+use liftbridge_types::{
+    Codec, InvalidMessageId, InvalidTimeToLive, LeaderEpoch, Offset, TIME_TO_LIVE_HEADER, Timestamp, message_id,
+    time_to_live,
+};
 use thiserror::Error;
 
 use crate::batch::builder::{BatchBuilder, Standing};
-use crate::batch::header::{BatchHeader, HEADER_BYTES, LeaderPart, MAGIC};
+use crate::batch::header::{BatchHeader, HEADER_BYTES, LeaderPart, MAGIC, ProducerStamp};
 use crate::batch::{BATCH_BYTES_MAX, BatchError, OpenBatch};
 use crate::codec::Cursor;
 use crate::compression;
@@ -92,6 +95,14 @@ pub enum EncodedBatchError {
         /// The reason.
         reason: InvalidTimeToLive,
     },
+    /// The id of a message is empty or too long.
+    #[error("message {index} of the batch: {reason}")]
+    MessageId {
+        /// The position of the message in the batch, from 0.
+        index: u32,
+        /// The reason.
+        reason: InvalidMessageId,
+    },
     /// A message has a time to live, and the header of the batch says that none has. Readers would deliver it for ever.
     #[error("message {index} of the batch has a time to live, and flag 6 of the batch is not set")]
     ExpiryNotAnnounced {
@@ -107,6 +118,7 @@ pub struct EncodedBatch {
     header: BatchHeader,
     bytes: Vec<u8>,
     payload_bytes: usize,
+    has_message_ids: bool,
 }
 
 impl EncodedBatch {
@@ -128,8 +140,8 @@ impl EncodedBatch {
             Codec::None => None,
             codec => Some(unpacked(codec, &bytes, largest.max(PLAIN_BYTES_MAX))?),
         };
-        let payload_bytes = check_records(&header, plain.as_deref().unwrap_or(&bytes), rules)?;
-        Ok(Self { header, bytes, payload_bytes })
+        let (payload_bytes, has_message_ids) = check_records(&header, plain.as_deref().unwrap_or(&bytes), rules)?;
+        Ok(Self { header, bytes, payload_bytes, has_message_ids })
     }
 
     /// The number of messages.
@@ -160,9 +172,25 @@ impl EncodedBatch {
 
     /// The records in a builder, for a log that compresses them in another way.
     pub fn into_builder(self) -> BatchBuilder {
-        let BatchHeader { record_count, may_expire, .. } = self.header;
         let plain = self.unpacked().unwrap_or(self.bytes);
-        BatchBuilder::of_encoded(plain, record_count, may_expire)
+        BatchBuilder::of_encoded(plain, &self.header)
+    }
+
+    /// The stamp in the header. The caller has to check it, because the log does not.
+    pub fn producer(&self) -> Option<ProducerStamp> {
+        self.header.producer
+    }
+
+    /// Whether a record has a message id.
+    pub fn has_message_ids(&self) -> bool {
+        self.has_message_ids
+    }
+
+    /// Sets or clears the flag of [`BatchBuilder::announce_message_ids`], whatever the client has set.
+    pub fn announce_message_ids(&mut self, is_announced: bool) {
+        if std::mem::replace(&mut self.header.has_message_ids, is_announced) != is_announced {
+            self.header.encode_into(&mut self.bytes);
+        }
     }
 
     /// The decompressed records, at the position that they have in a batch. `None` if they are not compressed.
@@ -213,10 +241,6 @@ fn header_of(bytes: &[u8]) -> Result<BatchHeader, EncodedBatchError> {
     if header.is_encrypted {
         return Err(BatchError::Unsupported { feature: "encryption by clients" }.into());
     }
-    if header.producer.is_some() {
-        // A sequence number must not be stored unless the log checks it.
-        return Err(BatchError::Unsupported { feature: "a producer id" }.into());
-    }
     if header.record_count == 0 || header.last_offset_delta != header.record_count - 1 {
         return Err(BatchError::Field { field: "record count", value: u64::from(header.record_count) }.into());
     }
@@ -239,14 +263,15 @@ fn unpacked(codec: Codec, bytes: &[u8], limit: usize) -> Result<Vec<u8>, Encoded
     Ok(compression::unpack(codec, packed).ok_or(BatchError::Compressed { codec })?)
 }
 
-/// Checks the records behind the header in `plain`. Returns the bytes of their keys, values and headers.
+/// Checks the records behind the header in `plain`. Returns the bytes of their keys, values and headers, and
+/// whether one of them has a message id.
 fn check_records(
     header: &BatchHeader,
     plain: &[u8],
     rules: &EncodedBatchRules<'_>,
-) -> Result<usize, EncodedBatchError> {
+) -> Result<(usize, bool), EncodedBatchError> {
     let mut cursor = Cursor::new(plain.get(HEADER_BYTES..).unwrap_or_default());
-    let mut payload_bytes = 0;
+    let (mut payload_bytes, mut has_message_ids) = (0, false);
     for index in 0..header.record_count {
         let position = plain.len() - cursor.remaining();
         let malformed = |fault| BatchError::Record { index, position, fault };
@@ -264,11 +289,13 @@ fn check_records(
         }
         if record.has_headers() {
             check_headers(index, record, header.may_expire, rules)?;
+            let id = message_id(record.headers()).map_err(|reason| EncodedBatchError::MessageId { index, reason })?;
+            has_message_ids |= id.is_some();
         }
         payload_bytes += bytes;
     }
     match cursor.remaining() {
-        0 => Ok(payload_bytes),
+        0 => Ok((payload_bytes, has_message_ids)),
         bytes => Err(BatchError::LeftOver { bytes }.into()),
     }
 }

@@ -27,13 +27,13 @@
 //! | 68 | base sequence | 4 | |
 //!
 //! Flags: bits 0-2 are the codec of the records (0 = none). Bit 3 = encrypted, 4 = transactional, 5 = control, 6 = a
-//! record may expire. Bits 7-15 are zero.
+//! record may expire, 8 = a record may have a message id. The other bits are zero.
 //!
 //! Numbers are little-endian. The leader writes bytes 0..44.
 
 use std::ops::{Range, RangeInclusive};
 
-use liftbridge_types::{Codec, LeaderEpoch, Offset, Timestamp};
+use liftbridge_types::{Codec, LeaderEpoch, Offset, Stamp, Timestamp};
 
 use crate::batch::BatchError;
 use crate::checksum::crc32c;
@@ -74,6 +74,7 @@ const FLAG_ENCRYPTED: u16 = 1 << 3;
 const FLAG_TRANSACTIONAL: u16 = 1 << 4;
 const FLAG_CONTROL: u16 = 1 << 5;
 const FLAG_MAY_EXPIRE: u16 = 1 << 6;
+const FLAG_MESSAGE_IDS: u16 = 1 << 8;
 /// The flags for compression and encryption.
 pub(super) const FLAGS_OF_PACKING: u16 = FLAG_CODEC_MASK | FLAG_ENCRYPTED;
 
@@ -172,6 +173,12 @@ pub struct ProducerStamp {
     pub base_sequence: u32,
 }
 
+impl From<Stamp> for ProducerStamp {
+    fn from(first: Stamp) -> Self {
+        Self { id: first.producer.get(), epoch: first.epoch.get(), base_sequence: first.sequence.get() }
+    }
+}
+
 /// The header of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
@@ -200,6 +207,8 @@ pub struct BatchHeader {
     /// Whether a record has a time to live, or had one before the batch was compacted. If false, readers need not
     /// check the records for it.
     pub may_expire: bool,
+    /// Whether a record has a message id that a server remembers, or had one before the batch was compacted.
+    pub has_message_ids: bool,
 }
 
 impl BatchHeader {
@@ -241,9 +250,23 @@ impl BatchHeader {
         if computed != stored {
             return Err(BatchError::Checksum { stored, computed });
         }
+        Self::decode_fields(leader, cursor)
+    }
+
+    /// Decodes the whole header of the batch at the start of `bytes`, without the checksum of the batch. Rely on the
+    /// result only once the batch is verified, for example by [`CommitLog::append_batches`](crate::CommitLog).
+    ///
+    /// # Errors
+    /// When no batch begins here, or the header is one that no writer produces.
+    pub fn unverified(bytes: &[u8]) -> Result<Self, BatchError> {
+        Self::decode_fields(Self::peek(bytes)?, Cursor::new(bytes.get(FLAGS_AT.start..).unwrap_or_default()))
+    }
+
+    /// Decodes the fields from the flags on.
+    fn decode_fields(leader: LeaderPart, mut cursor: Cursor<'_>) -> Result<Self, BatchError> {
         let flags = read(cursor.u16())?;
         let (codec, is_encrypted) =
-            (codec_of(flags & !FLAG_ENCRYPTED & !FLAG_MAY_EXPIRE)?, flags & FLAG_ENCRYPTED != 0);
+            (codec_of(flags & !(FLAG_ENCRYPTED | FLAG_MAY_EXPIRE | FLAG_MESSAGE_IDS))?, flags & FLAG_ENCRYPTED != 0);
         let producer_epoch = read(cursor.u16())?;
         let last_offset_delta = read(cursor.u32())?;
         let producer_id = read(cursor.u64())?;
@@ -267,6 +290,7 @@ impl BatchHeader {
             codec,
             is_encrypted,
             may_expire: flags & FLAG_MAY_EXPIRE != 0,
+            has_message_ids: flags & FLAG_MESSAGE_IDS != 0,
         };
         header.check()?;
         Ok(header)
@@ -323,7 +347,8 @@ impl BatchHeader {
     fn flags(&self) -> u16 {
         let codec = CODECS.iter().find(|(_, known)| *known == self.codec).map_or(0, |(number, _)| *number);
         let when = |is_set: bool, flag: u16| if is_set { flag } else { 0 };
-        codec | when(self.is_encrypted, FLAG_ENCRYPTED) | when(self.may_expire, FLAG_MAY_EXPIRE)
+        let contents = when(self.may_expire, FLAG_MAY_EXPIRE) | when(self.has_message_ids, FLAG_MESSAGE_IDS);
+        codec | when(self.is_encrypted, FLAG_ENCRYPTED) | contents
     }
 
     fn leader_part(&self) -> LeaderPart {

@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use liftbridge_types::{Codec, Offset, Timestamp};
+use liftbridge_types::{Codec, Offset, Sequence, Timestamp};
 
 use crate::batch::records::Walk;
 use crate::batch::{Batch, BatchError, BatchHeader, HEADER_BYTES, ProducerStamp};
@@ -62,10 +62,10 @@ impl Batch {
             last_offset_delta: delta(part.start.next(), part.end),
             record_count,
             codec: Codec::None,
-            producer: self
-                .header
-                .producer
-                .map(|stamp| ProducerStamp { base_sequence: stamp.base_sequence.wrapping_add(later), ..stamp }),
+            producer: self.header.producer.map(|stamp| {
+                let base_sequence = Sequence::wrapping(stamp.base_sequence.into()).plus(later).get();
+                ProducerStamp { base_sequence, ..stamp }
+            }),
             ..self.header
         };
         header.encode_into(&mut bytes);

@@ -216,7 +216,7 @@ mod tests {
             let whole = Batch::parse(&batch(10, b"value").into()).unwrap();
             let mut condenser = Condenser::default();
             let is_kept = |offset: Offset| kept.contains(&(offset.get() - 7));
-            condenser.push(&whole, |offset, _| if is_kept(offset) { Fate::Stays } else { Fate::Goes }).unwrap();
+            condenser.push(&whole, true, |offset, _| if is_kept(offset) { Fate::Stays } else { Fate::Goes }).unwrap();
             let compacted = condenser.take_all();
             for bit in LEADER_PART_BYTES * 8..compacted.len() * 8 {
                 let mut bytes = compacted.clone();

@@ -77,6 +77,7 @@ impl CommitLog {
             no_room: None,
             is_outdated: false,
             totals: CompactionTotals::default(),
+            needed_stamps: None,
         })
     }
 

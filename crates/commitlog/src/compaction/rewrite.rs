@@ -6,6 +6,7 @@
 //! still usable if a crash leaves only some of the old files.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,9 +44,18 @@ pub(crate) struct Rule<'a> {
     pub(crate) stored_times: Option<StoredTimes>,
     /// All older records that a record before this offset replaced are gone.
     pub(crate) compared_end: Offset,
+    /// The offsets whose stamps have to stay, ascending and without overlap. `None` = all.
+    pub(crate) needed_stamps: Option<&'a [Range<Offset>]>,
 }
 
 impl Rule<'_> {
+    fn needs_stamp(&self, batch: &BatchHeader) -> bool {
+        self.needed_stamps.is_none_or(|needed| {
+            let next = needed.get(needed.partition_point(|offsets| offsets.end <= batch.base_offset));
+            next.is_some_and(|offsets| offsets.start < batch.end_offset())
+        })
+    }
+
     fn fate(&self, batch: &BatchHeader, offset: Offset, record: &RecordParts<'_>) -> Fate {
         let has_expired = || batch.may_expire && record.has_expired(self.append_time(batch, record), self.now);
         match record.key {
@@ -141,8 +151,9 @@ impl<'a> Rewrite<'a> {
             let Scanned::Batch { file_position, batch } = scanned else { return self.undo(begin) };
             let Ok(batch) = segment.open_batch(batch) else { return self.undo(begin) };
             watch.advance(batch.bytes().len() as u64)?;
-            let Ok(dropped) = self.condenser.push(&batch, |offset, record| rule.fate(batch.header(), offset, record))
-            else {
+            let header = batch.header();
+            let fate = |offset, record: &RecordParts<'_>| rule.fate(header, offset, record);
+            let Ok(dropped) = self.condenser.push(&batch, rule.needs_stamp(header), fate) else {
                 return self.undo(begin);
             };
             dropped_count += u64::from(dropped);

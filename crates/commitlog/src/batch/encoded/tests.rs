@@ -82,10 +82,6 @@ fn what_a_log_does_not_accept_is_named() {
     let length = fine().len() as u64;
     check_refused(longer, BatchError::Field { field: "length", value: length }.into());
     check_refused(changed(fine(), |batch| batch.push(0)), BatchError::LeftOver { bytes: 1 }.into());
-    check_refused(
-        changed(fine(), |batch| batch[56..64].fill(1)),
-        BatchError::Unsupported { feature: "a producer id" }.into(),
-    );
     check_refused(changed(fine(), |batch| batch[64] = 1), BatchError::Field { field: "record count", value: 1 }.into());
     check_refused(
         changed(fine(), |batch| batch[48] |= 1 << 3),

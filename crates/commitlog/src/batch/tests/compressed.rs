@@ -75,7 +75,7 @@ fn a_condensed_batch_stays_compressed_and_an_untouched_one_stays_byte_for_byte()
         let condense = |gone: &[u8]| {
             let mut condenser = Condenser::default();
             let is_gone = |record: &RecordParts<'_>| gone.contains(&record.key.unwrap()[0]);
-            condenser.push(&packed, |_, record| if is_gone(record) { Fate::Goes } else { Fate::Stays }).unwrap();
+            condenser.push(&packed, true, |_, record| if is_gone(record) { Fate::Goes } else { Fate::Stays }).unwrap();
             Batch::parse(&condenser.take_all().into()).unwrap()
         };
         assert_eq!(condense(b"").bytes(), packed.bytes());

@@ -159,6 +159,7 @@ impl CommitLog {
             codec: Codec::None,
             is_encrypted: false,
             may_expire: false,
+            has_message_ids: false,
         };
         let mut bytes = vec![0; HEADER_BYTES];
         header.encode_into(&mut bytes);

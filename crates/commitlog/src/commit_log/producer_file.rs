@@ -1,0 +1,123 @@
+//! The file `producers`: what the user of a log knows of producers and message ids before some offset. The log only
+//! stores these bytes. With them, its user reads only the batches after that offset, and needs no removed batch.
+//!
+//! ```text
+//!  0  magic                4   "LBP" and the format version, 1
+//!  4  CRC-32C of 8..20     4
+//!  8  end                  8   the state is that of all records before this offset
+//! 16  CRC-32C of state     4
+//! 20  state
+//! ```
+
+use liftbridge_types::Offset;
+
+use super::CommitLog;
+use crate::checksum::crc32c;
+use crate::codec::Cursor;
+use crate::error::{AppendError, LogError};
+use crate::file_names::PRODUCERS;
+use crate::small_file;
+
+/// Stored on disk: never reuse it.
+const MAGIC: [u8; 4] = *b"LBP\x01";
+const HEAD_BYTES: usize = 20;
+/// A larger file counts as damaged.
+const BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
+
+impl CommitLog {
+    /// The offset before which the stored state of producers holds. `None` if the log has no such file, and 0 if the
+    /// beginning of the file is damaged. Reads only that beginning.
+    ///
+    /// # Errors
+    /// When the medium cannot be read.
+    pub fn producers_end(&self) -> Result<Option<Offset>, LogError> {
+        let file = match self.storage().open(PRODUCERS) {
+            Ok(file) => file,
+            Err(error) if small_file::is_no_file(&error) => return Ok(None),
+            Err(error) => return Err(LogError::new("open", PRODUCERS, error)),
+        };
+        let mut head = [0; HEAD_BYTES];
+        file.read_at(&mut head, 0).map_err(|error| LogError::new("read", PRODUCERS, error))?;
+        Ok(Some(decode_head(&head).map_or(Offset::ZERO, |(end, _)| end)))
+    }
+
+    /// The stored state of producers, and the offset before which it holds. `None` if the file is missing or damaged.
+    ///
+    /// # Errors
+    /// When the medium cannot be read.
+    pub fn read_producers(&self) -> Result<Option<(Offset, Vec<u8>)>, LogError> {
+        Ok(small_file::read(self.storage(), PRODUCERS, BYTES_MAX)?.and_then(decode))
+    }
+
+    /// Durably replaces the stored state of producers.
+    ///
+    /// # Errors
+    /// When the storage fails. The file then has the old or the new state. After a [`LogError::shortage`] the log stays
+    /// usable.
+    pub fn write_producers(&mut self, end: Offset, state: &[u8]) -> Result<(), AppendError> {
+        self.check_usable()?;
+        small_file::replace_by_parts(self.storage(), PRODUCERS, &[&encode_head(end, crc32c(state)), state])?;
+        self.sync_directory()
+    }
+
+    /// Durably removes the stored state of producers.
+    ///
+    /// # Errors
+    /// As [`CommitLog::write_producers`].
+    pub fn remove_producers(&mut self) -> Result<(), AppendError> {
+        self.check_usable()?;
+        small_file::remove(self.storage(), PRODUCERS)?;
+        self.sync_directory()
+    }
+}
+
+fn encode_head(end: Offset, state_crc: u32) -> [u8; HEAD_BYTES] {
+    let mut head = [0; HEAD_BYTES];
+    head[..4].copy_from_slice(&MAGIC);
+    head[8..16].copy_from_slice(&end.get().to_le_bytes());
+    head[16..].copy_from_slice(&state_crc.to_le_bytes());
+    let crc = crc32c(&head[8..]);
+    head[4..8].copy_from_slice(&crc.to_le_bytes());
+    head
+}
+
+fn decode_head(head: &[u8; HEAD_BYTES]) -> Option<(Offset, u32)> {
+    let mut cursor = Cursor::new(&head[8..]);
+    let (end, state_crc) = (Offset::new(cursor.u64().ok()?), cursor.u32().ok()?);
+    (*head == encode_head(end, state_crc)).then_some((end, state_crc))
+}
+
+fn decode(mut content: Vec<u8>) -> Option<(Offset, Vec<u8>)> {
+    let (end, state_crc) = decode_head(content.first_chunk()?)?;
+    content.drain(..HEAD_BYTES);
+    (crc32c(&content) == state_crc).then_some((end, content))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{LogOptions, MemoryVolume, Volume};
+
+    #[test]
+    fn the_state_outlasts_the_process_until_it_is_removed() {
+        let volume = MemoryVolume::new();
+        let open = || CommitLog::open(volume.directory("log"), LogOptions::default()).unwrap().0;
+        assert_eq!(open().producers_end().unwrap(), None);
+        open().write_producers(Offset::new(7), b"state").unwrap();
+        assert_eq!(open().producers_end().unwrap(), Some(Offset::new(7)));
+        assert_eq!(open().read_producers().unwrap(), Some((Offset::new(7), b"state".to_vec())));
+        open().remove_producers().unwrap();
+        assert_eq!(open().read_producers().unwrap(), None);
+    }
+
+    #[test]
+    fn every_wrong_bit_is_found() {
+        let whole = [&encode_head(Offset::new(7), crc32c(b"state"))[..], b"state"].concat();
+        assert_eq!((&whole[..4], &whole[8..16]), (&b"LBP\x01"[..], &[7, 0, 0, 0, 0, 0, 0, 0][..]));
+        for bit in 0..whole.len() * 8 {
+            let mut damaged = whole.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(decode(damaged), None, "bit {bit}");
+        }
+    }
+}

@@ -21,7 +21,8 @@ pub enum Effect {
         id: ProposalId,
         /// The offset of the first message. Each further message has the next offset.
         offset: Offset,
-        /// The stored time of the first message. Each further message is one nanosecond later.
+        /// The stored time of the first message. Each further message is one nanosecond later. For repeated messages it
+        /// is the time of the repetition.
         received_at: Timestamp,
         /// The time of this acknowledgement.
         acknowledged_at: Timestamp,
@@ -111,6 +112,8 @@ pub enum Refusal {
     /// The leader cannot be sure that it still leads, or that it should. Another leader might cut away what
     /// this one stores.
     Lapsed,
+    /// The messages are in the log, and too few replicas are in sync to commit them. Whether they stay is unknown.
+    NotCommitted,
     /// The driver could not write the batch.
     NotAppended,
     /// The leadership ended before the message was committed. Whether the message stays in the log is unknown.

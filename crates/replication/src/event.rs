@@ -43,6 +43,16 @@ pub struct Proposal {
 pub enum Event {
     /// A publisher wants messages stored.
     Proposed(Proposal),
+    /// A publisher has sent messages again that are in the log already. They are acknowledged like the first ones, when
+    /// those have reached what the ack policy asks for.
+    Repeated {
+        /// The id that the leader's answer will carry.
+        id: ProposalId,
+        /// The offsets of the first ones.
+        offsets: Range<Offset>,
+        /// When to acknowledge the messages.
+        ack_policy: AckPolicy,
+    },
     /// The driver wrote a batch: every proposal that the leader has accepted since the last batch. It may not
     /// be on stable storage yet.
     Appended {

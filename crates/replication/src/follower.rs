@@ -244,7 +244,7 @@ impl Follower {
             Body::Begin => self.tell_position(effects),
             Body::EpochEnd { asked, answer } => self.on_epoch_end(*asked, *answer, effects),
             Body::Reset { asked, start } => self.on_reset(*asked, *start, effects),
-            Body::Append { previous, high_watermark, batches } => {
+            Body::Append { previous, high_watermark, batches, .. } => {
                 self.on_append(*previous, *high_watermark, batches.is_empty(), effects);
             }
             Body::Trimmed { start } => self.on_trimmed(*start, effects),

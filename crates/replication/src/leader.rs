@@ -225,6 +225,10 @@ impl Leader {
     pub fn step(&mut self, now: Timestamp, event: Event, effects: &mut Vec<Effect>) {
         match event {
             Event::Proposed(proposal) => self.on_proposed(proposal, effects),
+            Event::Repeated { id, offsets, ack_policy } => {
+                let ack = PendingAck { id, offset: offsets.start, end: offsets.end, received_at: now };
+                self.on_repeated(ack, ack_policy, effects);
+            }
             Event::Appended { offsets, time } => {
                 debug_assert_eq!(offsets.start, self.log_end(), "the log continues where its leader says it ends");
                 self.on_appended(now, offsets.end, time, effects);
@@ -264,6 +268,12 @@ impl Leader {
         self.replicas.followers_mut().iter_mut().for_each(FollowerProgress::shrink);
     }
 
+    /// Whether the log of this leader has every committed record. Only then may the driver tell a publisher what the
+    /// log has or lacks.
+    pub fn may_judge(&self) -> bool {
+        self.leading && self.is_sure()
+    }
+
     /// Whether this broker can be sure that it is the only leader, and that no other replica should lead
     /// instead.
     fn is_sure(&self) -> bool {
@@ -288,7 +298,7 @@ impl Leader {
     }
 
     /// Why the leader refuses the proposal. `None` if it accepts it.
-    fn refusal(&self, proposal: &Proposal) -> Option<Refusal> {
+    pub fn refusal(&self, proposal: &Proposal) -> Option<Refusal> {
         if !self.leading {
             return Some(Refusal::Resigned);
         }
@@ -302,12 +312,28 @@ impl Leader {
         if proposal.expected_offset.is_some_and(|expected| expected != next) {
             return Some(Refusal::IncorrectOffset { next });
         }
-        let assignment = self.replicas.assignment();
-        let (in_sync_count, minimum) = (assignment.in_sync.len(), assignment.minimum_for_all());
         // These messages could not be committed now. Waiting for that would only hold back the resources the
         // publisher was admitted with.
-        (proposal.ack_policy == AckPolicy::All && in_sync_count < minimum)
-            .then_some(Refusal::TooFewInSync { in_sync_count, minimum })
+        self.too_few_in_sync().filter(|_| proposal.ack_policy == AckPolicy::All)
+    }
+
+    fn too_few_in_sync(&self) -> Option<Refusal> {
+        let assignment = self.replicas.assignment();
+        let (in_sync_count, minimum) = (assignment.in_sync.len(), assignment.minimum_for_all());
+        (in_sync_count < minimum).then_some(Refusal::TooFewInSync { in_sync_count, minimum })
+    }
+
+    fn on_repeated(&mut self, ack: PendingAck, ack_policy: AckPolicy, effects: &mut Vec<Effect>) {
+        let PendingAck { id, offset, end, received_at } = ack;
+        if !self.may_judge() {
+            effects.push(Effect::Refuse { id, refusal: Refusal::Resigned });
+        } else if ack_policy != AckPolicy::All || end <= self.high_watermark() {
+            effects.push(Effect::Acknowledge { id, offset, received_at, acknowledged_at: received_at });
+        } else if self.too_few_in_sync().is_some() {
+            effects.push(Effect::Refuse { id, refusal: Refusal::NotCommitted });
+        } else {
+            self.pending.insert(ack);
+        }
     }
 
     fn on_appended(&mut self, now: Timestamp, end: Offset, time: Timestamp, effects: &mut Vec<Effect>) {

@@ -73,6 +73,7 @@ mod in_sync_replicas;
 mod leader;
 mod message;
 mod pending_acks;
+mod producers;
 
 pub use assignment::{Assignment, BrokerLife, Role};
 pub use divergence::{History, LogTail};
@@ -81,3 +82,6 @@ pub use event::{Event, Proposal, ProposalId};
 pub use follower::{Follower, FollowerEffect, FollowerEvent, FollowerFault};
 pub use leader::{Explanation, FollowerStanding, Leader, LeaderOptions, LogState, Wait};
 pub use message::{Body, Message};
+pub use producers::{
+    Claim, IdHash, Lifetimes, MessageIds, ProducerSummary, ProducerTable, Producers, Run, StoredBatch, Verdict,
+};

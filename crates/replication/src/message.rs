@@ -67,6 +67,9 @@ pub enum Body {
         high_watermark: Offset,
         /// The batches in order, each as it is stored in the log.
         batches: Vec<Bytes>,
+        /// For a follower whose log is empty: the [`Producers`](crate::Producers) before the batches, which it cannot
+        /// learn from any batch. The driver fills this in.
+        producers: Option<Bytes>,
     },
     /// Follower to leader: how much of the leader's log is on the follower's stable storage.
     Progress {

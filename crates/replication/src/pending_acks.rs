@@ -30,6 +30,11 @@ impl PendingAcks {
         self.0.push_back(ack);
     }
 
+    /// Adds a proposal whose offsets others may have, too.
+    pub(crate) fn insert(&mut self, ack: PendingAck) {
+        self.0.insert(self.0.partition_point(|other| other.end <= ack.end), ack);
+    }
+
     /// Takes the first proposal, if all its messages lie before `committed`.
     pub(crate) fn pop_committed(&mut self, committed: Offset) -> Option<PendingAck> {
         self.0.pop_front_if(|ack| ack.end <= committed)

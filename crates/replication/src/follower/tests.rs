@@ -46,12 +46,17 @@ impl Fixture {
 
     fn append(&mut self, epoch: Option<u64>, start: u64, high_watermark: u64) -> Vec<FollowerEffect> {
         let batches = vec![bytes::Bytes::from_static(b"batch")];
-        self.hear(Body::Append { previous: tail(epoch, start), high_watermark: offset(high_watermark), batches })
+        self.hear(Body::Append {
+            previous: tail(epoch, start),
+            high_watermark: offset(high_watermark),
+            batches,
+            producers: None,
+        })
     }
 
     fn bare(&mut self, epoch: Option<u64>, start: u64, high_watermark: u64) -> Vec<FollowerEffect> {
         let (previous, high_watermark) = (tail(epoch, start), offset(high_watermark));
-        self.hear(Body::Append { previous, high_watermark, batches: Vec::new() })
+        self.hear(Body::Append { previous, high_watermark, batches: Vec::new(), producers: None })
     }
 
     fn appended(&mut self, epoch: u64, start: u64, end: u64) {

@@ -1,0 +1,192 @@
+//! The producers of one partition: which sequences each has stored, and which producer is forgotten first.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use liftbridge_types::{Offset, ProducerEpoch, ProducerId, Sequence, Stamp, Timestamp};
+
+use crate::producers::runs::{Run, Runs};
+use crate::producers::{StoredBatch, Verdict};
+
+/// The memory of a producer without its runs: its entries in two trees whose nodes are half full, and an allocation.
+const PRODUCER_BYTES: usize = 176;
+/// A producer that has published within this time may still repeat a message.
+const BUSY_TIME: Duration = Duration::from_mins(15);
+/// How many committed runs a producer keeps when memory is short.
+const RUNS_KEPT_WHEN_SHORT: usize = 8;
+/// For how many producers a leader remembers a sequence that it has passed over.
+const PASSED_OVER_MAX: usize = 1024;
+
+/// The producers of one partition.
+#[derive(Debug, Default)]
+pub struct ProducerTable {
+    producers: BTreeMap<ProducerId, Producer>,
+    /// The producers by the offset after their last message.
+    by_last_use: BTreeMap<Offset, ProducerId>,
+    /// For how many runs all producers together have memory.
+    run_capacity: usize,
+    /// The highest high watermark in a batch.
+    committed: Offset,
+    /// The last message of a producer, if it was not stored because of its id. The next message may follow it. Only a
+    /// leader has these. Without one, the producer sends its next message again.
+    passed_over: BTreeMap<ProducerId, (ProducerEpoch, Sequence)>,
+}
+
+#[derive(Debug)]
+struct Producer {
+    /// Never empty.
+    runs: Runs,
+    last_time: Timestamp,
+}
+
+/// One producer of a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProducerSummary {
+    /// Its id.
+    pub id: ProducerId,
+    /// When its last batch was stored. After a cut, this can be the time of a batch that was cut off.
+    pub last_time: Timestamp,
+    /// Its newest messages, by ascending offset. Never empty.
+    pub runs: Vec<Run>,
+}
+
+impl ProducerTable {
+    /// The number of producers.
+    pub fn len(&self) -> usize {
+        self.producers.len()
+    }
+
+    /// Whether there are no producers.
+    pub fn is_empty(&self) -> bool {
+        self.producers.is_empty()
+    }
+
+    /// The memory that the table takes.
+    pub fn bytes(&self) -> usize {
+        self.producers.len() * PRODUCER_BYTES + self.run_capacity * size_of::<Run>()
+    }
+
+    /// Whether the table has a message of this producer.
+    pub fn knows(&self, id: ProducerId) -> bool {
+        self.producers.contains_key(&id)
+    }
+
+    /// The producer with this id.
+    pub fn summary_of(&self, id: ProducerId) -> Option<ProducerSummary> {
+        let Producer { runs, last_time } = self.producers.get(&id)?;
+        Some(ProducerSummary { id, last_time: *last_time, runs: runs.iter().copied().collect() })
+    }
+
+    /// All producers. The one that has published last comes first.
+    pub fn summaries(&self) -> impl Iterator<Item = ProducerSummary> {
+        self.by_last_use.values().rev().filter_map(|id| self.summary_of(*id))
+    }
+
+    /// Forgets producers until the table takes at most `bytes`, if that is possible without a producer that may still
+    /// repeat a message. Those lose their older runs.
+    pub fn shrink_to(&mut self, bytes: usize, now: Timestamp) {
+        // A time far ahead is from a clock that was wrong.
+        let is_idle = |time: Timestamp| now.since(time).max(time.since(now)) >= BUSY_TIME;
+        while self.bytes() > bytes && self.forget_oldest_if(is_idle) {}
+        // With fewer runs, the walk through all producers would free little.
+        if self.bytes() > bytes && self.run_capacity > 2 * RUNS_KEPT_WHEN_SHORT * self.producers.len() {
+            let committed = self.committed;
+            self.producers.values_mut().for_each(|producer| producer.runs.thin(committed, RUNS_KEPT_WHEN_SHORT));
+            self.run_capacity = self.producers.values().map(|producer| producer.runs.capacity()).sum();
+        }
+    }
+
+    /// Forgets the producers that have been silent longest, until the table takes at most `bytes`.
+    pub fn force_to(&mut self, bytes: usize) {
+        while self.bytes() > bytes && self.forget_oldest_if(|_| true) {}
+    }
+
+    pub(super) fn apply(&mut self, batch: &StoredBatch<'_>) {
+        self.committed = self.committed.max(batch.committed);
+        let Some((id, epoch, mut first)) = batch.stamp else { return };
+        self.passed_over.remove(&id);
+        let mut offset = batch.offsets.start;
+        while let Some(run) = (Run { offset, first, count: u16::MAX, epoch }).before(batch.offsets.end) {
+            self.add(id, run, batch.time);
+            (offset, first) = (run.end(), run.last().plus(1));
+        }
+    }
+
+    /// Adds a run. Its offsets lie behind all others of its producer, and belong to no other producer.
+    pub(super) fn add(&mut self, id: ProducerId, run: Run, time: Timestamp) {
+        let producer = self.producers.entry(id).or_insert_with(|| Producer { runs: Runs::new(), last_time: time });
+        if let Some(newest) = producer.runs.newest() {
+            self.by_last_use.remove(&newest.end());
+            self.run_capacity -= producer.runs.capacity();
+        }
+        producer.runs.push(run);
+        producer.runs.prune(self.committed);
+        producer.last_time = time;
+        self.run_capacity += producer.runs.capacity();
+        self.by_last_use.insert(run.end(), id);
+    }
+
+    pub(super) fn expire(&mut self, newest: Timestamp, lifetime: Duration) {
+        while self.forget_oldest_if(|time| newest.since(time) >= lifetime) {}
+    }
+
+    /// Forgets the producer that has been silent longest, if the time of its last batch is due.
+    fn forget_oldest_if(&mut self, is_due: impl Fn(Timestamp) -> bool) -> bool {
+        let Some(oldest) = self.by_last_use.first_entry() else { return false };
+        if self.producers.get(oldest.get()).is_some_and(|producer| !is_due(producer.last_time)) {
+            return false;
+        }
+        self.run_capacity -= self.producers.remove(&oldest.remove()).map_or(0, |producer| producer.runs.capacity());
+        true
+    }
+
+    pub(super) fn truncate(&mut self, end: Offset) {
+        self.passed_over.clear();
+        self.committed = self.committed.min(end);
+        for id in self.by_last_use.split_off(&end.next()).into_values() {
+            let Some(producer) = self.producers.get_mut(&id) else { continue };
+            producer.runs.truncate(end);
+            if let Some(newest) = producer.runs.newest() {
+                self.by_last_use.insert(newest.end(), id);
+            } else {
+                self.run_capacity -= producer.runs.capacity();
+                self.producers.remove(&id);
+            }
+        }
+    }
+
+    /// Notes that the message with this stamp was in sequence, and was not stored because of its id.
+    pub(super) fn pass_over(&mut self, stamp: Stamp) {
+        if self.passed_over.len() >= PASSED_OVER_MAX {
+            self.passed_over.clear();
+        }
+        self.passed_over.insert(stamp.producer, (stamp.epoch, stamp.sequence));
+    }
+
+    /// Decides about `count` messages by their stamps alone.
+    pub(super) fn judge(&self, stamp: Stamp, count: u32) -> Verdict {
+        let passed_over = self.passed_over.get(&stamp.producer).filter(|(epoch, _)| *epoch == stamp.epoch);
+        let follows_passed_over = passed_over.is_some_and(|(_, passed)| stamp.after == Some(*passed));
+        let known = self.producers.get(&stamp.producer).and_then(|it| Some((&it.runs, it.runs.newest()?)));
+        let Some((runs, newest)) = known else {
+            return if stamp.after.is_none() || follows_passed_over {
+                Verdict::Store
+            } else {
+                Verdict::UnknownProducer
+            };
+        };
+        let last = newest.last();
+        if stamp.epoch < newest.epoch {
+            return Verdict::Fenced;
+        }
+        if stamp.epoch == newest.epoch && !stamp.sequence.is_after(last) {
+            return runs.judge_repeated(newest, stamp.sequence, count);
+        }
+        let follows = match stamp.after {
+            Some(after) => follows_passed_over || (after == last && stamp.sequence.is_after(last)),
+            // A request names no message before sequence 0, also when the sequences begin again.
+            None => stamp.epoch > newest.epoch || stamp.sequence == last.plus(1),
+        };
+        if follows { Verdict::Store } else { Verdict::OutOfSequence { last } }
+    }
+}

@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use crate::errors::PublishError;
 use crate::housekeeping::{ChangeKeys, PartitionKeys};
 use crate::partition::Partition;
+use crate::producers::{ProducersQuery, ProducersReport};
 use crate::requests::{PartitionRoute, Publish};
 use crate::state::{PartitionStatus, PublishedState, RunState};
 use crate::traffic::PartitionTraffic;
@@ -82,13 +83,7 @@ impl Partition {
     /// Accepts messages for this partition, which the server admitted with `permit`. The outcome of each message
     /// goes to its reply. The messages are of no use to the caller afterwards. Never blocks.
     pub fn publish(self: &Arc<Self>, messages: &mut [(Publish, PublishReply)], permit: &AdmissionPermit) -> Handover {
-        let limits = &self.context.server.limits;
-        let terms = Terms {
-            message_bytes_max: limits.message_bytes_max,
-            batch_messages_max: limits.batch_messages_max,
-            expects_offsets: self.expects_offsets,
-        };
-        let proposals = terms.propose(messages, permit).into_iter().map(Proposal::from);
+        let proposals = self.terms().propose(messages, permit).into_iter().map(Proposal::from);
         self.hand_over(proposals)
     }
 
@@ -99,7 +94,17 @@ impl Partition {
         reply: PublishReply,
         permit: AdmissionPermit,
     ) -> Handover {
-        self.hand_over([Proposal::of_batch(batch, reply, permit)])
+        self.hand_over(self.terms().propose_batch(batch, reply, permit))
+    }
+
+    fn terms(&self) -> Terms {
+        let server = &self.context.server;
+        Terms {
+            message_bytes_max: server.limits.message_bytes_max,
+            batch_messages_max: server.limits.batch_messages_max,
+            expects_offsets: self.expects_offsets,
+            compares_ids: server.agreed_producers.read().compares_ids,
+        }
     }
 
     fn hand_over(self: &Arc<Self>, proposals: impl IntoIterator<Item = Proposal>) -> Handover {
@@ -215,6 +220,13 @@ impl Partition {
         let (reply, said) = oneshot::channel();
         self.command(Command::Explain(reply)).await;
         said.await.ok()
+    }
+
+    /// The producers and message ids of this replica, from its next turn. `None` if its log cannot be read.
+    pub fn producers(self: &Arc<Self>, query: ProducersQuery) -> impl Future<Output = Option<ProducersReport>> + use<> {
+        let (reply, report) = oneshot::channel();
+        drop(self.command(Command::Producers { query, reply }));
+        async { report.await.ok() }
     }
 
     /// Applies `change` and looks at the partition's keys, in its next turn. `None` = the partition is gone.

@@ -17,6 +17,7 @@ use crate::host_config::HostConfig;
 use crate::housekeeping::{CompactionPass, ScrubPass};
 use crate::metrics::{Metrics, as_gauge};
 use crate::partition::Partition;
+use crate::producers::AgreedProducers;
 use crate::replica::{LeaseChange, MetadataRequest};
 use crate::server_resources::ServerResources;
 use crate::turn::{Upkeep, Workers};
@@ -116,6 +117,11 @@ impl PartitionHost {
         self.server.syncers.allow_journal();
     }
 
+    /// Makes all partitions go by this state of the metadata.
+    pub fn set_agreed_producers(&self, agreed: AgreedProducers) {
+        *self.server.agreed_producers.write() = agreed;
+    }
+
     /// Names the directories of all partitions that this server keeps. After a crash, the journal may have entries of
     /// logs that are gone. Those of other directories belong to partitions that were deleted or moved, and are dropped.
     pub fn keep_journal_entries_of(&self, is_kept_here: impl Fn(&str) -> bool) {
@@ -191,6 +197,7 @@ impl PartitionHost {
         let waiting_bytes = admission.waiting_bytes() + forwarded_admission.waiting_bytes();
         metrics.waiting_bytes.set(as_gauge(waiting_bytes as u64));
         metrics.subscriptions.set(as_gauge(self.server.subscription_count() as u64));
+        metrics.show_producers(&self.server.producers.census(self.server.now()));
     }
 
     /// Runs the duties that are due and the work that is queued, on the calling thread. Only for a host without

@@ -6,6 +6,7 @@ use std::time::Duration;
 use liftbridge_commitlog::{JournalOptions, KeyRing, LogOptions, Volume};
 
 use crate::links::{NoLinks, PartitionLinks};
+use crate::producers::ProducerLimits;
 use crate::traffic::StreamMetrics;
 
 /// The parameters that all partitions of a server share.
@@ -34,6 +35,8 @@ pub struct HostConfig {
     /// Most bytes of batches that all subscriptions together have read and not yet delivered. Beyond that, each
     /// subscription holds only a few records, at least one.
     pub read_bytes_max: usize,
+    /// How much partitions remember of producers and message ids.
+    pub producers: ProducerLimits,
     /// Most subscriptions at once.
     pub subscriptions_max: usize,
     /// Threads that append and sync. As many partitions can be written at the same time.
@@ -69,6 +72,7 @@ impl HostConfig {
             admission_bytes_max: 64 * 1024 * 1024,
             tail_bytes_max: 64 * 1024 * 1024,
             read_bytes_max: 128 * 1024 * 1024,
+            producers: ProducerLimits::default(),
             subscriptions_max: 65_536,
             log_workers: 16,
             syncs: SyncRules::default(),

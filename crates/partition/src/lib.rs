@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `turn` | events for a partition queue in its mailbox; a worker carries out all of them in one turn |
 //! | `write` | from a publisher to the log, and the answer back |
+//! | `producers` | which producers and message ids the log has, so that a repeated message is recognised |
 //! | `read` | from the log to a subscriber |
 //! | `replica` | leading, following, or waiting for a leader; the lease that a leader needs |
 //! | `state` | open, paused, offline, released; what readers see |
@@ -29,6 +30,7 @@ mod links;
 mod metrics;
 mod partition;
 mod partition_spec;
+mod producers;
 mod read;
 mod replica;
 mod requests;
@@ -53,10 +55,11 @@ pub use links::{NoLinks, PartitionLinks, PartitionMessage};
 pub use metrics::{Metrics, as_gauge};
 pub use partition::Partition;
 pub use partition_spec::PartitionSpec;
+pub use producers::{AgreedProducers, ProducerLimits, ProducersQuery, ProducersReport};
 pub use read::{Subscription, record_bytes, record_copy, record_memory_bytes};
 pub use replica::{LeaseChange, MetadataChange, MetadataRequest};
 pub use requests::{
-    Acked, BatchDelivery, Copies, Delivery, EventTimes, PartitionRoute, Publish, StartPosition, StopPosition,
+    Acked, BatchDelivery, Copies, Delivery, Duplicate, EventTimes, PartitionRoute, Publish, StartPosition, StopPosition,
 };
 pub use state::{PartitionStatus, PublishedState, RunState, StateSnapshot};
 pub use traffic::{NodeTraffic, PartitionTraffic, StreamMetrics, TrafficCounts};

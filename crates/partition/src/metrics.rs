@@ -8,6 +8,7 @@ use std::sync::Arc;
 use liftbridge_types::{StreamName, Timestamp};
 use metrics::{Counter, Gauge, Histogram, Unit};
 
+use crate::producers::ProducerCensus;
 use crate::traffic::{NodeTraffic, StreamMetrics};
 
 const REPLICATION_LAG_MS: &str = "liftbridge_replication_lag_ms";
@@ -22,6 +23,14 @@ const SCRUBBED_BYTES: &str = "liftbridge_scrubbed_bytes_total";
 const SCRUB_DAMAGE: &str = "liftbridge_scrub_damage_total";
 const SCRUB_FINISHED: &str = "liftbridge_scrub_finished_timestamp_seconds";
 const REPAIRED: &str = "liftbridge_repaired_damage_total";
+const DUPLICATES: &str = "liftbridge_duplicates_total";
+const SEQUENCE_GAPS: &str = "liftbridge_sequence_gaps_total";
+const FENCED: &str = "liftbridge_fenced_total";
+const PRODUCERS: &str = "liftbridge_producers";
+const PRODUCERS_BYTES: &str = "liftbridge_producers_bytes";
+const MESSAGE_IDS: &str = "liftbridge_message_ids";
+const MESSAGE_IDS_BYTES: &str = "liftbridge_message_ids_bytes";
+const DUPLICATE_WINDOW: &str = "liftbridge_duplicate_window_seconds";
 const WAITING_BYTES: &str = "liftbridge_waiting_bytes";
 const SUBSCRIPTIONS: &str = "liftbridge_subscriptions";
 
@@ -50,6 +59,15 @@ pub struct Metrics {
     /// Damaged ranges of messages that were fetched from another replica, and repairs of key files.
     pub repaired: Counter,
     scrub_finished: Gauge,
+    pub(crate) duplicates_by_stamp: Counter,
+    pub(crate) duplicates_by_id: Counter,
+    pub(crate) sequence_gaps: Counter,
+    pub(crate) fenced: Counter,
+    producers: Gauge,
+    producers_bytes: Gauge,
+    message_ids: Gauge,
+    message_ids_bytes: Gauge,
+    duplicate_window: Gauge,
     /// Bytes of messages that wait to be stored.
     pub waiting_bytes: Gauge,
     /// The number of subscriptions.
@@ -79,6 +97,15 @@ impl Metrics {
             scrub_damage: metrics::counter!(SCRUB_DAMAGE),
             repaired: metrics::counter!(REPAIRED),
             scrub_finished: metrics::gauge!(SCRUB_FINISHED),
+            duplicates_by_stamp: metrics::counter!(DUPLICATES, "by" => "stamp"),
+            duplicates_by_id: metrics::counter!(DUPLICATES, "by" => "id"),
+            sequence_gaps: metrics::counter!(SEQUENCE_GAPS),
+            fenced: metrics::counter!(FENCED),
+            producers: metrics::gauge!(PRODUCERS),
+            producers_bytes: metrics::gauge!(PRODUCERS_BYTES),
+            message_ids: metrics::gauge!(MESSAGE_IDS),
+            message_ids_bytes: metrics::gauge!(MESSAGE_IDS_BYTES),
+            duplicate_window: metrics::gauge!(DUPLICATE_WINDOW),
             waiting_bytes: metrics::gauge!(WAITING_BYTES),
             subscriptions: metrics::gauge!(SUBSCRIPTIONS),
         }
@@ -90,6 +117,15 @@ impl Metrics {
             true => metrics::histogram!(REPLICATION_LAG_MS, "stream" => stream.as_str().to_owned()),
             false => metrics::histogram!(REPLICATION_LAG_MS),
         }
+    }
+
+    /// Shows what the partitions remember of producers and message ids.
+    pub(crate) fn show_producers(&self, census: &ProducerCensus) {
+        self.producers.set(as_gauge(census.producer_count as u64));
+        self.producers_bytes.set(as_gauge(census.producers_bytes as u64));
+        self.message_ids.set(as_gauge(census.id_count as u64));
+        self.message_ids_bytes.set(as_gauge(census.ids_bytes as u64));
+        self.duplicate_window.set(census.shortest_window.unwrap_or_default().as_secs_f64());
     }
 
     /// Notes that a round of scrubbing ended now.
@@ -121,6 +157,20 @@ fn describe() {
     metrics::describe_gauge!(SCRUB_FINISHED, Unit::Seconds, finished);
     let repaired = "Stretches of damaged messages fetched from another replica.";
     metrics::describe_counter!(REPAIRED, Unit::Count, repaired);
+    metrics::describe_counter!(DUPLICATES, Unit::Count, "Messages that were not stored again, by `stamp` or `id`.");
+    let gaps = "Messages refused because they did not follow the last one of their producer.";
+    metrics::describe_counter!(SEQUENCE_GAPS, Unit::Count, gaps);
+    metrics::describe_counter!(
+        FENCED,
+        Unit::Count,
+        "Messages refused because another process has their producer's name."
+    );
+    metrics::describe_gauge!(PRODUCERS, Unit::Count, "Idempotent producers in memory, counted for each partition.");
+    metrics::describe_gauge!(PRODUCERS_BYTES, Unit::Bytes, "Memory of these producers.");
+    metrics::describe_gauge!(MESSAGE_IDS, Unit::Count, "Message ids in memory.");
+    metrics::describe_gauge!(MESSAGE_IDS_BYTES, Unit::Bytes, "Memory of these ids.");
+    let window = "The shortest time for which a partition remembers message ids; 0 = none has ids in memory.";
+    metrics::describe_gauge!(DUPLICATE_WINDOW, Unit::Seconds, window);
     metrics::describe_gauge!(WAITING_BYTES, Unit::Bytes, "Messages waiting to be stored.");
     metrics::describe_gauge!(SUBSCRIPTIONS, Unit::Count, "Subscriptions there are.");
 }

@@ -5,6 +5,7 @@ mod following;
 mod leading;
 mod lease;
 mod metadata_change;
+mod producer_handover;
 mod replicating;
 mod role;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use liftbridge_commitlog::{Batch, Record};
-use liftbridge_types::{AckPolicy, Compression, Message, Offset, PartitionId, StreamName, Subject, Timestamp};
+use liftbridge_types::{AckPolicy, Compression, Message, Offset, PartitionId, Stamp, StreamName, Subject, Timestamp};
 
 /// A request to store one message in one partition.
 #[derive(Clone, Debug)]
@@ -27,6 +27,41 @@ pub struct Publish {
     /// The offset that the message must get on a stream with optimistic concurrency control; -1 = any. Other
     /// streams ignore it.
     pub expected_offset: i64,
+    /// With a stamp, the message is stored at most once, however often it is published.
+    pub stamp: Option<Stamp>,
+    /// Further messages that are stored right behind this one, all of them or none. They have the next sequences. The
+    /// answer is that of the first message.
+    pub rest: Option<Arc<[Message]>>,
+}
+
+impl Publish {
+    /// The request to store this message at any offset, without a stamp.
+    pub fn new(stream: Arc<str>, partition: i32, message: Message, ack_policy: AckPolicy) -> Self {
+        Self {
+            stream,
+            partition,
+            message,
+            arrived_on: None,
+            reply_subject: Bytes::new(),
+            compression: Compression::NONE,
+            ack_policy,
+            expected_offset: -1,
+            stamp: None,
+            rest: None,
+        }
+    }
+
+    /// All its messages, in their order.
+    pub fn messages(&self) -> impl Iterator<Item = &Message> {
+        std::iter::once(&self.message).chain(self.rest.as_deref().unwrap_or_default())
+    }
+
+    /// The bytes of keys, values and headers of all its messages.
+    #[inline]
+    pub fn payload_bytes(&self) -> usize {
+        let of_rest = self.rest.as_ref().map_or(0, |rest| rest.iter().map(Message::payload_bytes).sum());
+        self.message.payload_bytes() + of_rest
+    }
 }
 
 /// The names of one partition. Everything that refers to the partition shares one copy.
@@ -55,6 +90,27 @@ pub struct Acked {
     pub acked_at: Timestamp,
     /// Which replicas had it then.
     pub copies: Copies,
+    /// Set if the message was stored before. The offset is then that of the first one, and the times are those of the
+    /// repetition.
+    pub duplicate: Option<Duplicate>,
+}
+
+/// How a message was recognised as one that is stored already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Duplicate {
+    /// By its stamp.
+    Stamp,
+    /// By its id.
+    Id,
+    /// By its id, and its publisher wants an error for that.
+    RefusedId,
+}
+
+impl Duplicate {
+    /// Whether the message was recognised by its id.
+    pub fn is_by_id(self) -> bool {
+        self != Self::Stamp
+    }
 }
 
 /// How many replicas have a message, as far as the leader knows. Zero if the answer came from another server.

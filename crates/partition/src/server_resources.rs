@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use liftbridge_commitlog::{BATCH_BYTES_MAX, KeyRing, LogError, LogOptions, Volume};
 use liftbridge_types::Timestamp;
+use parking_lot::RwLock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::clock::Clock;
@@ -14,6 +15,7 @@ use crate::host_config::HostConfig;
 use crate::housekeeping::{ClockWarning, CompactionBudget};
 use crate::links::PartitionLinks;
 use crate::metrics::Metrics;
+use crate::producers::{AgreedProducers, ProducerMemory};
 use crate::read::{ReadBudget, TailBudget};
 use crate::replica::{Lease, MetadataRequest};
 use crate::write::{Admission, Syncers};
@@ -85,6 +87,8 @@ pub(crate) struct ServerResources {
     pub(crate) admission: Admission,
     pub(crate) forwarded_admission: Admission,
     pub(crate) tails: Arc<TailBudget>,
+    pub(crate) producers: ProducerMemory,
+    pub(crate) agreed_producers: RwLock<AgreedProducers>,
     pub(crate) metrics: Metrics,
     pub(crate) links: Arc<dyn PartitionLinks>,
     /// The metadata changes that partitions ask for. Each partition asks for at most one within about a second.
@@ -120,6 +124,8 @@ impl ServerResources {
             admission: Admission::new(config.admission_bytes_max),
             forwarded_admission: Admission::new(config.admission_bytes_max),
             tails: TailBudget::new(config.tail_bytes_max),
+            producers: ProducerMemory::new(config.producers),
+            agreed_producers: RwLock::default(),
             metrics: Metrics::new(config.stream_metrics),
             links: Arc::clone(&config.links),
             requests,

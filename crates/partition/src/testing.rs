@@ -10,8 +10,7 @@ use bytes::Bytes;
 use liftbridge_commitlog::{Journal, MemoryVolume, Volume};
 use liftbridge_replication::Assignment;
 use liftbridge_types::{
-    AckPolicy, BrokerId, Compression, LeaderEpoch, Message, PartitionId, StreamId, StreamName, StreamSettings, Subject,
-    Timestamp,
+    AckPolicy, BrokerId, LeaderEpoch, Message, PartitionId, StreamId, StreamName, StreamSettings, Subject, Timestamp,
 };
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -61,16 +60,8 @@ impl Clock for TestClock {
 
 /// A publish under `LEADER`.
 pub(crate) fn request(value: &[u8]) -> Publish {
-    Publish {
-        stream: "orders".into(),
-        partition: 0,
-        message: Message { value: Bytes::copy_from_slice(value), ..Message::default() },
-        arrived_on: None,
-        reply_subject: Bytes::new(),
-        compression: Compression::NONE,
-        ack_policy: AckPolicy::Leader,
-        expected_offset: -1,
-    }
+    let message = Message { value: Bytes::copy_from_slice(value), ..Message::default() };
+    Publish::new("orders".into(), 0, message, AckPolicy::Leader)
 }
 
 /// A server whose duties only run when the test moves the clock.

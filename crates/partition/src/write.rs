@@ -5,6 +5,7 @@
 
 mod admission;
 mod batch_wait;
+mod claims;
 mod commit_times;
 mod pending_replies;
 mod perform;

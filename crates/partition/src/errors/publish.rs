@@ -1,6 +1,6 @@
 //! Why a message was not acknowledged, and for each reason whether the message may have been stored.
 
-use liftbridge_types::{InvalidTimeToLive, Offset, PartitionId};
+use liftbridge_types::{InvalidMessageId, InvalidTimeToLive, Offset, PartitionId, Sequence};
 use thiserror::Error;
 
 use crate::errors::{MetadataUnavailable, NoMajority};
@@ -75,6 +75,39 @@ pub enum PublishError {
     /// The message's time to live is invalid.
     #[error(transparent)]
     InvalidTimeToLive(#[from] InvalidTimeToLive),
+    /// The message's id is invalid.
+    #[error(transparent)]
+    InvalidMessageId(#[from] InvalidMessageId),
+    /// A new leader may lack messages that were acknowledged under another policy, and would store them again.
+    #[error("a message with a producer's stamp needs the ack policy `ALL`")]
+    StampNeedsAll,
+    /// The message does not follow the producer's last one.
+    #[error("the producer's last message in this partition has sequence {last}, and this one does not follow it")]
+    OutOfSequence {
+        /// The sequence of that message.
+        last: Sequence,
+    },
+    /// The message is older than those that the partition remembers of its producer.
+    #[error("the message is too far behind sequence {last} to be recognised: it may have been stored")]
+    SequenceForgotten {
+        /// The sequence of the producer's last message.
+        last: Sequence,
+    },
+    /// A later process has the producer's name.
+    #[error("the producer is fenced: another process has opened its name")]
+    Fenced,
+    /// The message has to follow another one, and the partition knows none of its producer.
+    #[error("the partition knows no message of this producer that this one could follow")]
+    UnknownProducer,
+    /// The memory for producers is full of producers that have published lately.
+    #[error("too many producers: publish again later, use fewer producers, or raise `limits.producers.bytes`")]
+    TooManyProducers,
+    /// Messages that are stored together or not at all are neither all new nor the repetition of a stored batch.
+    #[error("the batch was not stored: some of its messages are duplicates, but it repeats no stored batch")]
+    PartlyStored,
+    /// The message repeats one that cannot be committed now.
+    #[error("too few replicas are in sync to commit the first copy of this message: it may have been stored")]
+    NotCommitted,
     /// The disk is full. Reads go on; publishing works again when there is space.
     #[error("disk is full: free space or inodes on the volume of the data directory, then publish again")]
     DiskFull,
@@ -171,7 +204,13 @@ impl PublishError {
             | Self::Readonly { .. }
             | Self::AckPolicyRequired
             | Self::TooManyHeaders { .. }
-            | Self::InvalidTimeToLive(_) => Outcome::Refused(None),
+            | Self::InvalidTimeToLive(_)
+            | Self::InvalidMessageId(_)
+            | Self::StampNeedsAll
+            | Self::OutOfSequence { .. }
+            | Self::Fenced
+            | Self::UnknownProducer
+            | Self::PartlyStored => Outcome::Refused(None),
             Self::Resume(_)
             | Self::DiskFull
             | Self::FilesExhausted
@@ -180,6 +219,7 @@ impl PublishError {
             | Self::Overloaded { .. }
             | Self::NotLeader
             | Self::AfterRefused
+            | Self::TooManyProducers
             | Self::NoMajority(_)
             | Self::ShuttingDown => Outcome::RefusedForNow,
             Self::LeadershipMoved
@@ -187,6 +227,8 @@ impl PublishError {
             | Self::Closed
             | Self::WentOffline { .. }
             | Self::Stopped
+            | Self::SequenceForgotten { .. }
+            | Self::NotCommitted
             | Self::OthersReached { .. } => Outcome::Unknown,
         }
     }

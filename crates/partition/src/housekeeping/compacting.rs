@@ -2,6 +2,7 @@
 //! work beside the partition's turns.
 
 use liftbridge_commitlog::{AppendError, Compaction};
+use liftbridge_types::Offset;
 use tokio::sync::oneshot;
 
 use crate::housekeeping::compaction_pass::{CompactionPass, compact_later};
@@ -9,11 +10,39 @@ use crate::housekeeping::maintenance::LogMaintenance;
 
 impl LogMaintenance<'_> {
     /// Starts a compaction if there is enough to compact.
-    pub(crate) fn maybe_compact(&mut self) {
-        let (now, high_watermark) = (self.partition.context.server.clock.now(), self.replica.role.high_watermark());
-        if let Some(compaction) = self.replica.open.log.begin_compaction(now, high_watermark) {
-            CompactionPass::queue(self.partition, Box::new(compaction));
+    pub(crate) fn maybe_compact(&mut self) -> Result<(), AppendError> {
+        let high_watermark = self.replica.role.high_watermark();
+        let begun = self.begin_compaction(high_watermark).map(|compaction| {
+            compaction.into_iter().for_each(|compaction| CompactionPass::queue(self.partition, Box::new(compaction)));
+        });
+        let open = &mut self.replica.open;
+        let rested = if open.parked { begun.and_then(|()| open.rest_producers(high_watermark)) } else { begun };
+        self.tolerate_shortage(rested)
+    }
+
+    /// A follower learns producers and message ids from the batches of this log. So the pass leaves the messages whose
+    /// ids still count, and the headers of the batches that producers may repeat.
+    fn begin_compaction(&mut self, high_watermark: Offset) -> Result<Option<Compaction>, AppendError> {
+        let (open, now) = (&mut self.replica.open, self.partition.context.server.clock.now());
+        let mut compaction = open.log.begin_compaction(now, high_watermark);
+        let mut needed_stamps = Vec::new();
+        if compaction.is_some() && open.producers.may_have_any() {
+            open.save_producers(high_watermark)?;
+            let window = open.producers.window();
+            let oldest_id = open.producers.load(&open.log, &mut open.damaged)?.with(|state| {
+                let runs = state.table.summaries().flat_map(|producer| producer.runs);
+                needed_stamps.extend(runs.map(|run| run.offset..run.end()));
+                state.ids.oldest_within(now, window)
+            });
+            if let Some(oldest_id) = oldest_id {
+                drop(compaction);
+                compaction = open.log.begin_compaction(now, high_watermark.min(oldest_id));
+            }
         }
+        Ok(compaction.map(|mut compaction| {
+            compaction.keep_only_stamps_of(needed_stamps);
+            compaction
+        }))
     }
 
     /// Puts the compacted part in place. If there is more to do, the compactor thread that waits for `go_on`
@@ -49,7 +78,7 @@ impl LogMaintenance<'_> {
                     messages = totals.records, bytes = totals.bytes, "log compacted");
                 drop(compaction);
                 // There may be more keys than one pass has memory for.
-                self.maybe_compact();
+                self.maybe_compact()?;
             }
             Err(error) => {
                 compact_later(self.partition, self.settings.cleaner_interval);

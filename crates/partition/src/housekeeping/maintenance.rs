@@ -7,6 +7,7 @@ use std::time::Duration;
 use liftbridge_commitlog::{AppendError, SyncPolicy};
 use liftbridge_types::{Offset, StreamSettings};
 
+use crate::housekeeping::begin_at::unless_short;
 use crate::partition::Partition;
 use crate::replica::{Replica, RoleHere};
 use crate::state::{Core, Schedule, State};
@@ -53,7 +54,12 @@ impl<'a> LogMaintenance<'a> {
     /// Writes a checkpoint if it is time, which bounds what the next open has to scan after a crash. If this fails
     /// after the sync, that open only takes longer. A serious fault also shows at the next append.
     fn maybe_checkpoint(&mut self) {
-        if let Err(error) = self.replica.open.log.maybe_checkpoint(self.replica.role.high_watermark()) {
+        let (open, high_watermark) = (&mut self.replica.open, self.replica.role.high_watermark());
+        let written = open.log.maybe_checkpoint(high_watermark).and_then(|()| match open.producers.is_save_due() {
+            true => open.save_producers(high_watermark),
+            false => Ok(()),
+        });
+        if let Err(error) = written {
             let route = self.partition.route();
             tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
                 "could not write a checkpoint: trying again with the next append");
@@ -106,6 +112,7 @@ impl<'a> LogMaintenance<'a> {
     pub(crate) fn clean(&mut self, trimmed_to: Offset) -> Result<(), AppendError> {
         let context = &self.partition.context;
         let high_watermark = self.replica.role.high_watermark();
+        unless_short(self.replica.open.save_producers(high_watermark))?;
         let log = &mut self.replica.open.log;
         context.compare_clock(log);
         // Remove records that an earlier trim could not remove.
@@ -120,7 +127,7 @@ impl<'a> LogMaintenance<'a> {
             (false, _) => open.log.checkpoint(high_watermark),
         };
         self.tolerate_shortage(cleaned.map(drop).and(recorded))?;
-        self.maybe_compact();
+        self.maybe_compact()?;
         if self.settings.is_cleaned_by_time() {
             self.plan_cleaning();
         }
@@ -138,7 +145,8 @@ impl<'a> LogMaintenance<'a> {
         open.tail.resize(open.log.tail_bytes());
         open.parked = parked.is_ok();
         open.context.on_closed();
-        self.tolerate_shortage(parked)
+        let rested = parked.and_then(|()| open.rest_producers(role.high_watermark()));
+        self.tolerate_shortage(rested)
     }
 
     /// Writes damaged key files again, from the keys in memory. The key files of a closed log are checked when it

@@ -15,7 +15,8 @@ impl LogMaintenance<'_> {
         let route = self.partition.route();
         tracing::info!(stream = %route.stream, partition = %route.partition, %start,
             "everything before this offset is removed on request");
-        let trimmed = begin_at(&mut self.replica.open.log, start);
+        let open = &mut self.replica.open;
+        let trimmed = begin_at(&mut open.log, (&mut open.producers, &mut open.damaged), start);
         self.replica.open.parked = false;
         self.replica.follow_log_start();
         self.tolerate_shortage(trimmed)

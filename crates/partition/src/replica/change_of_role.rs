@@ -66,7 +66,8 @@ impl Turn<'_> {
             return self.become_offline(error.to_string());
         }
         replica.open.log.restore_claims();
-        if let Err(error) = begin_at(&mut replica.open.log, self.core.metadata.assignment.trimmed_to) {
+        let OpenLog { log, producers, damaged, .. } = &mut replica.open;
+        if let Err(error) = begin_at(log, (producers, damaged), self.core.metadata.assignment.trimmed_to) {
             return self.become_offline(error.to_string());
         }
         self.context.published_state.show_log_end(replica.open.log.log_end());

@@ -23,11 +23,12 @@
 //! claims are not true here, until they are again.
 
 use bytes::Bytes;
-use liftbridge_commitlog::{AppendError, BatchHeader, Damage, LeaderPart, Repair, SyncPolicy};
+use liftbridge_commitlog::{AppendError, BatchHeader, Damage, Repair, SyncPolicy};
 use liftbridge_replication::{Body, Follower, FollowerEffect, FollowerEvent, FollowerFault, Message};
 use liftbridge_types::{BrokerId, LeaderEpoch, Offset};
 
 use crate::context::PartitionContext;
+use crate::producers::is_remembered;
 use crate::requests::PartitionRoute;
 use crate::state::{LogFailed, OpenLog, Until, stable_end};
 use crate::turn::PeerEvent;
@@ -64,6 +65,7 @@ impl Following<'_> {
         for event in events {
             match event {
                 PeerEvent::Message { from, message } => {
+                    self.take_producers(&message).map_err(failed)?;
                     self.follower.step(FollowerEvent::Received { from: &from, message: &message }, &mut effects);
                     self.carry_out(&mut effects, Some(&message))?;
                 }
@@ -126,6 +128,7 @@ impl Following<'_> {
                     self.open.parked = false;
                     self.open.context.published_state.show_log_end(end);
                     self.open.damaged.truncate(end);
+                    self.open.follow_log_end().map_err(failed)?;
                 }
                 FollowerEffect::Reset { start } => {
                     let route = &self.open.context.route;
@@ -135,6 +138,7 @@ impl Following<'_> {
                     self.open.parked = false;
                     self.open.damaged = Damage::default();
                     self.open.context.published_state.show_log_end(start);
+                    self.open.follow_log_end().map_err(failed)?;
                 }
                 FollowerEffect::Trim { start } => self.trim_damaged(start)?,
                 FollowerEffect::Repair => {
@@ -190,14 +194,16 @@ impl Following<'_> {
 
     /// Appends one batch, unchanged, if it verifies and continues the log.
     fn append_one(&mut self, leader_epoch: LeaderEpoch, batch: &Bytes) -> Result<(LeaderEpoch, Offset), NotAppended> {
-        let header = BatchHeader::peek(batch).map_err(|error| refuse(&self.open.context.route, &error))?;
+        let header = BatchHeader::unverified(batch).map_err(|error| refuse(&self.open.context.route, &error))?;
         if header.leader_epoch > leader_epoch {
             let reason = format_args!("it is of epoch {}, the leader's is {leader_epoch}", header.leader_epoch);
             return Err(refuse(&self.open.context.route, &reason));
         }
         self.settle_claim(&header).map_err(NotAppended::Failed)?;
-        match self.open.log.append_batches(batch) {
+        let prepared = if is_remembered(&header) { self.open.prepare_remembered() } else { Ok(()) };
+        match prepared.and_then(|()| self.open.log.append_batches(batch)) {
             Ok(_) => {
+                self.open.producers.on_copied(&header, batch);
                 self.open.on_appended();
                 Ok((header.leader_epoch, header.base_offset))
             }
@@ -218,7 +224,7 @@ impl Following<'_> {
     }
 
     /// Makes true what a batch claims about the records before it, or notes that it is not true.
-    fn settle_claim(&mut self, header: &LeaderPart) -> Result<(), LogFailed> {
+    fn settle_claim(&mut self, header: &BatchHeader) -> Result<(), LogFailed> {
         let is_true = header.stable_end.is_none_or(|stable| stable <= self.open.log.durable_end());
         if is_true {
             return Ok(());
@@ -237,7 +243,8 @@ impl Following<'_> {
 
     /// Removes the beginning of the log, where records are damaged that the leader does not keep any more.
     fn trim_damaged(&mut self, start: Offset) -> Result<(), LogFailed> {
-        match self.open.log.trim(start, self.follower.high_watermark()) {
+        let high_watermark = self.follower.high_watermark();
+        match self.open.save_producers(high_watermark).and_then(|()| self.open.log.trim(start, high_watermark)) {
             Err(AppendError::Storage(error)) if error.shortage().is_some() => {
                 let route = &self.open.context.route;
                 tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
@@ -336,8 +343,9 @@ fn refuse(route: &PartitionRoute, reason: &dyn std::fmt::Display) -> NotAppended
 
 /// A follower that lacked space or files begins again when they are there.
 pub(super) fn failed(error: AppendError) -> LogFailed {
-    let until = match error {
+    let until = match &error {
         AppendError::Failed { shortage: Some(_), .. } => Until::Resources,
+        AppendError::Storage(error) if error.shortage().is_some() => Until::Resources,
         _ => Until::Restart,
     };
     LogFailed { reason: error.to_string(), until }

@@ -55,7 +55,10 @@ impl Leading<'_> {
         self.pass_time(now, effects);
         for event in events {
             let event = match event {
-                PeerEvent::Message { from, message } => Event::Received { from, message },
+                PeerEvent::Message { from, message } => {
+                    self.note_empty_follower(&from, &message);
+                    Event::Received { from, message }
+                }
                 PeerEvent::Link { to, is_up } => Event::Link { to, up: is_up },
                 // `pass_time` has handled this.
                 PeerEvent::Session => continue,
@@ -97,7 +100,7 @@ impl Leading<'_> {
         };
         let bytes = batches.iter().map(|batch| batch.bytes().len()).sum();
         let batches = batches.iter().map(|batch| batch.bytes().clone()).collect();
-        self.open.context.send(&to, self.leader.append_message(start, batches));
+        self.send(&to, self.leader.append_message(start, batches));
         Event::Pushed { to, end, bytes }
     }
 

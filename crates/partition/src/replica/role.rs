@@ -245,7 +245,8 @@ impl Replica {
     /// Closes the files so that the next open has nothing to recover. If this fails after the sync, the next open
     /// only takes longer.
     pub(crate) fn close_cleanly(&mut self) {
-        if let Err(error) = self.open.log.park(self.role.high_watermark()) {
+        let high_watermark = self.role.high_watermark();
+        if let Err(error) = self.open.log.park(high_watermark).and_then(|()| self.open.rest_producers(high_watermark)) {
             let route = &self.open.context.route;
             tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
                 "could not close the log cleanly: it will be recovered when it is opened again");

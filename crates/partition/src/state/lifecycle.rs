@@ -181,6 +181,7 @@ impl Turn<'_> {
         let assigned = Event::Assigned(Box::new(self.core.metadata.assignment_as_set()));
         if let State::Open(replica) = &mut self.core.state {
             replica.open.log.set_options(options);
+            replica.open.producers.set_window(self.core.metadata.settings.duplicate_window);
             replica.step_leader(assigned);
         }
         self.begin_idling();

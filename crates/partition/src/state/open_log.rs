@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_commitlog::{AppendError, CommitLog, Damage, PendingSync, Shortage, SyncPolicy};
-use liftbridge_types::Offset;
+use liftbridge_types::{BrokerId, Offset};
 
 use crate::context::PartitionContext;
 use crate::errors::PublishError;
+use crate::producers::LogProducers;
 use crate::read::TailShare;
 use crate::write::{BatchWait, CommitTimes, PendingReplies};
 
@@ -18,6 +19,9 @@ pub(crate) struct OpenLog {
     /// The partition that the log belongs to.
     pub(crate) context: Arc<PartitionContext>,
     pub(crate) log: CommitLog,
+    pub(crate) producers: LogProducers,
+    /// The followers that have reported an empty log, each with its end.
+    pub(crate) empty_followers: Vec<(BrokerId, Offset)>,
     pub(crate) pending: PendingReplies,
     /// Which publishers the next turn waits for.
     pub(crate) batch_wait: BatchWait,
@@ -45,11 +49,18 @@ pub(crate) struct OpenLog {
 
 impl OpenLog {
     /// Creates the state for a log that was just opened.
-    pub(crate) fn new(context: Arc<PartitionContext>, log: CommitLog, damaged: Damage) -> Self {
+    pub(crate) fn new(
+        context: Arc<PartitionContext>,
+        log: CommitLog,
+        producers: LogProducers,
+        damaged: Damage,
+    ) -> Self {
         let tail = context.server.tails.share();
         Self {
             context,
             log,
+            producers,
+            empty_followers: Vec::new(),
             pending: PendingReplies::default(),
             batch_wait: BatchWait::default(),
             commit_times: CommitTimes::default(),
@@ -101,6 +112,26 @@ impl OpenLog {
     pub(crate) fn show_damage(&mut self) {
         self.context.published_state.show_damage(&self.damaged);
         self.context.warn_unless_noted(self.log.note_damage(&self.damaged));
+    }
+
+    /// Call this before a batch with a stamp or a message id is appended.
+    pub(crate) fn prepare_remembered(&mut self) -> Result<(), AppendError> {
+        self.producers.prepare_append(&mut self.log, &mut self.damaged)
+    }
+
+    /// Call this after the log was cut or emptied.
+    pub(crate) fn follow_log_end(&mut self) -> Result<(), AppendError> {
+        self.producers.follow_log_end(&mut self.log, &mut self.damaged)
+    }
+
+    /// Stores the producers and message ids before `committed`, so that they outlast their batches.
+    pub(crate) fn save_producers(&mut self, committed: Offset) -> Result<(), AppendError> {
+        self.producers.save(&mut self.log, &mut self.damaged, committed)
+    }
+
+    /// Frees the memory of producers and message ids.
+    pub(crate) fn rest_producers(&mut self, committed: Offset) -> Result<(), AppendError> {
+        self.producers.rest(&mut self.log, &mut self.damaged, committed)
     }
 
     /// Removes the files that the log has released.

@@ -7,6 +7,7 @@ use liftbridge_replication::Role;
 
 use crate::context::PartitionContext;
 use crate::housekeeping::begin_at;
+use crate::producers::LogProducers;
 use crate::replica::{Replica, RoleHere};
 use crate::requests::PartitionRoute;
 use crate::state::metadata::PartitionMetadata;
@@ -36,7 +37,7 @@ pub(crate) struct LogOpening<'a> {
 impl LogOpening<'_> {
     /// Opens the log and begins this broker's role in it.
     pub(crate) fn open(&self) -> Result<Replica, NotOpened> {
-        let (mut log, report) = self.recover()?;
+        let (mut log, producers, report) = self.recover()?;
         // Records that were shown as committed before a pause still are. A log that could not be closed cleanly may
         // not say so.
         let high_watermark =
@@ -48,7 +49,7 @@ impl LogOpening<'_> {
         if !report.clean && log.size_bytes() >= RESCAN_BYTES_MAX {
             self.tolerate_shortage(log.park(role.high_watermark()))?;
         }
-        Ok(Replica { open: OpenLog::new(Arc::clone(self.context), log, damaged), role })
+        Ok(Replica { open: OpenLog::new(Arc::clone(self.context), log, producers, damaged), role })
     }
 
     /// Finds out how far the log goes. One start may have thousands of paused partitions, so a log is only opened
@@ -59,7 +60,7 @@ impl LogOpening<'_> {
             Ok(_) => {}
             Err(error) => return Err(NotOpened::Failed(self.context.in_place(&error))),
         }
-        let (mut log, report) = self.recover()?;
+        let (mut log, _, report) = self.recover()?;
         let found = log.high_watermark();
         let damaged: Damage = report.damaged.into_iter().collect();
         let high_watermark = match self.metadata.role_of(&self.context.broker_id) {
@@ -72,7 +73,7 @@ impl LogOpening<'_> {
     }
 
     /// Opens the log and brings everything in it to the medium.
-    fn recover(&self) -> Result<(CommitLog, RecoveryReport), NotOpened> {
+    fn recover(&self) -> Result<(CommitLog, LogProducers, RecoveryReport), NotOpened> {
         let (context, server) = (self.context, &self.context.server);
         // The cluster may still count on the lost records, and could elect this replica. Only a registration ends
         // that for certain.
@@ -111,8 +112,30 @@ impl LogOpening<'_> {
         if log.durable_end() < log.log_end() {
             self.tolerate_shortage(log.sync().map(drop))?;
         }
-        self.tolerate_shortage(begin_at(&mut log, self.metadata.assignment.trimmed_to))?;
-        Ok((log, report))
+        // Damage that this finds is found again when the state is needed.
+        let mut damaged = Damage::default();
+        let mut producers = self.open_producers(&mut log, &mut damaged)?;
+        self.tolerate_shortage(begin_at(
+            &mut log,
+            (&mut producers, &mut damaged),
+            self.metadata.assignment.trimmed_to,
+        ))?;
+        Ok((log, producers, report))
+    }
+
+    /// The log may have lost its end, and then it must not be appended to before its producers have lost theirs.
+    fn open_producers(&self, log: &mut CommitLog, damaged: &mut Damage) -> Result<LogProducers, NotOpened> {
+        let opened = LogProducers::open(self.context, log, self.metadata.settings.duplicate_window);
+        let followed = opened.map_err(AppendError::from).and_then(|mut producers| {
+            producers.follow_log_end(log, damaged)?;
+            Ok(producers)
+        });
+        followed.map_err(|error| match &error {
+            AppendError::Storage(storage) if storage.shortage().is_some() => {
+                NotOpened::Passing(self.context.in_place(&error))
+            }
+            _ => NotOpened::Failed(self.context.in_place(&error)),
+        })
     }
 
     /// An operator may have set damaged records aside in the files of a stopped server. Another replica may have

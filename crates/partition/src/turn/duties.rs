@@ -1,12 +1,15 @@
 //! The duties of a turn: work that was scheduled, or that an event makes necessary. A failure of the log takes the
 //! partition offline.
 
+use std::time::Duration;
+
 use liftbridge_commitlog::{AppendError, Compaction};
 use liftbridge_replication::Explanation;
 use tokio::sync::oneshot;
 
 use crate::housekeeping::{ChangeKeys, KeysReply, LogMaintenance, look_at_keys};
-use crate::replica::RoleHere;
+use crate::producers::{ProducersQuery, ProducersReport};
+use crate::replica::{Replica, RoleHere};
 use crate::state::{State, Until};
 use crate::turn::task::Turn;
 use crate::turn::upkeep::Duty;
@@ -121,6 +124,31 @@ impl Turn<'_> {
             // The caller may have stopped waiting.
             let _ = reply.send(leader.explain(self.context.server.clock.elapsed()));
         }
+    }
+
+    /// Reports the producers and message ids, if the log is open.
+    pub(crate) fn answer_producers(&mut self, query: ProducersQuery, reply: oneshot::Sender<ProducersReport>) {
+        // The state may have to be read, and an idle partition drops it again.
+        self.partition.touch();
+        let Some(Replica { open, role }) = self.core.state.replica() else { return };
+        let (server, window) = (&self.context.server, open.producers.window());
+        let window = if server.agreed_producers.read().compares_ids { window } else { Duration::ZERO };
+        let Ok(held) = open.producers.load(&open.log, &mut open.damaged) else { return };
+        let is_authoritative = matches!(role, RoleHere::Leading(leader) if leader.may_judge());
+        let report = held.with(|state| ProducersReport {
+            is_authoritative: is_authoritative && !self.context.is_lapsed(),
+            high_watermark: role.high_watermark(),
+            producers: match query {
+                ProducersQuery::One(id) => state.table.summary_of(id).into_iter().collect(),
+                ProducersQuery::Latest(count) => state.table.summaries().take(count).collect(),
+            },
+            producer_count: state.table.len(),
+            id_count: state.ids.len(),
+            window,
+            kept_window: state.ids.kept_window(server.now(), window),
+        });
+        // The caller may have stopped waiting.
+        let _ = reply.send(report);
     }
 
     /// Applies `change`, and reports the keys that the partition's files need, if there are files.

@@ -9,6 +9,7 @@ use liftbridge_types::{BrokerId, BrokerIncarnation, Offset, PartitionEpoch, Stre
 use tokio::sync::oneshot;
 
 use crate::housekeeping::{ChangeKeys, KeysReply};
+use crate::producers::{ProducersQuery, ProducersReport};
 use crate::turn::upkeep::Duty;
 use crate::write::{Proposal, Synced};
 
@@ -65,8 +66,10 @@ impl PeerEvent {
     /// The bytes of record batches in it.
     pub(crate) fn batch_bytes(&self) -> usize {
         match self {
-            Self::Message { message: Message { body: Body::Append { batches, .. }, .. }, .. }
-            | Self::Message { message: Message { body: Body::Repair { batches, .. }, .. }, .. } => {
+            Self::Message { message: Message { body: Body::Append { batches, producers, .. }, .. }, .. } => {
+                batches.iter().chain(producers).map(Bytes::len).sum()
+            }
+            Self::Message { message: Message { body: Body::Repair { batches, .. }, .. }, .. } => {
                 batches.iter().map(Bytes::len).sum()
             }
             Self::Message { .. }
@@ -97,6 +100,13 @@ pub(crate) enum Command {
     Assign(Box<Assignment>, Option<BrokerIncarnation>),
     /// Explain how the partition stands, if this broker leads it. Otherwise the sender is dropped unused.
     Explain(oneshot::Sender<Explanation>),
+    /// Report the producers and message ids.
+    Producers {
+        /// Which producers.
+        query: ProducersQuery,
+        /// Gets the report. Dropped unused if the log is not open.
+        reply: oneshot::Sender<ProducersReport>,
+    },
     /// Report which master keys the files need.
     Keys {
         /// What to do about the keys before that.

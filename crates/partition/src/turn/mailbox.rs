@@ -36,6 +36,7 @@ impl Publishes {
                 | Command::Settings(_)
                 | Command::Assign(..)
                 | Command::Explain(_)
+                | Command::Producers { .. }
                 | Command::Keys { .. },
             ) => unchanged,
         }
@@ -266,7 +267,7 @@ mod tests {
     const LINGER: Lingering = Lingering { enabled: true, messages_max: 3 };
 
     fn proposal() -> Proposal {
-        let terms = Terms { message_bytes_max: 10, batch_messages_max: 1, expects_offsets: false };
+        let terms = Terms { message_bytes_max: 10, batch_messages_max: 1, expects_offsets: false, compares_ids: true };
         let message = (request(b"0123456789"), PublishReply::unheard());
         terms.propose(&mut [message], &AdmissionPermit::none()).remove(0).into()
     }

@@ -166,6 +166,7 @@ impl<'a> Turn<'a> {
             Command::Settings(settings) => self.apply_settings(*settings),
             Command::Assign(assignment, incarnation) => self.apply_assignment(*assignment, incarnation),
             Command::Explain(reply) => self.answer_explain(reply),
+            Command::Producers { query, reply } => self.answer_producers(query, reply),
             Command::Keys { change, reply } => self.answer_keys(change, reply),
             Command::Delete => self.become_deleted(),
             Command::Shutdown => self.become_stopped(),

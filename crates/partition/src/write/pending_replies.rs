@@ -2,6 +2,7 @@
 
 use liftbridge_replication::ProposalId;
 
+use crate::requests::Duplicate;
 use crate::write::admission::AdmissionPermit;
 use crate::write::publish_reply::PublishReply;
 
@@ -12,6 +13,8 @@ pub(crate) struct PendingReply {
     pub(crate) reply: PublishReply,
     /// The offset that the publisher expected, for the text of a refusal.
     pub(crate) expected_offset: i64,
+    /// Set if the message was stored before.
+    pub(crate) duplicate: Option<Duplicate>,
     /// Its share of the limit on waiting bytes, given back with the answer.
     pub(crate) _permit: AdmissionPermit,
 }
@@ -66,7 +69,12 @@ mod tests {
     use super::*;
 
     fn pending(expected_offset: i64) -> PendingReply {
-        PendingReply { reply: PublishReply::unheard(), expected_offset, _permit: AdmissionPermit::none() }
+        PendingReply {
+            reply: PublishReply::unheard(),
+            expected_offset,
+            duplicate: None,
+            _permit: AdmissionPermit::none(),
+        }
     }
 
     #[test]

@@ -17,16 +17,19 @@
 //! subscriber has seen it. If a follower has the batch and this broker lost it, the next leader keeps it or cuts it
 //! off. After a crash behind step 4 the batch is still here, whether or not its publishers got an answer.
 
+mod judging;
+
 use std::sync::Arc;
 
-use liftbridge_commitlog::{AppendError, Appended, BATCH_BYTES_MAX, BatchBuilder, CommitLog, SyncPolicy};
-use liftbridge_replication::{Effect, Event, Proposal as LeaderProposal, Refusal};
+use liftbridge_commitlog::{AppendError, Appended, BATCH_BYTES_MAX, BatchBuilder, CommitLog, HEADER_BYTES, SyncPolicy};
+use liftbridge_replication::{Effect, Event, Proposal as LeaderProposal, Refusal, StoredBatch};
 use liftbridge_types::{AckPolicy, Compression, LeaderEpoch, Offset, StreamCompression, Timestamp};
 
 use crate::errors::PublishError;
 use crate::replica::{Leading, MetadataChange};
 use crate::requests::{Acked, Copies};
 use crate::state::{LogFailed, refusal_for, stable_end};
+use crate::write::claims::BatchClaims;
 use crate::write::pending_replies::PendingReply;
 use crate::write::proposal::Proposal;
 use crate::write::publish_batch::Records;
@@ -38,6 +41,7 @@ const BATCH_BYTES_TARGET: usize = 1024 * 1024;
 #[derive(Debug, Default)]
 pub(crate) struct Buffers {
     builder: BatchBuilder,
+    claims: BatchClaims,
     pub(crate) effects: Vec<Effect>,
 }
 
@@ -71,6 +75,7 @@ impl<'a> Cycle<'a> {
     pub(crate) fn new(replica: Leading<'a>, buffers: &'a mut Buffers, concurrency_control: bool) -> Self {
         // After a turn that panicked, they may hold records that were never appended.
         buffers.builder.clear();
+        buffers.claims.clear();
         buffers.effects.clear();
         let began_at = replica.now();
         let mut cycle = Self {
@@ -97,22 +102,39 @@ impl<'a> Cycle<'a> {
 
     /// Adds the messages to the batch under construction, or refuses them. If they do not fit, appends the batch
     /// first.
-    pub(crate) fn propose(&mut self, proposal: Proposal) {
-        let Proposal { records, payload_bytes, ack_policy, expected_offset, reply, permit } = proposal;
-        let order = records.order().cloned();
-        let records = self.as_stored(records);
-        if !self.takes(&records, payload_bytes) {
+    pub(crate) fn propose(&mut self, mut proposal: Proposal) {
+        let order = proposal.records.order().cloned();
+        proposal.records = self.as_stored(proposal.records);
+        if self.replica.open.producers.window().is_zero() {
+            proposal.claims.ids.clear();
+        }
+        if !self.takes(&proposal) {
             self.append();
         }
         // Look only now: the append may have refused an earlier batch.
         if order.is_some_and(|order| order.is_broken()) {
-            return reply.answer(Err(PublishError::AfterRefused));
+            return proposal.reply.answer(Err(PublishError::AfterRefused));
         }
-        if let Some(LogFailed { reason, .. }) = &self.log_failed {
-            // Unlike the messages that the leader accepted before, this one is certainly not stored.
-            return reply.answer(Err(PublishError::Offline { reason: reason.clone() }));
+        if let Some(refusal) = self.refusal_after_failure() {
+            return proposal.reply.answer(Err(refusal));
         }
-        let id = self.replica.open.pending.insert(PendingReply { reply, expected_offset, _permit: permit });
+        let new = if proposal.claims.are_any() { self.unless_judged(proposal) } else { Some(proposal) };
+        if let Some(proposal) = new {
+            self.offer(proposal);
+        }
+    }
+
+    /// The refusal if the log cannot be written. Unlike the messages that the leader accepted before, a later one is
+    /// certainly not stored.
+    fn refusal_after_failure(&self) -> Option<PublishError> {
+        self.log_failed.as_ref().map(|failed| PublishError::Offline { reason: failed.reason.clone() })
+    }
+
+    /// Gives the leader a proposal that fits into the batch under construction.
+    fn offer(&mut self, proposal: Proposal) {
+        let Proposal { records, claims, payload_bytes, ack_policy, expected_offset, reply, permit } = proposal;
+        let pending = PendingReply { reply, expected_offset, duplicate: None, _permit: permit };
+        let id = self.replica.open.pending.insert(pending);
         let expected_offset = if self.concurrency_control { expected(expected_offset) } else { None };
         let proposal = LeaderProposal { id, message_count: records.count(), ack_policy, expected_offset };
         self.replica.leader.step(self.began_at, Event::Proposed(proposal), &mut self.buffers.effects);
@@ -121,11 +143,13 @@ impl<'a> Cycle<'a> {
         if let_in {
             self.waiting_count += usize::from(ack_policy == AckPolicy::All);
             self.batch_payload_bytes += payload_bytes;
+            self.buffers.claims.add(self.buffers.builder.record_count(), &claims);
             match records {
                 Records::Gathered(mut records) => {
                     self.buffers.builder.append(&mut records).expect("there is room for them");
                 }
-                Records::Encoded(batch, _) => {
+                Records::Encoded(mut batch, _) => {
+                    batch.announce_message_ids(!claims.ids.is_empty());
                     let message_count = batch.record_count();
                     self.append_with(message_count, |log, _, epoch, now| log.append_encoded(batch, epoch, now));
                 }
@@ -162,11 +186,11 @@ impl<'a> Cycle<'a> {
     }
 
     /// Whether these records fit into the batch under construction. Into an empty batch they always do.
-    fn takes(&self, records: &Records, payload_bytes: usize) -> bool {
+    fn takes(&self, Proposal { records, claims, payload_bytes, .. }: &Proposal) -> bool {
         let builder = &self.buffers.builder;
         let Records::Gathered(records) = records else { return builder.is_empty() };
         let message_count = builder.record_count().saturating_add(records.record_count()) as usize;
-        let is_small = self.batch_payload_bytes.saturating_add(payload_bytes) <= BATCH_BYTES_TARGET;
+        let is_small = self.batch_payload_bytes.saturating_add(*payload_bytes) <= BATCH_BYTES_TARGET;
         // If the stream leaves the compression to its publishers, each of them gets what it asked for.
         let is_alike = self.replica.open.log.compression() != StreamCompression::Producer
             || builder.compression() == records.compression();
@@ -174,13 +198,18 @@ impl<'a> Cycle<'a> {
         let is_long = builder.bytes().saturating_add(records.bytes()) > BATCH_BYTES_MAX as usize / 2;
         let is_full =
             !is_small || is_long || message_count > self.replica.open.context.server.limits.batch_messages_max;
-        builder.is_empty() || (is_alike && !is_full)
+        builder.is_empty() || (is_alike && !is_full && self.buffers.claims.takes(builder.record_count(), claims))
     }
 
     /// Steps 1 to 3.
     fn append(&mut self) {
-        if !self.buffers.builder.is_empty() {
-            let message_count = self.buffers.builder.record_count();
+        let Buffers { builder, claims: BatchClaims { claims, .. }, .. } = &mut *self.buffers;
+        if !builder.is_empty() {
+            builder.stamp_with(claims.stamp.map(Into::into));
+            if !claims.ids.is_empty() {
+                builder.announce_message_ids();
+            }
+            let message_count = builder.record_count();
             self.append_with(message_count, CommitLog::append);
         }
     }
@@ -196,8 +225,14 @@ impl<'a> Cycle<'a> {
         let epoch = leader.leader_epoch();
         open.log.note_high_watermark(leader.high_watermark());
         open.context.compare_clock(&mut open.log);
-        match write(&mut open.log, &mut self.buffers.builder, epoch, now) {
+        let claims = &self.buffers.claims.claims;
+        let prepared = if claims.are_any() { open.prepare_remembered() } else { Ok(()) };
+        match prepared.and_then(|()| write(&mut open.log, &mut self.buffers.builder, epoch, now)) {
             Ok(appended) => {
+                let (offsets, time, committed) = (appended.offsets.clone(), appended.time, open.log.high_watermark());
+                let stamp = claims.stamp.map(|first| (first.producer, first.epoch, first.sequence));
+                let stored = StoredBatch { offsets, time, committed, stamp, ids: &claims.ids };
+                open.producers.on_appended(&stored, HEADER_BYTES + self.batch_payload_bytes);
                 open.on_appended();
                 let context = &open.context;
                 open.commit_times.appended(appended.offsets.end, context.server.clock.elapsed());
@@ -212,6 +247,7 @@ impl<'a> Cycle<'a> {
             Err(error) => self.on_append_failed(&error),
         }
         self.buffers.builder.clear();
+        self.buffers.claims.clear();
         self.batch_payload_bytes = 0;
         self.carry_out();
     }
@@ -286,7 +322,8 @@ impl Leading<'_> {
                             let route = Arc::clone(&self.open.context.route);
                             // Each message of a batch has its own time, and the last ones may be later than now.
                             let acked_at = acknowledged_at.max(received_at);
-                            pending.reply.answer(Ok(Acked { route, offset, received_at, acked_at, copies }));
+                            let duplicate = pending.duplicate;
+                            pending.reply.answer(Ok(Acked { route, offset, received_at, acked_at, copies, duplicate }));
                         }
                     }
                     Effect::Refuse { id, refusal } => {
@@ -299,7 +336,7 @@ impl Leading<'_> {
                             pending.reply.answer(Err(shortage.map_or(error, refusal_for)));
                         }
                     }
-                    Effect::Send { to, message } => self.open.context.send(&to, *message),
+                    Effect::Send { to, message } => self.send(&to, *message),
                     Effect::Push { to, start, bytes_max } => pushes.push((to, start, bytes_max)),
                     Effect::Repair { to, offsets } => self.send_repair(&to, offsets),
                     Effect::ProposeInSync(change) => self.open.context.request(MetadataChange::ChangeInSync(*change)),
@@ -346,6 +383,7 @@ impl Leading<'_> {
             Refusal::IncorrectOffset { next } => PublishError::IncorrectOffset { expected, next },
             Refusal::TooFewInSync { in_sync_count, minimum } => PublishError::TooFewInSync { in_sync_count, minimum },
             Refusal::Lapsed => PublishError::NotLeader,
+            Refusal::NotCommitted => PublishError::NotCommitted,
             Refusal::NotAppended | Refusal::Resigned => failure.cloned().unwrap_or(PublishError::Closed),
         }
     }

@@ -3,11 +3,16 @@
 
 use bytes::Bytes;
 use liftbridge_commitlog::{BatchBuilder, EncodedBatchRules, RECORD_HEADERS_MAX};
-use liftbridge_types::{AckPolicy, HEADER_COUNT_MAX, Header, Message, REPLY_HEADER, SUBJECT_HEADER, time_to_live};
+use liftbridge_types::{
+    ATOMIC_BYTES_MAX, AckPolicy, HEADER_COUNT_MAX, Header, Message, REPLY_HEADER, SUBJECT_HEADER, Subject, message_id,
+    refuses_duplicate, time_to_live,
+};
 
 use crate::errors::PublishError;
+use crate::producers::hashed_ids;
 use crate::requests::Publish;
 use crate::write::admission::AdmissionPermit;
+use crate::write::claims::Claims;
 use crate::write::publish_batch::{PublishBatch, Records};
 use crate::write::publish_reply::PublishReply;
 
@@ -23,6 +28,8 @@ const RECORD_OVERHEAD_BYTES: usize = 16;
 pub(crate) struct Proposal<R = Records> {
     /// The records to store, at least one.
     pub(crate) records: R,
+    /// Their stamp and their ids.
+    pub(crate) claims: Claims,
     /// Bytes of keys, values and headers.
     pub(crate) payload_bytes: usize,
     /// What to wait for before `reply` is answered. With [`AckPolicy::None`] it is answered as with
@@ -46,6 +53,8 @@ pub(crate) struct Terms {
     pub(crate) batch_messages_max: usize,
     /// Whether each message has its own offset that it must get. Then each needs a proposal of its own.
     pub(crate) expects_offsets: bool,
+    /// Whether the cluster compares message ids.
+    pub(crate) compares_ids: bool,
 }
 
 impl Terms {
@@ -60,27 +69,67 @@ impl Terms {
         let mut missing = messages.len();
         for (request, reply) in messages {
             let reply = std::mem::replace(reply, PublishReply::unheard());
-            let payload_bytes = request.message.payload_bytes();
-            match self.check(&request.message, payload_bytes) {
+            let payload_bytes = request.payload_bytes();
+            match self.check(request, payload_bytes) {
                 Err(refusal) => reply.answer(Err(refusal)),
-                Ok(()) => match proposals.last_mut().filter(|last| self.go_together(last, request, payload_bytes)) {
-                    Some(last) => last.add(request, payload_bytes, reply),
-                    None => {
+                Ok(()) => {
+                    if !proposals.last().is_some_and(|last| self.go_together(last, request, payload_bytes)) {
                         // The messages that follow are probably similar.
                         let alike = missing.min(self.batch_messages_max);
                         let room = payload_bytes.saturating_add(RECORD_OVERHEAD_BYTES).saturating_mul(alike);
                         let room = room.min(TOGETHER_BYTES_MAX.max(payload_bytes));
-                        proposals.push(Proposal::new(room, request, payload_bytes, reply, permit.clone()));
+                        proposals.push(Proposal::for_first(request, room, permit.clone()));
                     }
-                },
+                    let last = proposals.last_mut().expect("one was pushed if there was none");
+                    last.add(request, payload_bytes, reply, self.compares_ids);
+                }
             }
             missing -= 1;
         }
         proposals
     }
 
-    /// Returns an error if the message cannot be stored, whatever the state of its partition.
-    fn check(&self, message: &Message, payload_bytes: usize) -> Result<(), PublishError> {
+    /// Makes a proposal of a batch that a client has encoded, or refuses the batch.
+    pub(crate) fn propose_batch(
+        &self,
+        publish: PublishBatch,
+        reply: PublishReply,
+        permit: AdmissionPermit,
+    ) -> Option<Proposal> {
+        let PublishBatch { mut batch, ack_policy, expected_offset, stamp, order } = publish;
+        if stamp.is_some() && ack_policy != AckPolicy::All {
+            reply.answer(Err(PublishError::StampNeedsAll));
+            return None;
+        }
+        // The leader sets this flag, if it compares the ids.
+        batch.announce_message_ids(false);
+        let ids = if self.compares_ids && batch.has_message_ids() { hashed_ids(&batch.open()) } else { Vec::new() };
+        Some(Proposal {
+            payload_bytes: batch.payload_bytes(),
+            records: Records::Encoded(batch, order),
+            claims: Claims { stamp, ids, refuses_duplicate: false, is_atomic: true },
+            ack_policy,
+            expected_offset: expected_offset.map_or(-1, |offset| i64::try_from(offset.get()).unwrap_or(i64::MAX)),
+            reply,
+            permit,
+        })
+    }
+
+    /// Returns an error if the messages cannot be stored, whatever the state of their partition.
+    fn check(&self, request: &Publish, payload_bytes: usize) -> Result<(), PublishError> {
+        if request.stamp.is_some() && request.ack_policy != AckPolicy::All {
+            return Err(PublishError::StampNeedsAll);
+        }
+        match &request.rest {
+            None => self.check_one(&request.message, payload_bytes),
+            Some(_) if payload_bytes > ATOMIC_BYTES_MAX => {
+                Err(PublishError::TooLarge { bytes: payload_bytes, limit: ATOMIC_BYTES_MAX })
+            }
+            Some(_) => request.messages().try_for_each(|message| self.check_one(message, message.payload_bytes())),
+        }
+    }
+
+    fn check_one(&self, message: &Message, payload_bytes: usize) -> Result<(), PublishError> {
         if payload_bytes > self.message_bytes_max {
             return Err(PublishError::TooLarge { bytes: payload_bytes, limit: self.message_bytes_max });
         }
@@ -88,16 +137,22 @@ impl Terms {
         if headers > HEADER_COUNT_MAX {
             return Err(PublishError::TooManyHeaders { headers, limit: HEADER_COUNT_MAX });
         }
-        time_to_live(message.headers.iter().map(|header| (&header.name[..], &header.value[..])))?;
+        time_to_live(message.header_pairs())?;
+        message_id(message.header_pairs())?;
         Ok(())
     }
 
     /// Whether the message may be stored or refused together with those before it.
     fn go_together(&self, before: &GatheredProposal, request: &Publish, payload_bytes: usize) -> bool {
+        let count = before.records.record_count();
         !self.expects_offsets
+            && !before.claims.is_atomic
+            && request.rest.is_none()
+            && before.claims.is_continued_by(count, request.stamp)
+            && before.claims.refuses_duplicate == refuses_duplicate(request.message.header_pairs())
             && before.ack_policy == request.ack_policy
             && before.records.compression() == request.compression
-            && (before.records.record_count() as usize) < self.batch_messages_max
+            && (count as usize) < self.batch_messages_max
             && before.records.bytes().saturating_add(payload_bytes) <= TOGETHER_BYTES_MAX
     }
 }
@@ -107,23 +162,25 @@ type GatheredProposal = Proposal<BatchBuilder>;
 
 impl From<GatheredProposal> for Proposal {
     fn from(gathered: GatheredProposal) -> Self {
-        let Proposal { records, payload_bytes, ack_policy, expected_offset, reply, permit } = gathered;
-        Self { records: Records::Gathered(records), payload_bytes, ack_policy, expected_offset, reply, permit }
+        let Proposal { records, claims, payload_bytes, ack_policy, expected_offset, reply, permit } = gathered;
+        Self { records: Records::Gathered(records), claims, payload_bytes, ack_policy, expected_offset, reply, permit }
     }
 }
 
 impl Proposal {
-    /// A batch that a client has encoded.
-    pub(crate) fn of_batch(publish: PublishBatch, reply: PublishReply, permit: AdmissionPermit) -> Self {
-        let PublishBatch { batch, ack_policy, expected_offset, order } = publish;
-        Self {
-            payload_bytes: batch.payload_bytes(),
-            records: Records::Encoded(batch, order),
-            ack_policy,
-            expected_offset: expected_offset.map_or(-1, |offset| i64::try_from(offset.get()).unwrap_or(i64::MAX)),
-            reply,
-            permit,
-        }
+    /// A proposal for each of its messages. Only for messages that were published one by one.
+    pub(crate) fn split(self) -> Vec<Self> {
+        let Self { records, claims, ack_policy, expected_offset, reply, permit, .. } = self;
+        let builder = match records {
+            Records::Gathered(builder) => builder,
+            Records::Encoded(batch, _) => batch.into_builder(),
+        };
+        let count = builder.record_count();
+        let single = |(((records, payload_bytes), claims), reply)| {
+            let (records, permit) = (Records::Gathered(records), permit.clone());
+            Self { records, claims, payload_bytes, ack_policy, expected_offset, reply, permit }
+        };
+        builder.split().zip(claims.split(count)).zip(reply.split(count)).map(single).collect()
     }
 }
 
@@ -134,50 +191,53 @@ pub(crate) fn batch_rules(message_bytes_max: usize) -> EncodedBatchRules<'static
 }
 
 impl GatheredProposal {
-    fn new(
-        room: usize,
-        first: &mut Publish,
-        payload_bytes: usize,
-        reply: PublishReply,
-        permit: AdmissionPermit,
-    ) -> Self {
+    /// A proposal without messages, with the terms of its `first` one.
+    fn for_first(first: &Publish, room: usize, permit: AdmissionPermit) -> Self {
         let mut records = BatchBuilder::with_room_for(room);
         records.compress_with(first.compression);
-        let mut proposal = Self {
+        let refuses_duplicate = refuses_duplicate(first.message.header_pairs());
+        Self {
             records,
+            claims: Claims { stamp: first.stamp, ids: Vec::new(), refuses_duplicate, is_atomic: first.rest.is_some() },
             payload_bytes: 0,
             ack_policy: first.ack_policy,
             expected_offset: first.expected_offset,
             reply: PublishReply::unheard(),
             permit,
-        };
-        proposal.add(first, payload_bytes, reply);
-        proposal
+        }
     }
 
-    fn add(&mut self, request: &mut Publish, payload_bytes: usize, reply: PublishReply) {
-        let position = self.records.record_count();
-        set_own_headers(request);
-        let Message { key, value, headers } = &request.message;
-        let pushed = self.records.push(key.as_deref(), value, headers);
-        pushed.expect("`Terms::check` refused what no batch can hold");
+    fn add(&mut self, request: &mut Publish, payload_bytes: usize, reply: PublishReply, compares_ids: bool) {
+        self.reply.answers_also(self.records.record_count(), reply);
         self.payload_bytes += payload_bytes;
-        self.reply.answers_also(position, reply);
+        let Publish { message, arrived_on, reply_subject, rest, .. } = request;
+        self.push(message, arrived_on.as_ref(), std::mem::take(reply_subject), compares_ids);
+        for message in rest.as_deref().unwrap_or_default() {
+            self.push(&mut message.clone(), arrived_on.as_ref(), Bytes::new(), compares_ids);
+        }
+    }
+
+    #[inline]
+    fn push(&mut self, message: &mut Message, arrived_on: Option<&Subject>, reply_subject: Bytes, compares_ids: bool) {
+        if compares_ids && !message.headers.is_empty() {
+            self.claims.add_id_of(self.records.record_count(), message);
+        }
+        set_own_headers(&mut message.headers, arrived_on, reply_subject);
+        let pushed = self.records.push(message.key.as_deref(), &message.value, &message.headers);
+        pushed.expect("`Terms::check` refused what no batch can hold");
     }
 }
 
 /// Replaces the headers that were published by those that are stored. Only the server sets its own headers. It
 /// stores them only where they differ from what holds for every record of the partition.
-fn set_own_headers(request: &mut Publish) {
-    let Publish { message, arrived_on, reply_subject, .. } = request;
-    let headers = &mut message.headers;
+fn set_own_headers(headers: &mut Vec<Header>, arrived_on: Option<&Subject>, reply_subject: Bytes) {
     headers.retain(|header| header.name != SUBJECT_HEADER && header.name != REPLY_HEADER);
     if let Some(subject) = arrived_on {
         let value = Bytes::copy_from_slice(subject.as_str().as_bytes());
         headers.push(Header { name: Bytes::from_static(SUBJECT_HEADER), value });
     }
     if !reply_subject.is_empty() {
-        headers.push(Header { name: Bytes::from_static(REPLY_HEADER), value: std::mem::take(reply_subject) });
+        headers.push(Header { name: Bytes::from_static(REPLY_HEADER), value: reply_subject });
     }
 }
 
@@ -188,7 +248,8 @@ mod tests {
     use super::*;
     use crate::testing::request;
 
-    const TERMS: Terms = Terms { message_bytes_max: 5, batch_messages_max: 3, expects_offsets: false };
+    const TERMS: Terms =
+        Terms { message_bytes_max: 5, batch_messages_max: 3, expects_offsets: false, compares_ids: true };
 
     fn header(name: &'static str, value: &'static str) -> Header {
         Header { name: Bytes::from_static(name.as_bytes()), value: Bytes::from_static(value.as_bytes()) }
@@ -200,7 +261,7 @@ mod tests {
         message.message.headers = published.to_vec();
         message.arrived_on = arrived_on.map(|text| Subject::new(text).unwrap());
         message.reply_subject = Bytes::from_static(reply.as_bytes());
-        set_own_headers(&mut message);
+        set_own_headers(&mut message.message.headers, message.arrived_on.as_ref(), message.reply_subject);
         assert_eq!(message.message.headers, expected);
     }
 
@@ -221,7 +282,7 @@ mod tests {
 
     #[test]
     fn a_message_that_no_record_can_hold_is_refused() {
-        let check = |message: &Message| TERMS.check(message, message.payload_bytes());
+        let check = |message: &Message| TERMS.check_one(message, message.payload_bytes());
         assert_eq!(check(&request(b"12345").message), Ok(()));
         assert_eq!(check(&request(b"123456").message), Err(PublishError::TooLarge { bytes: 6, limit: 5 }));
         let mut many = request(b"12345").message;

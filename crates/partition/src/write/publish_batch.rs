@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use liftbridge_commitlog::{BatchBuilder, EncodedBatch};
-use liftbridge_types::{AckPolicy, Offset};
+use liftbridge_types::{AckPolicy, Offset, Stamp};
 
 use crate::write::publish_reply::{PublishOutcome, PublishReply};
 
@@ -17,6 +17,8 @@ pub struct PublishBatch {
     pub ack_policy: AckPolicy,
     /// The offset that the first message must get if the stream has optimistic concurrency control; `None` = any.
     pub expected_offset: Option<Offset>,
+    /// The stamp in the header of the batch, with the message that it has to follow.
+    pub stamp: Option<Stamp>,
     /// The batches of which this is one.
     pub order: BatchOrder,
 }

@@ -102,6 +102,34 @@ impl PublishReply {
         }
     }
 
+    /// The replies for each of the `count` messages that this one stands for.
+    pub(crate) fn split(self, count: u32) -> Vec<Self> {
+        let mut singles: Vec<Self> = (0..count).map(|_| Self::unheard()).collect();
+        self.spread_over(&mut singles);
+        singles
+    }
+
+    /// Puts the reply for each message into its place. The first place is that of the first message.
+    fn spread_over(mut self, singles: &mut [Self]) {
+        let mut put =
+            |position: usize, to| singles.get_mut(position).into_iter().zip([to]).for_each(|(it, to)| it.0 = to);
+        match std::mem::replace(&mut self.0, To::Discard) {
+            To::Discard => {}
+            To::Refusals(refusals, count) => (0..count).zip(0..).for_each(|(_, at)| put(at, To::Refusals(refusals, 1))),
+            To::Queue { queue, tickets } => {
+                for (position, ticket) in tickets {
+                    put(position as usize, To::Queue { queue: queue.clone(), tickets: smallvec![(0, ticket)] });
+                }
+            }
+            To::Several(replies) => {
+                for (position, reply) in replies {
+                    reply.spread_over(singles.get_mut(position as usize..).unwrap_or_default());
+                }
+            }
+            to @ (To::One(_) | To::Call(_)) => put(0, to),
+        }
+    }
+
     /// Gives the answer. It is no error if the publisher is gone.
     pub fn answer(mut self, outcome: PublishOutcome) {
         self.give(outcome);
@@ -159,7 +187,7 @@ pub(crate) mod testing {
     /// The acknowledgement of a message that got this offset.
     pub(crate) fn acked(offset: u64) -> Acked {
         let (offset, copies) = (Offset::new(offset), Copies::default());
-        Acked { route: spec(0).route, offset, received_at: BEGIN, acked_at: BEGIN, copies }
+        Acked { route: spec(0).route, offset, received_at: BEGIN, acked_at: BEGIN, copies, duplicate: None }
     }
 }
 

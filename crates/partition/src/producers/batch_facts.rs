@@ -1,0 +1,35 @@
+//! Reads from a batch what it adds to the producers and message ids of its partition.
+
+use liftbridge_commitlog::{BatchHeader, OpenBatch, ProducerStamp};
+use liftbridge_replication::{IdHash, StoredBatch};
+use liftbridge_types::{ProducerEpoch, ProducerId, Sequence, message_id};
+
+/// Whether the batch has a stamp or message ids.
+pub(crate) fn is_remembered(header: &BatchHeader) -> bool {
+    header.producer.is_some() || header.has_message_ids
+}
+
+/// The ids of the records, each with the position of its record.
+pub(crate) fn hashed_ids(batch: &OpenBatch) -> Vec<(u32, IdHash)> {
+    let base = batch.header().base_offset;
+    let id_of = |record: liftbridge_commitlog::RecordView<'_>| {
+        let id = message_id(record.headers()).ok().flatten()?;
+        Some((u32::try_from(record.offset.since(base)).ok()?, IdHash::of(id)))
+    };
+    batch.records().filter_map(id_of).collect()
+}
+
+/// The facts of the batch with this header and these ids.
+pub(super) fn stored_batch<'a>(header: &BatchHeader, ids: &'a [(u32, IdHash)]) -> StoredBatch<'a> {
+    // No leader stores numbers outside their ranges.
+    let numbers = |ProducerStamp { id, epoch, base_sequence }| {
+        Some((ProducerId::new(id).ok()?, ProducerEpoch::new(epoch.into()).ok()?, Sequence::new(base_sequence).ok()?))
+    };
+    StoredBatch {
+        offsets: header.base_offset..header.end_offset(),
+        time: header.append_time,
+        committed: header.high_watermark.unwrap_or_default(),
+        stamp: header.producer.and_then(numbers),
+        ids,
+    }
+}

@@ -1,0 +1,63 @@
+//! Gives a follower with an empty log the producers and message ids before its first record. No batch tells it about
+//! them. The state travels with the first batches, so the follower has it before it has any record.
+
+use bytes::Bytes;
+use liftbridge_commitlog::AppendError;
+use liftbridge_replication::{Body, Message};
+use liftbridge_types::{BrokerId, Offset};
+
+use crate::replica::following::Following;
+use crate::replica::leading::Leading;
+
+/// The most bytes of producers, and of ids, in one message. The oldest ones are left out.
+const STATE_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+impl Leading<'_> {
+    /// Notes whether a follower's message says that its log is empty.
+    pub(super) fn note_empty_follower(&mut self, from: &BrokerId, message: &Message) {
+        if let Body::Position { tail, .. } = &message.body {
+            self.open.empty_followers.retain(|(id, _)| id != from);
+            if tail.epoch.is_none() && tail.end > Offset::ZERO {
+                self.open.empty_followers.push((from.clone(), tail.end));
+            }
+        }
+    }
+
+    /// Sends a message to a follower, with the state if the follower needs it.
+    pub(crate) fn send(&mut self, to: &BrokerId, mut message: Message) {
+        if let Body::Append { previous, producers, .. } = &mut message.body
+            && self.open.empty_followers.iter().any(|(id, end)| id == to && *end == previous.end)
+        {
+            let open = &mut *self.open;
+            match open.producers.load(&open.log, &mut open.damaged) {
+                Ok(held) => {
+                    *producers =
+                        Some(Bytes::from(held.with(|state| state.encode_before(previous.end, STATE_BYTES_MAX))));
+                }
+                // Like a lost message, this one is sent again.
+                Err(error) => {
+                    let route = &open.context.route;
+                    return tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
+                        "a follower needs the state of producers, which cannot be read here");
+                }
+            }
+        }
+        self.open.context.send(to, message);
+    }
+}
+
+impl Following<'_> {
+    /// Takes the state in a message of the leader, if this log is empty and ends where the state does.
+    pub(super) fn take_producers(&mut self, message: &Message) -> Result<(), AppendError> {
+        let open = &mut *self.open;
+        match &message.body {
+            Body::Append { previous, producers: Some(state), .. }
+                if message.leader_epoch == self.follower.leader_epoch()
+                    && (open.log.log_start(), open.log.log_end()) == (previous.end, previous.end) =>
+            {
+                open.producers.install(&mut open.log, state)
+            }
+            _ => Ok(()),
+        }
+    }
+}

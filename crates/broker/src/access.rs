@@ -12,7 +12,7 @@ use thiserror::Error;
 
 use crate::access_follower::{AccessFollower, AccessStanding};
 use crate::broker::Broker;
-use crate::errors::NotAgreed;
+use crate::errors::{LevelNotReached, NotAgreed};
 use crate::node::Node;
 
 /// How long a change waits for the other servers to use it.
@@ -83,25 +83,14 @@ impl Broker {
     /// # Errors
     /// See [`ChangeAccessError`].
     pub async fn change_access(&self, change: Authorized<AccessChange>) -> Result<u64, ChangeAccessError> {
-        // An older server that found this command in its log would stop, so the command must not get there.
-        self.check_access_level()?;
+        self.check_level(ACCESS_LEVEL).map_err(|LevelNotReached { old_servers, .. }| match old_servers.is_empty() {
+            true => ChangeAccessError::Metadata(MetadataUnavailable::NoLeader { why: None }),
+            false => ChangeAccessError::OldServers(old_servers),
+        })?;
         let reached = self.reach_at(Command::ChangeAccess(Box::new(change.into_request()))).await;
         reached.map(|index| index.get()).map_err(|error| match error {
             NotAgreed::Rejected(Rejection::Access(rejection)) => ChangeAccessError::Rejected(rejection),
             other => other.translate(ChangeAccessError::Metadata, |_| None),
-        })
-    }
-
-    fn check_access_level(&self) -> Result<(), ChangeAccessError> {
-        let state = self.node.member.metadata.state();
-        if state.feature_level() >= ACCESS_LEVEL {
-            return Ok(());
-        }
-        let old = state.brokers().iter().filter(|(_, broker)| broker.feature_level < ACCESS_LEVEL);
-        Err(match old.map(|(id, _)| id.as_str().to_owned()).collect::<Vec<_>>() {
-            // The controller is about to raise the level.
-            none if none.is_empty() => ChangeAccessError::Metadata(MetadataUnavailable::NoLeader { why: None }),
-            old => ChangeAccessError::OldServers(old),
         })
     }
 

@@ -1,6 +1,7 @@
 //! This server as a cluster member: the session with the controller, agreement on metadata, links to other servers.
 
 mod agreement;
+mod feature_level;
 mod heartbeats;
 mod inbox;
 mod majority;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use liftbridge_commitlog::{KeyRing, LogOptions, MasterKey, Volume};
 use liftbridge_metadata_raft::ActivityEvent;
-use liftbridge_partition::{HostConfig, PartitionLinks, StreamMetrics, SyncRules};
+use liftbridge_partition::{HostConfig, PartitionLinks, ProducerLimits, StreamMetrics, SyncRules};
 use liftbridge_types::{AckPolicy, BrokerId, StreamSettings};
 
 use crate::cluster_config::ClusterConfig;
@@ -79,6 +79,8 @@ pub struct BrokerConfig {
     pub replica_window_bytes: usize,
     /// How long members of consumer groups and their coordinators wait for each other.
     pub group_timeouts: GroupTimeouts,
+    /// How much memory idempotent producers and message ids may take, and for how long.
+    pub producers: ProducerLimits,
     /// How cursors are stored.
     pub cursors: CursorsConfig,
     /// How cluster events are published as activity; `None` = they are not.
@@ -118,6 +120,7 @@ impl BrokerConfig {
             park_after: Duration::from_secs(10),
             replica_window_bytes: 2 * 1024 * 1024,
             group_timeouts: GroupTimeouts::default(),
+            producers: ProducerLimits::default(),
             cursors: CursorsConfig::default(),
             activity: None,
             stream_metrics: StreamMetrics::default(),
@@ -148,6 +151,7 @@ impl BrokerConfig {
             replica_window_bytes: self.replica_window_bytes,
             replica_lag_max: self.cluster.replica_lag_max,
             stream_metrics: self.stream_metrics,
+            producers: self.producers,
         }
     }
 }

@@ -6,13 +6,32 @@ use thiserror::Error;
 
 mod administration;
 mod not_agreed;
+mod producers;
 mod start;
 
 pub use administration::{
     ElectLeaderError, ExplainError, MoveReplicasError, PreferLeaderError, RemoveMemberError, TrimError,
 };
 pub(crate) use not_agreed::NotAgreed;
+pub use producers::{DescribeProducersError, OpenProducerError};
 pub use start::StartError;
+
+/// The cluster has not reached the feature level that a request needs.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("this needs feature level {needed} on all servers: {}", level_advice(old_servers))]
+pub struct LevelNotReached {
+    /// The level.
+    pub needed: u32,
+    /// The servers that do not offer it. Empty: the controller is about to raise the level.
+    pub old_servers: Vec<String>,
+}
+
+fn level_advice(old_servers: &[String]) -> String {
+    match old_servers {
+        [] => "try again in a moment".to_owned(),
+        old => format!("upgrade `{}`, or set `clustering.upgrade.finalize: auto` there", old.join("`, `")),
+    }
+}
 
 /// After this change a stream would need more in-sync replicas than it has replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -61,6 +80,9 @@ pub enum CreateStreamError {
     /// The stream is to be encrypted, and this server has no master key.
     #[error("Failed on preconditions for stream's encryption handler: {0}; set `encryption.key.file` there")]
     NoMasterKey(InvalidMasterKey),
+    /// Some server does not know one of the settings.
+    #[error(transparent)]
+    Level(#[from] LevelNotReached),
     /// The disk is almost full. The space that is left is reserved for deletions.
     #[error("there is no room for another stream in `{place}`: free some, or delete streams")]
     DiskFull {
@@ -81,6 +103,9 @@ pub enum ChangeStreamError {
     /// The stream is to be encrypted, and this server has no master key.
     #[error("Failed on preconditions for stream's encryption handler: {0}; set `encryption.key.file` there")]
     NoMasterKey(InvalidMasterKey),
+    /// Some server does not know one of the settings.
+    #[error(transparent)]
+    Level(#[from] LevelNotReached),
     /// The partitions would have fewer replicas than a commit needs.
     #[error(transparent)]
     Minimum(#[from] MinimumAboveReplicas),

@@ -48,23 +48,25 @@ pub use cluster::{FrameInbox, PeerFrames};
 pub use cluster_config::{ClusterConfig, Discovery, Found};
 pub use config::{ActivityConfig, BrokerConfig, CursorsConfig, GroupTimeouts, KeySource, ScrubConfig};
 pub use errors::{
-    ChangeStreamError, CreateStreamError, DescribeError, ElectLeaderError, ExplainError, MinimumAboveReplicas,
-    MoveReplicasError, PreferLeaderError, RemoveMemberError, StartError, TrimError,
+    ChangeStreamError, CreateStreamError, DescribeError, DescribeProducersError, ElectLeaderError, ExplainError,
+    LevelNotReached, MinimumAboveReplicas, MoveReplicasError, OpenProducerError, PreferLeaderError, RemoveMemberError,
+    StartError, TrimError,
 };
 pub use follow::RequestedChange;
 pub use liftbridge_partition::{
-    AckRefusal, Acked, BatchDelivery, ChangeKeys, Copies, Delivery, EventTimes, GoOn, LeaseChange, MetadataUnavailable,
-    NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, Publish, PublishError, PublishOutcome, PublishReply,
-    QueuedOutcome, Refusals, ReplyQueue, ServerShortage, StartPosition, StopPosition, StreamMetrics, SubscribeError,
-    SubscriptionEnd, SyncRules, record_bytes, record_copy, record_memory_bytes,
+    AckRefusal, Acked, BatchDelivery, ChangeKeys, Copies, Delivery, Duplicate, EventTimes, GoOn, LeaseChange,
+    MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, ProducerLimits, ProducersQuery,
+    ProducersReport, Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, Refusals, ReplyQueue,
+    ServerShortage, StartPosition, StopPosition, StreamMetrics, SubscribeError, SubscriptionEnd, SyncRules,
+    record_bytes, record_copy, record_memory_bytes,
 };
 pub use peers::{
     Join, JoinAnswer, NoPeers, PartitionExtent, PeerAnswer, PeerCall, PeerError, PeerInbox, Peers, PositionCorrection,
     ProposeAnswer, StoredPosition, UnreadPartitions,
 };
 pub use publish::{
-    AckInbox, Announced, Audience, BatchPublisher, InboxAcks, Listener, ListenerPublisher, Listeners, PublishedBatch,
-    Publisher, SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply, Waiting,
+    AckInbox, Announced, Audience, BatchPublisher, DescribedProducers, InboxAcks, Listener, ListenerPublisher,
+    Listeners, PublishedBatch, Publisher, SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply, Waiting,
 };
 pub use read::{
     Circumstances, ConnectionId, Coordinator, CursorError, CursorKeeper, CursorName, Fetch, FetchAssignments,
@@ -93,4 +95,4 @@ pub use liftbridge_metadata_raft::{
 };
 // The cluster's activity events, for crates that translate them for clients.
 pub use liftbridge_metadata_raft::{Activity, ActivityEvent, BrokerChange, ReassignedPartition};
-pub use liftbridge_replication::{Body as ReplicaMessageBody, LogTail, Message as ReplicaMessage};
+pub use liftbridge_replication::{Body as ReplicaMessageBody, LogTail, Message as ReplicaMessage, ProducerSummary};

@@ -1,9 +1,10 @@
 //! The requests to the broker and its answers, independent of any wire format.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_partition::{EventTimes, StartPosition, StopPosition};
+use liftbridge_partition::{EventTimes, Publish, StartPosition, StopPosition};
 use liftbridge_types::{
     AckPolicy, BrokerId, ConsumerId, GroupEpoch, GroupId, Message, Offset, PartitionId, SettingOverrides, StreamName,
     StreamSetting, Subject, Timestamp,
@@ -203,6 +204,31 @@ pub struct SubjectMessage<'a> {
     /// The offset that the message must get on streams with optimistic concurrency control; -1 = any. Other streams
     /// ignore it.
     pub expected_offset: i64,
+    /// The further messages of an atomic batch.
+    pub rest: Option<Arc<[Message]>>,
+}
+
+impl<'a> SubjectMessage<'a> {
+    /// One message, without a subject for replies.
+    #[inline]
+    pub fn new(subject: &'a str, message: Message, ack_policy: AckPolicy, expected_offset: i64) -> Self {
+        Self { subject, message, reply_subject: Bytes::new(), ack_policy, expected_offset, rest: None }
+    }
+
+    /// The bytes of keys, values and headers of all its messages.
+    #[inline]
+    pub fn payload_bytes(&self) -> usize {
+        let of_rest = self.rest.as_ref().map_or(0, |rest| rest.iter().map(Message::payload_bytes).sum());
+        self.message.payload_bytes() + of_rest
+    }
+
+    /// The request to store it in one partition. `arrived_on` is its subject, unless that is the partition's own.
+    #[inline]
+    pub(crate) fn into_publish(self, stream: Arc<str>, partition: PartitionId, arrived_on: Option<Subject>) -> Publish {
+        let Self { message, reply_subject, ack_policy, expected_offset, rest, .. } = self;
+        let publish = Publish::new(stream, partition.to_wire(), message, ack_policy);
+        Publish { arrived_on, reply_subject, expected_offset, rest, ..publish }
+    }
 }
 
 /// Read one partition.

@@ -8,6 +8,7 @@ mod groups;
 mod happenings;
 mod membership;
 mod partitions;
+mod producers;
 mod replicas;
 mod streams;
 #[cfg(test)]

@@ -9,17 +9,18 @@ use liftbridge_auth::AccessState;
 
 use crate::apply::activity_of_consumer;
 use crate::cluster_event::ClusterEvent;
-use crate::command::{ACCESS_LEVEL, Command};
+use crate::command::{Command, PRODUCERS_LEVEL};
 use crate::digest::Digest;
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
-use crate::state::{ActivityBacklog, Brokers, Groups, Nodes, Streams};
+use crate::state::{ActivityBacklog, Brokers, Groups, Nodes, Producers, Streams};
 
 /// The newest feature level this software supports. A state with a higher one was written by a newer version.
 ///
 /// Level 1 is a cluster of one server. Level 2 allows several: members, fencing, and changes of the in-sync replicas.
-/// Level 3 is not used. Level 4 allows the journal. Level 5 allows rules, users and quotas.
-pub const FEATURE_LEVEL: u32 = ACCESS_LEVEL;
+/// Level 3 is not used. Level 4 allows the journal. Level 5 allows rules, users and quotas. Level 6 allows
+/// idempotent producers, message ids and atomic batches.
+pub const FEATURE_LEVEL: u32 = PRODUCERS_LEVEL;
 
 /// The feature level that a cluster of several servers needs. Every release supports it.
 pub const CLUSTER_LEVEL: u32 = 2;
@@ -51,6 +52,7 @@ pub struct ClusterState {
     /// `None` if activity is not published.
     pub(crate) activity: Option<ActivityBacklog>,
     pub(crate) access: Arc<AccessState>,
+    pub(crate) producers: Arc<Producers>,
 }
 
 impl ClusterState {
@@ -66,6 +68,7 @@ impl ClusterState {
             groups: Groups::default(),
             activity: None,
             access: Arc::default(),
+            producers: Arc::default(),
         }
     }
 
@@ -118,6 +121,11 @@ impl ClusterState {
         &self.access
     }
 
+    /// The producers that have a name.
+    pub fn producers(&self) -> &Producers {
+        &self.producers
+    }
+
     /// Adds the bytes of the entry at `index` to the digest, whether or not its command is rejected.
     pub(crate) fn digest(&mut self, index: LogIndex, bytes: &[u8]) {
         self.digest = self.digest.map(|digest| digest.then(index, bytes));
@@ -166,6 +174,7 @@ impl ClusterState {
             Command::SetReplicaCount(command) => self.set_replica_count(index, &command),
             Command::DrainBroker(command) => self.drain_broker(index, &command),
             Command::RebalanceReplicas => Ok(self.rebalance_replicas(index)),
+            Command::OpenProducer(command) => self.open_producer(command).map(|()| Vec::new()),
             Command::ChangeAccess(change) => {
                 Arc::make_mut(&mut self.access).apply(index.get(), *change).map_err(Rejection::Access)?;
                 Ok(Vec::new())

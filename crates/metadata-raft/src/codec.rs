@@ -7,6 +7,7 @@
 mod command;
 mod membership;
 mod overrides;
+mod producers;
 mod raft_message;
 mod raft_record;
 mod rejection;

@@ -4,6 +4,7 @@
 //! all servers must reach the same state.
 
 mod groups;
+mod producers;
 mod replicas;
 
 use std::collections::BTreeSet;
@@ -20,6 +21,7 @@ use crate::log_index::LogIndex;
 use crate::node_id::{DirectoryId, RaftId};
 
 pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
+pub use producers::{OpenProducer, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL};
 pub use replicas::{AssignReplicas, DrainBroker, SetReplicaCount};
 
 /// The feature level from which a cluster may have rules, users and quotas.
@@ -85,6 +87,8 @@ pub enum Command {
     RebalanceReplicas,
     /// Change rules, roles, users, quotas or the keys for tokens.
     ChangeAccess(Box<AccessChange>),
+    /// A process begins to publish under a producer's name.
+    OpenProducer(OpenProducer),
 }
 
 impl Command {
@@ -93,6 +97,13 @@ impl Command {
         match self {
             // This command raises the level. It is proposed only when every server understands the new one.
             Self::SetFeatureLevel(_) => 1,
+            Self::OpenProducer(_) => PRODUCERS_LEVEL,
+            Self::CreateStream(create) if create.overrides.duplicate_window.is_some() => PRODUCERS_LEVEL,
+            Self::AlterStream(AlterStream { changes, unset, .. })
+                if changes.duplicate_window.is_some() || unset.contains(&StreamSetting::DuplicateWindow) =>
+            {
+                PRODUCERS_LEVEL
+            }
             Self::RegisterBroker(_)
             | Self::CreateStream(_)
             | Self::DeleteStream(_)

@@ -53,8 +53,9 @@ pub use codec::DecodeError;
 pub use command::{
     ACCESS_LEVEL, AlterStream, AssignReplicas, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream,
     DrainBroker, ElectUnclean, GROUP_SIZE_MAX, GiveWay, JoinGroup, LOST_PARTITIONS_MAX, LeaveGroup, Member, MoveLeader,
-    PARTITIONS_PER_STREAM_MAX, PartitionName, PauseStream, PreferLeader, RegisterBroker, RemoveBroker, ReplicaCount,
-    ReportCoordinator, ResumeStream, SetReadonly, SetReplicaCount, TrimPartition,
+    OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionName, PauseStream,
+    PreferLeader, RegisterBroker, RemoveBroker, ReplicaCount, ReportCoordinator, ResumeStream, SetReadonly,
+    SetReplicaCount, TrimPartition,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;
@@ -74,5 +75,5 @@ pub use sessions::{Heartbeat, HeartbeatAnswer, SESSION_TIMEOUT_MAX};
 pub use standing::{CONTROLLER_LEASE, ControllerAddress, Part, Standing};
 pub use state::{
     Activity, ActivityBacklog, ActivityEvent, Broker, BrokerChange, Brokers, ChangeTimes, CoordinatorReports, Group,
-    GroupMember, Groups, Node, Nodes, Partition, ReassignedPartition, Stream, Streams,
+    GroupMember, Groups, NamedProducer, Node, Nodes, Partition, Producers, ReassignedPartition, Stream, Streams,
 };

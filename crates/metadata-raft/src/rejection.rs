@@ -128,6 +128,18 @@ pub enum Rejection {
     /// No other broker can coordinate the group.
     #[error("no other broker can coordinate the consumer group")]
     NoCoordinator,
+    /// Another user has opened the producer's name first.
+    #[error("the name belongs to user `{owner}`")]
+    ProducerOfAnother {
+        /// That user.
+        owner: String,
+    },
+    /// The cluster keeps no more names of producers.
+    #[error("{limit} names of producers were opened in the last 7 days, which is the limit: use the same names again")]
+    TooManyProducerNames {
+        /// The limit.
+        limit: u32,
+    },
     /// A change of rules, users or quotas is not possible.
     #[error(transparent)]
     Access(AccessRejection),

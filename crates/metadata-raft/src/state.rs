@@ -6,6 +6,7 @@ mod brokers;
 mod groups;
 mod nodes;
 mod partitions;
+mod producers;
 mod streams;
 
 pub(crate) use activity::REASSIGNED_NAMED_MAX;
@@ -14,4 +15,5 @@ pub use brokers::{Broker, Brokers};
 pub use groups::{CoordinatorReports, Group, GroupMember, Groups};
 pub use nodes::{Node, Nodes};
 pub use partitions::{ChangeTimes, Partition};
+pub use producers::{NamedProducer, Producers};
 pub use streams::{Stream, Streams};

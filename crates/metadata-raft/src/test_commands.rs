@@ -7,7 +7,7 @@ use std::time::Duration;
 use liftbridge_auth::AccessChange;
 use liftbridge_types::{
     BrokerId, BrokerIncarnation, ConsumerId, GroupEpoch, GroupId, LeaderEpoch, Offset, PartitionEpoch, PartitionId,
-    SettingOverrides, StreamId, StreamName, StreamSetting, Subject, SyncPolicy, Timestamp,
+    ProducerId, ProducerName, SettingOverrides, StreamId, StreamName, StreamSetting, Subject, SyncPolicy, Timestamp,
 };
 use proptest::prelude::*;
 
@@ -15,9 +15,9 @@ use crate::apply::MembershipChange;
 use crate::cluster_state::FEATURE_LEVEL;
 use crate::command::{
     AlterStream, AssignReplicas, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream, DrainBroker,
-    ElectUnclean, GiveWay, JoinGroup, LeaveGroup, Member, MoveLeader, PartitionName, PauseStream, PreferLeader,
-    RegisterBroker, RemoveBroker, ReplicaCount, ReportCoordinator, ResumeStream, SetReadonly, SetReplicaCount,
-    TrimPartition,
+    ElectUnclean, GiveWay, JoinGroup, LeaveGroup, Member, MoveLeader, OpenProducer, PartitionName, PauseStream,
+    PreferLeader, RegisterBroker, RemoveBroker, ReplicaCount, ReportCoordinator, ResumeStream, SetReadonly,
+    SetReplicaCount, TrimPartition,
 };
 use crate::log_index::LogIndex;
 use crate::node_id::{DirectoryId, RaftId};
@@ -213,6 +213,10 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
             };
             Command::ChangeAccess(Box::new(change))
         }),
+        2 => ("[pq]", "(ada)?", 0..9u64, time()).prop_map(|(name, owner, id, at)| {
+            let (name, fresh_id) = (ProducerName::new(&name).unwrap(), ProducerId::wrapping(id));
+            Command::OpenProducer(OpenProducer { name, owner, fresh_id, at })
+        }),
         2 => (0..4u8).prop_map(|dice| Command::RecordActivity(dice > 0)),
         1 => (0..40u64).prop_map(|index| Command::PassActivity(LogIndex::new(index))),
     ]
@@ -338,5 +342,6 @@ fn any_overrides() -> impl Strategy<Value = SettingOverrides> {
         encryption: flags.3,
         compression: flags.4.map(|text| text.parse().unwrap()),
         sync: counts.4.map(|millis| SyncPolicy::Interval(Duration::from_millis(u64::from(millis) + 1))),
+        duplicate_window: spans.0.filter(|_| flags.0 == Some(true)),
     })
 }

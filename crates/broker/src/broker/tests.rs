@@ -22,7 +22,7 @@ use liftbridge_partition::{
     MetadataUnavailable, Publish, PublishError, PublishOutcome, PublishReply, StartPosition, StopPosition,
     SubscribeError, SubscriptionEnd,
 };
-use liftbridge_types::{AckPolicy, Compression, Message, Offset, PartitionId, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{AckPolicy, Message, Offset, PartitionId, SettingOverrides, StreamName, Subject};
 
 use super::*;
 use crate::config::BrokerConfig;
@@ -87,16 +87,7 @@ fn message(value: &'static str) -> Message {
 
 fn to(stream: &str, partition: i32, value: &'static str) -> Publish {
     let (message, ack_policy) = (message(value), AckPolicy::All);
-    Publish {
-        stream: stream.into(),
-        partition,
-        message,
-        arrived_on: None,
-        reply_subject: Bytes::new(),
-        compression: Compression::NONE,
-        ack_policy,
-        expected_offset: -1,
-    }
+    Publish::new(stream.into(), partition, message, ack_policy)
 }
 
 async fn publish(broker: &Broker, request: Publish) -> PublishOutcome {

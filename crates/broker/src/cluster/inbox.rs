@@ -172,7 +172,7 @@ impl PeerInbox for Inbox {
     fn publish(&self, request: Publish, reply: PublishReply, at: Instant) -> PeerAnswer<'_, ()> {
         Box::pin(async move {
             let Some(node) = self.node.upgrade() else { return reply.answer(Err(PublishError::ShuttingDown)) };
-            let permit = node.replicas.host.forwarded_admission().acquire(request.message.payload_bytes()).await;
+            let permit = node.replicas.host.forwarded_admission().acquire(request.payload_bytes()).await;
             // The server that forwards the message has already checked whether its client may publish it.
             Broker::of(node).publish_here(request, reply, permit, at + CATCHING_UP_PATIENCE).await;
         })

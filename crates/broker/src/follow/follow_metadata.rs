@@ -118,6 +118,7 @@ impl MetadataFollower {
 
     async fn carry_out_all(&mut self, node: &Arc<Node>, Applied { index, events }: Applied) {
         node.tell_of_access();
+        node.tell_of_producers();
         self.remove_again(node).await;
         for event in events {
             log_event(&event);

@@ -5,11 +5,10 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::{EncodedBatch, EncodedBatchError};
 use liftbridge_partition::{BatchOrder, Handover, Publish, PublishBatch, PublishError, PublishOutcome};
-use liftbridge_types::{AckPolicy, Compression, Header, Message, Offset};
+use liftbridge_types::{AckPolicy, Header, Message, Offset, Stamp};
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
@@ -67,6 +66,7 @@ impl BatchPublisher {
         &self,
         batch: EncodedBatch,
         expected_offset: Option<Offset>,
+        stamp: Option<Stamp>,
     ) -> Result<PublishedBatch, PublishError> {
         let Self { broker, target, ack_policy, order } = self;
         if broker.node.replicas.streams.get_by_id(target.stream.id).is_none() {
@@ -81,7 +81,7 @@ impl BatchPublisher {
         // The client may be gone when the outcome is known.
         let reply = order.reply(move |outcome| drop(sender.send(outcome)));
         let partition = &target.partition;
-        let batch = PublishBatch { batch, ack_policy: *ack_policy, expected_offset, order: order.clone() };
+        let batch = PublishBatch { batch, ack_policy: *ack_policy, expected_offset, stamp, order: order.clone() };
         let handover =
             partition.enter().replica(Purpose::Publish, &broker.node.member)?.publish_batch(batch, reply, permit);
         if handover == Handover::Held {
@@ -93,9 +93,9 @@ impl BatchPublisher {
     /// Hands the messages of a stored batch to everything else that listens on the subject of the partition. Call this
     /// in the order of the batches, before the client hears of them. A batch that was refused goes nowhere, because the
     /// client sends it again.
-    pub async fn tell_others(&self, batch: &EncodedBatch) {
-        let batch = batch.open();
-        for record in &batch {
+    pub async fn tell_others(&self, batch: &EncodedBatch, stamp: Option<Stamp>) {
+        let (batch, stream) = (batch.open(), Arc::<str>::from(self.target.stream.name.as_str()));
+        for (record, index) in (&batch).into_iter().zip(0..) {
             let headers =
                 record.headers().map(|(name, value)| Header { name: batch.share(name), value: batch.share(value) });
             let message = Message {
@@ -103,21 +103,9 @@ impl BatchPublisher {
                 value: batch.share(record.value()),
                 headers: headers.collect(),
             };
-            self.broker.relay(&self.target, &self.as_single(message), None).await;
-        }
-    }
-
-    /// The same request for one message.
-    fn as_single(&self, message: Message) -> Publish {
-        Publish {
-            stream: Arc::from(self.target.stream.name.as_str()),
-            partition: self.target.id.to_wire(),
-            message,
-            arrived_on: None,
-            reply_subject: Bytes::new(),
-            compression: Compression::NONE,
-            ack_policy: self.ack_policy,
-            expected_offset: -1,
+            let mut single = Publish::new(Arc::clone(&stream), self.target.id.to_wire(), message, self.ack_policy);
+            single.stamp = stamp.map(|first| first.plus(index));
+            self.broker.relay(&self.target, &single, None).await;
         }
     }
 }

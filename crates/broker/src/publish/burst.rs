@@ -36,7 +36,7 @@ impl Burst {
 
     /// Adds a message behind the others. Returns its cost in bytes.
     pub(crate) fn push(&mut self, request: Publish, reply: PublishReply) -> usize {
-        let cost = cost_bytes(request.message.payload_bytes());
+        let cost = cost_bytes(request.payload_bytes());
         self.cost_bytes = self.cost_bytes.saturating_add(cost);
         self.messages.push((request, reply));
         cost

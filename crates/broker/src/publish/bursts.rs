@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use liftbridge_partition::{Publish, PublishReply};
-use liftbridge_types::{Compression, LeaderEpoch, Subject};
+use liftbridge_partition::PublishReply;
+use liftbridge_types::{LeaderEpoch, Subject};
 
 use crate::broker::Broker;
 use crate::publish::burst::{BURST_BYTES_MAX, BURST_MESSAGES_MAX, Burst};
@@ -69,17 +69,8 @@ impl Bursts {
         if burst.messages.is_empty() && !partition.takes_from_subject() {
             return;
         }
-        let SubjectMessage { message, reply_subject, ack_policy, expected_offset, .. } = message;
-        let publish = Publish {
-            stream: Arc::clone(&burst.stream),
-            partition: partition.route().partition.to_wire(),
-            message,
-            arrived_on: (partition.subject() != on).then(|| on.clone()),
-            reply_subject,
-            compression: Compression::NONE,
-            ack_policy,
-            expected_offset,
-        };
+        let arrived_on = (partition.subject() != on).then(|| on.clone());
+        let publish = message.into_publish(Arc::clone(&burst.stream), partition.route().partition, arrived_on);
         let cost = burst.messages.push(publish, reply());
         self.message_count += 1;
         self.cost_bytes = self.cost_bytes.saturating_add(cost);

@@ -211,8 +211,7 @@ impl fmt::Debug for Forwarding {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use bytes::Bytes;
-    use liftbridge_types::{AckPolicy, Compression, Message};
+    use liftbridge_types::{AckPolicy, Message};
     use tokio::sync::oneshot;
 
     use super::*;
@@ -227,16 +226,7 @@ pub(super) mod tests {
     pub(in crate::publish) fn held() -> (QueuedMessage, oneshot::Receiver<PublishOutcome>) {
         let (reply, outcome) = PublishReply::one();
         let (message, ack_policy) = (Message::default(), AckPolicy::All);
-        let request = Publish {
-            stream: "foo".into(),
-            partition: 0,
-            message,
-            arrived_on: None,
-            reply_subject: Bytes::new(),
-            compression: Compression::NONE,
-            ack_policy,
-            expected_offset: -1,
-        };
+        let request = Publish::new("foo".into(), 0, message, ack_policy);
         (
             QueuedMessage {
                 request,

@@ -5,11 +5,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::Rejection;
 use liftbridge_partition::{AdmissionPermit, Handover, MetadataUnavailable, Publish, PublishError, PublishReply};
-use liftbridge_types::{AckPolicy, Compression, PartitionId, Subject};
+use liftbridge_types::{AckPolicy, PartitionId, Subject};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
@@ -55,7 +54,8 @@ impl Broker {
             Some(acks) => acks.beside(reply, target.partition.route()),
             None => reply,
         };
-        let reply = match self.relay(&target, &request, acks.as_ref()).await {
+        // Other streams recognise the copy of a message with a stamp, so its publisher may send it again.
+        let reply = match self.relay(&target, &request, acks.as_ref()).await && request.stamp.is_none() {
             true => PublishReply::calling(|outcome| reply.answer(outcome.map_err(PublishError::after_others))),
             false => reply,
         };
@@ -148,8 +148,7 @@ impl Broker {
         if partitions.is_empty() {
             return self.keep_unanswered(reply, patience).await;
         }
-        let (published_on, reply_subject) = (subject.as_str(), Bytes::new());
-        let message = SubjectMessage { subject: published_on, message, reply_subject, ack_policy, expected_offset };
+        let message = SubjectMessage::new(subject.as_str(), message, ack_policy, expected_offset);
         let replies = reply.of_each(partitions.iter().map(|partition| partition.route()));
         self.publish_on(&subject, &partitions, message, replies).await;
     }
@@ -163,19 +162,10 @@ impl Broker {
         message: SubjectMessage<'_>,
         replies: Vec<PublishReply>,
     ) {
-        let SubjectMessage { message, reply_subject, ack_policy, expected_offset, .. } = message;
         let mut holding = Vec::new();
         for (partition, reply) in partitions.iter().zip(replies) {
-            let request = Publish {
-                stream: Arc::from(partition.route().stream.as_str()),
-                partition: partition.route().partition.to_wire(),
-                message: message.clone(),
-                arrived_on: (partition.subject() != subject).then(|| subject.clone()),
-                reply_subject: reply_subject.clone(),
-                compression: Compression::NONE,
-                ack_policy,
-                expected_offset,
-            };
+            let (route, arrived_on) = (partition.route(), (partition.subject() != subject).then(|| subject.clone()));
+            let request = message.clone().into_publish(Arc::from(route.stream.as_str()), route.partition, arrived_on);
             let mut burst = Burst::of(request, reply);
             burst.admit(self, partition, None).await;
             if burst.is_held() {

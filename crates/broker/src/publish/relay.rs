@@ -7,7 +7,9 @@
 use std::sync::{Arc, Once};
 
 use liftbridge_partition::{Publish, PublishReply};
-use liftbridge_types::{AckPolicy, BrokerId, StreamName, Subject};
+use liftbridge_types::{
+    AckPolicy, BrokerId, Header, MESSAGE_ID_HEADER, Message, Stamp, StreamName, Subject, message_id,
+};
 
 use crate::broker::Broker;
 use crate::node::Node;
@@ -71,12 +73,14 @@ impl Broker {
         let subject = target.partition.subject();
         let reached =
             self.node.replicas.subjects.route_beside(subject, served(target), |other| other.takes_from_subject());
+        let copy = |(message, index): (&Message, u32)| copy_of(message, target, request.stamp.map(|it| it.plus(index)));
         let message = SubjectMessage {
             subject: subject.as_str(),
-            message: request.message.clone(),
+            message: copy((&request.message, 0)),
             reply_subject: request.reply_subject.clone(),
             ack_policy: if acks.is_some() { request.ack_policy } else { AckPolicy::Leader },
             expected_offset: request.expected_offset,
+            rest: request.rest.as_ref().map(|rest| rest.iter().zip(1..).map(copy).collect()),
         };
         let reply_of = |partition: &Arc<LocalPartition>| match acks {
             Some(acks) => acks.beside(PublishReply::unheard(), partition.route()),
@@ -114,11 +118,24 @@ impl Node {
     /// Publishes a message for a partition on `subject` to subscribers that are not streams.
     pub(crate) fn announce(&self, subject: &Subject, request: &Publish) {
         if let Some(audience) = self.audience.get() {
-            let Publish { stream, message, ack_policy, expected_offset, .. } = request;
-            let (ack_policy, expected_offset) = (*ack_policy, *expected_offset);
-            audience.announce(subject, Announced { stream, message, ack_policy, expected_offset });
+            let (stream, ack_policy, expected_offset) = (&*request.stream, request.ack_policy, request.expected_offset);
+            for message in request.messages() {
+                audience.announce(subject, Announced { stream, message, ack_policy, expected_offset });
+            }
         }
     }
+}
+
+/// The message for other streams. A stamp counts in one partition only, so the copy gets a message id instead.
+fn copy_of(message: &Message, target: &Target, stamp: Option<Stamp>) -> Message {
+    let mut copy = message.clone();
+    if let Some(Stamp { producer, epoch, sequence, .. }) = stamp
+        && message_id(message.header_pairs()) == Ok(None)
+    {
+        let id = format!("{producer}.{epoch}.{}.{}.{sequence}", target.stream.id, target.id);
+        copy.headers.push(Header { name: MESSAGE_ID_HEADER.into(), value: id.into() });
+    }
+    copy
 }
 
 fn served(target: &Target) -> Served<'_, Arc<LocalPartition>> {

@@ -115,7 +115,14 @@ mod tests {
 
     fn acked(offset: u64) -> Acked {
         let (received_at, acked_at) = (Timestamp::EPOCH, Timestamp::EPOCH);
-        Acked { route: route(), offset: Offset::new(offset), received_at, acked_at, copies: Copies::default() }
+        Acked {
+            route: route(),
+            offset: Offset::new(offset),
+            received_at,
+            acked_at,
+            copies: Copies::default(),
+            duplicate: None,
+        }
     }
 
     /// What the publisher hears when the partitions answer with these outcomes, in this order.

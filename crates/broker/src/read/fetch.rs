@@ -33,6 +33,7 @@ impl Broker {
             Err(refusal) => return Err(FetchError::unavailable(&refusal)),
         };
         let agreed = self.agreed(name).filter(|agreed| agreed.id == stream.id).ok_or(FetchError::NotFound)?;
+        let window = agreed.overrides.duplicate_window.unwrap_or(self.node.replicas.stream_defaults.duplicate_window);
         Ok(StreamOutline {
             name: stream.name.clone(),
             id: stream.id,
@@ -45,6 +46,7 @@ impl Broker {
                 .map(|(number, _)| number)
                 .collect(),
             expects_offsets: stream.expects_offsets,
+            compares_ids: !window.is_zero() && self.check_producers_level().is_ok(),
         })
     }
 

@@ -24,6 +24,8 @@ pub struct StreamOutline {
     pub readonly_partitions: Vec<u32>,
     /// Whether publishers can name the offset that they expect.
     pub expects_offsets: bool,
+    /// Whether it recognises a message by its id.
+    pub compares_ids: bool,
 }
 
 impl StreamOutline {

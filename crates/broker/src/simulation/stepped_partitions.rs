@@ -10,18 +10,19 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use liftbridge_commitlog::{EncodedBatch, Journal, LogError, LogView, Volume};
 use liftbridge_metadata_raft::{
     ClusterState, DeletedStream, DirectoryId, IncompletePause, LogIndex, Partition as AgreedPartition, ProposeError,
     RaftId, Stream,
 };
 use liftbridge_partition::{
-    AdmissionPermit, BatchOrder, Clock, HostConfig, KnownLogs, LeaseChange, LogKey, MetadataRequest, Missing,
-    Partition, PartitionHost, PartitionLinks, PartitionMessage, PartitionSpec, PeerEvent, Publish, PublishBatch,
-    PublishOutcome, PublishReply, RunState, SharedFiles, clean_stop,
+    AdmissionPermit, AgreedProducers, BatchOrder, Clock, HostConfig, KnownLogs, LeaseChange, LogKey, MetadataRequest,
+    Missing, Partition, PartitionHost, PartitionLinks, PartitionMessage, PartitionSpec, PeerEvent, ProducersQuery,
+    ProducersReport, Publish, PublishBatch, PublishOutcome, PublishReply, RunState, SharedFiles, clean_stop,
 };
 use liftbridge_types::{
-    AckPolicy, BrokerId, BrokerIncarnation, Offset, PartitionId, SettingOverrides, StreamId, StreamName,
+    AckPolicy, BrokerId, BrokerIncarnation, Offset, PartitionId, SettingOverrides, Stamp, StreamId, StreamName,
     StreamSettings, Timestamp,
 };
 use parking_lot::Mutex;
@@ -29,6 +30,7 @@ use tokio::sync::mpsc;
 
 use crate::config::BrokerConfig;
 use crate::follow::{PausedReplicas, RequestedChange};
+use crate::publish::agreed_producers;
 use crate::rules::Registration;
 use crate::start::{LostLogs, directories};
 use crate::streams::{assignment, route};
@@ -177,6 +179,19 @@ impl SteppedPartitions {
         partition.is_some()
     }
 
+    /// Gives the partitions the epochs of producers from `state`.
+    pub fn follow_producers(&self, state: &ClusterState) {
+        // All simulated servers run this version.
+        self.host.set_agreed_producers(AgreedProducers { compares_ids: true, ..agreed_producers(state) });
+    }
+
+    /// The producers and message ids of a partition. Does all queued work.
+    pub fn producers(&self, key: (StreamId, PartitionId), query: ProducersQuery) -> Option<ProducersReport> {
+        let report = self.partitions.get(&key)?.producers(query);
+        self.work();
+        report.now_or_never().flatten()
+    }
+
     /// Changes the settings of a stream's partitions.
     pub fn alter(&self, stream: StreamId, overrides: &SettingOverrides) {
         let settings = self.stream_defaults.with_overrides(overrides);
@@ -294,10 +309,13 @@ impl SteppedPartitions {
         else {
             return false;
         };
+        let stamp =
+            batch.producer().map(|it| Stamp::from_wire((it.id, it.epoch.into(), it.base_sequence), None, false));
+        let Ok(stamp) = stamp.transpose() else { return false };
         let order = BatchOrder::default();
         let reply = order.reply(take);
         partition.publish_batch(
-            PublishBatch { batch, ack_policy, expected_offset, order },
+            PublishBatch { batch, ack_policy, expected_offset, stamp, order },
             reply,
             AdmissionPermit::none(),
         );

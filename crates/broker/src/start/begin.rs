@@ -41,6 +41,7 @@ use crate::follow::{
     MetadataFollower, carry_out_requests, complete_paused, give_back_leaderships, make_way_when_full, scrub_in_rounds,
 };
 use crate::node::Node;
+use crate::publish::ProducerIds;
 use crate::read::{Coordinator, Cursors, make_cursors_stream, put_out_the_silent, read_ahead, tell_of_the_unread};
 use crate::start::directories;
 use crate::start::feature_level::{allow_journal_when_safe, tell_of_held_level};
@@ -143,6 +144,7 @@ async fn begin_node(config: BrokerConfig, clock: Arc<dyn Clock>) -> Result<(Arc<
         coordinator: Coordinator::new(identity.id.clone(), config.group_timeouts.consumer),
         group_readers: Arc::default(),
         access: AccessNews::default(),
+        producer_ids: ProducerIds::default(),
         has_founded: identity.presence == Presence::Nothing && membership.is_none(),
     });
     if identity.presence == Presence::State && !config.cluster.join.is_empty() {
@@ -171,8 +173,10 @@ impl Start {
         node.member.on_registered(incarnation);
         tell_of_held_level(&node.member, &config.cluster);
         allow_journal_when_safe(&node.replicas);
+        node.tell_of_producers();
         let opened_at = open_streams(&node, config.log_workers).await?;
         follower.begin_after(&node, opened_at).await;
+        node.tell_of_producers();
         if let Some(stream) = node.replicas.streams.get(CURSORS) {
             stream.partitions.iter().for_each(|partition| read_ahead(&node, &stream, partition));
         }

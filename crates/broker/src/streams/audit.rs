@@ -10,7 +10,7 @@ use bytes::Bytes;
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::{CreateStream, ReplicaCount};
 use liftbridge_partition::{Publish, PublishError, PublishReply};
-use liftbridge_types::{AckPolicy, Compression, Message, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{AckPolicy, Message, SettingOverrides, StreamName, Subject};
 use thiserror::Error;
 
 use crate::broker::Broker;
@@ -89,16 +89,8 @@ impl Broker {
         for line in lines {
             let (reply, outcome) = PublishReply::one();
             outcomes.push(outcome);
-            let request = Publish {
-                stream: Arc::clone(&stream),
-                partition: 0,
-                message: Message { value: Bytes::copy_from_slice(line), ..Message::default() },
-                arrived_on: None,
-                reply_subject: Bytes::new(),
-                compression: Compression::NONE,
-                ack_policy: AckPolicy::All,
-                expected_offset: -1,
-            };
+            let message = Message { value: Bytes::copy_from_slice(line), ..Message::default() };
+            let request = Publish::new(Arc::clone(&stream), 0, message, AckPolicy::All);
             if let Some(waiting) = publisher.publish(Authorized::internal(request), reply) {
                 waiting.await;
             }

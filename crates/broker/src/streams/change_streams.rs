@@ -48,6 +48,7 @@ impl Broker {
             overrides,
             at: self.node.replicas.clock.now(),
         });
+        self.check_level(command.feature_level())?;
         self.create_with_new_servers(command).await.map_err(create_refused)?;
         self.await_in_sync(&created).await;
         self.await_audience(&created).await;
@@ -141,6 +142,7 @@ impl Broker {
         if !self.node.member.lifecycle.is_running() {
             return Err(ChangeStreamError::Metadata(MetadataUnavailable::ShuttingDown));
         }
+        self.check_level(command.feature_level())?;
         self.reach(command).await.map_err(change_refused)
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::{Command, CreateStream, Part, ProposeError, Rejection};
 use liftbridge_partition::{Publish, PublishError, PublishOutcome, PublishReply};
-use liftbridge_types::{AckPolicy, Compression, LeaderEpoch, Message, PartitionId, Subject};
+use liftbridge_types::{AckPolicy, LeaderEpoch, Message, PartitionId, Subject};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
@@ -88,14 +88,5 @@ impl Broker {
 }
 
 fn publish(stream: &str, partition: PartitionId, message: Message, ack_policy: AckPolicy) -> Publish {
-    Publish {
-        stream: Arc::from(stream),
-        partition: partition.to_wire(),
-        message,
-        arrived_on: None,
-        reply_subject: bytes::Bytes::new(),
-        compression: Compression::NONE,
-        ack_policy,
-        expected_offset: -1,
-    }
+    Publish::new(Arc::from(stream), partition.to_wire(), message, ack_policy)
 }

@@ -16,7 +16,7 @@ use liftbridge_types::{
 };
 use prost::Message;
 
-use super::{DecodeError, broker_id, check_version, directory_id, overrides, partition_id, port, raft_id};
+use super::{DecodeError, broker_id, check_version, directory_id, overrides, partition_id, port, producers, raft_id};
 use crate::command::{
     AlterStream, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream, ElectUnclean, GiveWay, Member,
     MoveLeader, PartitionName, PauseStream, PreferLeader, RegisterBroker, RemoveBroker, ReplicaCount, ResumeStream,
@@ -72,11 +72,7 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
             to: to.as_str().to_owned(),
             leaves,
         }),
-        Command::GiveWay(GiveWay { partition, epoch, to }) => Wire::GiveWay(v1::GiveWayCommand {
-            partition: Some(encode_partition(&partition)),
-            epoch: epoch.get(),
-            to: Some(encode_life(&to)),
-        }),
+        Command::GiveWay(command) => Wire::GiveWay(encode_give_way(&command)),
         Command::ElectUnclean(command) => Wire::ElectUnclean(encode_election(&command)),
         Command::RemoveBroker(RemoveBroker { id, forced }) => {
             Wire::RemoveBroker(v1::RemoveBrokerCommand { id: id.as_str().to_owned(), forced })
@@ -96,6 +92,7 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
         Command::SetReplicaCount(command) => Wire::SetReplicaCount(replicas::encode_count(&command)),
         Command::DrainBroker(command) => Wire::DrainBroker(replicas::encode_drain(&command)),
         Command::RebalanceReplicas => Wire::RebalanceReplicas(true),
+        Command::OpenProducer(command) => Wire::OpenProducer(producers::encode_open(&command)),
         Command::ChangeAccess(change) => Wire::ChangeAccess(v1::AccessCommand { change: Some(change.to_wire()) }),
     };
     v1::MetadataCommand { version: VERSION, command: Some(command) }.encode_to_vec()
@@ -167,6 +164,7 @@ pub(crate) fn decode_command(data: &[u8]) -> Result<Command, DecodeError> {
         Wire::SetReplicaCount(wire) => Command::SetReplicaCount(replicas::decode_count(&wire)?),
         Wire::DrainBroker(wire) => Command::DrainBroker(replicas::decode_drain(&wire)?),
         Wire::RebalanceReplicas(_) => Command::RebalanceReplicas,
+        Wire::OpenProducer(wire) => Command::OpenProducer(producers::decode_open(wire)?),
         Wire::ChangeAccess(wire) => Command::ChangeAccess(Box::new(decode_access(wire)?)),
     })
 }
@@ -294,6 +292,10 @@ fn encode_create(command: CreateStream) -> v1::CreateStreamCommand {
         at: command.at.as_nanos(),
         replicas_or_fewer: matches!(command.replicas, ReplicaCount::UpTo(_)),
     }
+}
+
+fn encode_give_way(GiveWay { partition, epoch, to }: &GiveWay) -> v1::GiveWayCommand {
+    v1::GiveWayCommand { partition: Some(encode_partition(partition)), epoch: epoch.get(), to: Some(encode_life(to)) }
 }
 
 fn decode_give_way(wire: v1::GiveWayCommand) -> Result<GiveWay, DecodeError> {

@@ -24,6 +24,7 @@ pub(super) fn encode(overrides: &SettingOverrides) -> v1::StreamOverrides {
         encryption: overrides.encryption,
         compression: overrides.compression.map(|compression| compression.to_string()),
         sync: overrides.sync.map(|sync| sync.to_string()),
+        duplicate_window: overrides.duplicate_window.map(encode_span),
     }
 }
 
@@ -44,6 +45,7 @@ pub(super) fn decode(overrides: v1::StreamOverrides) -> Result<SettingOverrides,
         encryption: overrides.encryption,
         compression: overrides.compression.as_deref().map(str::parse).transpose()?,
         sync: overrides.sync.as_deref().map(str::parse).transpose()?,
+        duplicate_window: overrides.duplicate_window.map(decode_span).transpose()?,
     })
 }
 

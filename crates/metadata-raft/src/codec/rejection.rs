@@ -44,6 +44,8 @@ pub(crate) fn encode_rejection(rejection: Rejection) -> Vec<u8> {
             epoch: epoch.get(),
         }),
         Rejection::NoCoordinator => Wire::NoCoordinator(NOTHING),
+        Rejection::ProducerOfAnother { owner } => Wire::ProducerOfAnother(owner),
+        Rejection::TooManyProducerNames { limit } => Wire::TooManyProducerNames(limit),
         Rejection::Access(rejection) => Wire::Access(rejection.to_wire()),
     };
     v1::MetadataRejection { reason: Some(reason) }.encode_to_vec()
@@ -80,6 +82,8 @@ pub(crate) fn decode_rejection(bytes: &[u8]) -> Result<Rejection, DecodeError> {
             epoch: GroupEpoch::new(wire.epoch),
         },
         Wire::NoCoordinator(_) => Rejection::NoCoordinator,
+        Wire::ProducerOfAnother(owner) => Rejection::ProducerOfAnother { owner },
+        Wire::TooManyProducerNames(limit) => Rejection::TooManyProducerNames { limit },
         Wire::Access(wire) => Rejection::Access(AccessRejection::from_wire(wire)?),
     })
 }
@@ -118,6 +122,8 @@ mod tests {
             Rejection::OtherCoordinator { coordinator: Some(id), epoch: GroupEpoch::new(7) },
             Rejection::OtherCoordinator { coordinator: None, epoch: GroupEpoch::new(7) },
             Rejection::NoCoordinator,
+            Rejection::ProducerOfAnother { owner: "ada".into() },
+            Rejection::TooManyProducerNames { limit: 9 },
         ];
         for rejection in rejections {
             assert_eq!(decode_rejection(&encode_rejection(rejection.clone())), Ok(rejection));

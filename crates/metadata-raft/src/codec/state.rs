@@ -21,7 +21,7 @@ use prost::Message;
 use super::command::{
     decode_join, decode_replicas, decode_timeout, encode_join, encode_replicas, encode_timeout, stream_name,
 };
-use super::{DecodeError, broker_id, check_version, directory_id, overrides, port, raft_id};
+use super::{DecodeError, broker_id, check_version, directory_id, overrides, port, producers, raft_id};
 use crate::cluster_state::{ClusterState, FEATURE_LEVEL};
 use crate::command::{PARTITIONS_PER_STREAM_MAX, ReplicaCount};
 use crate::digest::Digest;
@@ -88,6 +88,7 @@ pub(crate) fn encode_snapshot(
             activity: state.activity().map(activity::encode),
             put_out: state.groups().all_put_out().map(|join| encode_join(join)).collect(),
             access: (state.access.revision > 0).then(|| state.access.to_wire()),
+            producers: producers::encode(state.producers()),
         }),
     };
     message.encode_to_vec()
@@ -139,6 +140,7 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotContents, DecodeEr
             groups,
             activity: state.activity.map(activity::decode).transpose()?,
             access: Arc::new(state.access.map(AccessState::from_wire).transpose()?.unwrap_or_default()),
+            producers: Arc::new(producers::decode(state.producers)?),
         }
         .with_loads_counted(),
     })

@@ -20,7 +20,8 @@ async fn create_on(broker: &Broker, name: &str, subject: &str, group: Option<&st
 
 pub(super) fn on<'a>(subject: &'a str, value: &'static str) -> Authorized<SubjectMessage<'a>> {
     let (reply_subject, ack_policy) = (Bytes::from_static(b"inbox"), AckPolicy::All);
-    let message = SubjectMessage { subject, message: message(value), reply_subject, ack_policy, expected_offset: 0 };
+    let message =
+        SubjectMessage { subject, message: message(value), reply_subject, ack_policy, expected_offset: 0, rest: None };
     Authorized::internal(message)
 }
 

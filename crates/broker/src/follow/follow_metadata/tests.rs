@@ -1,11 +1,10 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::{FaultyVolume, MemoryVolume, Storage, Volume};
 use liftbridge_partition::{Publish, PublishReply};
-use liftbridge_types::{AckPolicy, BrokerId, Compression, Message, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{AckPolicy, BrokerId, Message, SettingOverrides, StreamName, Subject};
 
 use super::*;
 use crate::broker::Broker;
@@ -87,16 +86,7 @@ async fn create_with_message(broker: &Broker, name: &str) {
     create(broker, name).await;
     let (reply, outcome) = PublishReply::one();
     let (message, ack_policy) = (Message::default(), AckPolicy::All);
-    let request = Publish {
-        stream: name.into(),
-        partition: 0,
-        message,
-        arrived_on: None,
-        reply_subject: Bytes::new(),
-        compression: Compression::NONE,
-        ack_policy,
-        expected_offset: -1,
-    };
+    let request = Publish::new(name.into(), 0, message, ack_policy);
     broker.publish(Authorized::internal(request), reply).await;
     outcome.await.expect("a reply is answered even when it is dropped").unwrap();
 }

@@ -18,7 +18,7 @@ use liftbridge_auth::Authorized;
 use liftbridge_broker::{Broker, BrokerConfig, CreateStream, Publish, PublishReply, ReplicationFactor, Shutdown};
 use liftbridge_client::{Client, NewStream, Outgoing};
 use liftbridge_commitlog::DiskVolume;
-use liftbridge_types::{AckPolicy, BrokerId, Compression, Message, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{AckPolicy, BrokerId, Message, SettingOverrides, StreamName, Subject};
 use tokio::runtime::Runtime;
 
 use crate::figures::{median, medians, per_second};
@@ -97,16 +97,8 @@ impl Publisher for InProcess {
     fn publish(&self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async {
             let (reply, outcome) = PublishReply::one();
-            let request = Publish {
-                stream: STREAM.into(),
-                partition: 0,
-                message: Message { value: VALUE, ..Message::default() },
-                arrived_on: None,
-                reply_subject: Bytes::new(),
-                compression: Compression::NONE,
-                ack_policy: AckPolicy::All,
-                expected_offset: -1,
-            };
+            let request =
+                Publish::new(STREAM.into(), 0, Message { value: VALUE, ..Message::default() }, AckPolicy::All);
             self.0.publish(Authorized::internal(request), reply).await;
             outcome.await??;
             Ok(())

@@ -13,7 +13,7 @@ use liftbridge_auth::Authorized;
 use liftbridge_broker::{Broker, Publish, PublishReply, Publisher, Shutdown};
 use liftbridge_gate::{Arrival, Door, Gate, Transport};
 use liftbridge_nats::{AttachedServers, Intake as _, Network, Published, Sender, SubjectIntake};
-use liftbridge_types::{AckPolicy, Compression, Message};
+use liftbridge_types::{AckPolicy, Message};
 use tokio::runtime::Runtime;
 
 use crate::figures::{medians, per_second};
@@ -50,7 +50,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
 
 async fn by_subject(broker: Broker, time: Duration) -> Result<f64, Failure> {
     let attached_servers = Arc::new(AttachedServers::new(&broker, Arc::new(NullNetwork), "bench", None));
-    let mut intake = SubjectIntake::new(broker.clone(), Arc::new(NullNetwork), attached_servers);
+    let mut intake = SubjectIntake::new(broker.clone(), Arc::new(NullNetwork), attached_servers, Arc::default());
     let arrival = Arrival { door: Door::Nats, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) };
     let caller = Gate::in_front_of(&broker).visit(arrival).caller(None, None).await?;
     let mut sender = Sender::new(&caller, Arc::default());
@@ -100,16 +100,7 @@ async fn stored(broker: &Broker) -> Result<(), Failure> {
 }
 
 fn request(stream: Arc<str>, ack_policy: AckPolicy) -> Publish {
-    Publish {
-        stream,
-        partition: 0,
-        message: Message { value: VALUE, ..Message::default() },
-        arrived_on: None,
-        reply_subject: Bytes::new(),
-        compression: Compression::NONE,
-        ack_policy,
-        expected_offset: -1,
-    }
+    Publish::new(stream, 0, Message { value: VALUE, ..Message::default() }, ack_policy)
 }
 
 /// A network without subscribers.

@@ -25,7 +25,7 @@ mod value;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use liftbridge_broker::{CursorsConfig, GroupTimeouts, ScrubConfig, StreamMetrics};
+use liftbridge_broker::{CursorsConfig, GroupTimeouts, ProducerLimits, ScrubConfig, StreamMetrics};
 use liftbridge_nats::AttachmentConfig;
 use liftbridge_server_api::{ClientAuthorities, HttpApiConfig, HttpTls, InvalidOrigin, TlsFiles};
 use liftbridge_types::{AckPolicy, BrokerId, InvalidName, StreamSettings};
@@ -74,6 +74,7 @@ pub(crate) struct Config {
     pub(crate) message_bytes_max: usize,
     pub(crate) admission_bytes_max: usize,
     pub(crate) read_bytes_max: usize,
+    pub(crate) producers: ProducerLimits,
     pub(crate) connections_max: usize,
     pub(crate) subscriptions_max: usize,
     pub(crate) snapshot_threshold: u64,
@@ -215,6 +216,7 @@ impl Config {
             message_bytes_max,
             admission_bytes_max,
             read_bytes_max: size(&settings, "limits.read.bytes"),
+            producers: producers(&settings),
             connections_max: size(&settings, "limits.connections"),
             subscriptions_max: size(&settings, "limits.subscriptions"),
             snapshot_threshold: positive(settings.number("clustering.raft.snapshot.threshold")).unwrap_or(8192),
@@ -386,6 +388,16 @@ fn stream_defaults(settings: &Settings) -> StreamSettings {
         compression: settings.compression("streams.compression"),
         encryption: settings.flag("streams.encryption"),
         sync: settings.sync("log.sync"),
+        duplicate_window: settings.duration("streams.duplicate.window").min(StreamSettings::DUPLICATE_WINDOW_MAX),
+    }
+}
+
+fn producers(settings: &Settings) -> ProducerLimits {
+    ProducerLimits {
+        producers_bytes_max: size(settings, "limits.producers.bytes"),
+        ids_bytes_max: size(settings, "limits.message.ids.bytes"),
+        // A producer must outlast the time for which its client sends a message again.
+        expire_after: settings.duration("producers.expire.after").max(Duration::from_mins(1)),
     }
 }
 

@@ -232,6 +232,7 @@ fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>)
         message_bytes_max: config.message_bytes_max,
         admission_bytes_max: config.admission_bytes_max,
         read_bytes_max: config.read_bytes_max,
+        producers: config.producers,
         subscriptions_max: config.subscriptions_max,
         snapshot_threshold: config.snapshot_threshold,
         snapshot_retain: config.snapshot_retain,

@@ -4,10 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use liftbridge_broker::{AckRefusal, Acked, PartitionRoute, PublishError, PublishOutcome, PublishReply, Refusals};
+use liftbridge_broker::{
+    AckRefusal, Acked, Duplicate, PartitionRoute, PublishError, PublishOutcome, PublishReply, Refusals,
+};
 use liftbridge_proto::api;
 use liftbridge_types::AckPolicy;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::ack_policy;
 use crate::dropped::{Dropped, dropped};
@@ -34,7 +36,7 @@ pub(crate) enum AckForm {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Recipient(Arc<Address>);
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Address {
     /// The subject that acknowledgements are sent to.
     inbox: String,
@@ -42,11 +44,18 @@ struct Address {
     subject: String,
     policy: AckPolicy,
     form: AckForm,
+    /// The id and the number of messages of the atomic batch that the message has committed.
+    batch: Option<(String, usize)>,
 }
 
 impl Recipient {
     pub(crate) fn new(inbox: String, subject: &str, policy: AckPolicy, form: AckForm) -> Self {
-        Self(Arc::new(Address { inbox, subject: subject.to_owned(), policy, form }))
+        Self(Arc::new(Address { inbox, subject: subject.to_owned(), policy, form, batch: None }))
+    }
+
+    /// The same address for the acknowledgement of a whole atomic batch.
+    pub(crate) fn of_batch(&self, id: String, count: usize) -> Self {
+        Self(Arc::new(Address { batch: Some((id, count)), ..Address::clone(&self.0) }))
     }
 
     /// The subject that acknowledgements are sent to.
@@ -114,6 +123,11 @@ impl Acks {
         })
     }
 
+    /// Tells the sender that its atomic batch has room for the message. The answer is empty, as in JetStream.
+    pub(crate) fn confirm_held(&self, recipient: &Recipient) {
+        self.network.publish(recipient.inbox(), Bytes::new());
+    }
+
     /// Tells the sender that its message was refused before it reached a partition.
     pub(crate) fn refuse(&self, Recipient(address): &Recipient, reason: &dyn fmt::Display) {
         let answer = match &address.form {
@@ -146,28 +160,50 @@ impl Address {
             (AckForm::Envelope { correlation_id }, Err(error)) => {
                 envelope::encode(EnvelopeKind::Ack, &self.nack(code(error), correlation_id, Some(route)))
             }
-            (AckForm::Json, Ok(acked)) => {
-                let (offset, timestamp) = (acked.offset.get(), acked.received_at.as_nanos());
-                let ack = json!({ "stream": stream, "partition": partition, "offset": offset, "timestamp": timestamp });
-                ack.to_string().into()
-            }
+            (AckForm::Json, Ok(acked)) => self.json_ack(acked).to_string().into(),
             (AckForm::Json, Err(error)) => {
                 json!({ "stream": stream, "partition": partition, "error": error.to_string() }).to_string().into()
             }
+            (AckForm::Text, Ok(acked)) if acked.duplicate == Some(Duplicate::RefusedId) => {
+                format!("-ERR {}", refused_duplicate(acked)).into()
+            }
             (AckForm::Text, Ok(acked)) => {
-                format!("+OK {stream} {partition} {} {}", acked.offset, acked.received_at.as_nanos()).into()
+                let mark = if acked.duplicate.is_some() { " duplicate" } else { "" };
+                format!("+OK {stream} {partition} {} {}{mark}", acked.offset, acked.received_at.as_nanos()).into()
             }
             (AckForm::Text, Err(error)) => format!("-ERR {error}").into(),
         };
         Some(answer)
     }
 
+    fn json_ack(&self, acked: &Acked) -> Value {
+        let (stream, partition, offset) =
+            (acked.route.stream.as_str(), acked.route.partition.get(), acked.offset.get());
+        let mut ack = json!({ "stream": stream, "partition": partition, "offset": offset });
+        match acked.duplicate {
+            Some(Duplicate::RefusedId) => ack["error"] = refused_duplicate(acked).into(),
+            _ => ack["timestamp"] = acked.received_at.as_nanos().into(),
+        }
+        if acked.duplicate.is_some() {
+            ack["duplicate"] = true.into();
+        }
+        if let Some((id, count)) = &self.batch {
+            (ack["batch"], ack["count"]) = (id.as_str().into(), (*count).into());
+        }
+        ack
+    }
+
     fn ack(&self, acked: &Acked, correlation_id: &str) -> api::Ack {
+        // The envelope has no code for a duplicate.
+        let is_refused = acked.duplicate == Some(Duplicate::RefusedId);
+        let error = if is_refused { api::ack::Error::Unknown } else { api::ack::Error::Ok };
         api::Ack {
+            duplicate: acked.duplicate.is_some(),
+            duplicate_id: acked.duplicate.is_some_and(Duplicate::is_by_id),
             offset: i64::try_from(acked.offset.get()).unwrap_or(i64::MAX),
             reception_timestamp: acked.received_at.as_nanos(),
             commit_timestamp: acked.acked_at.as_nanos(),
-            ..self.nack(api::ack::Error::Ok, correlation_id, Some(&acked.route))
+            ..self.nack(error, correlation_id, Some(&acked.route))
         }
     }
 
@@ -183,6 +219,10 @@ impl Address {
             ..api::Ack::default()
         }
     }
+}
+
+fn refused_duplicate(acked: &Acked) -> String {
+    format!("duplicate: the message is stored at offset {}", acked.offset)
 }
 
 /// The error code for an enveloped acknowledgement.
@@ -212,7 +252,14 @@ mod tests {
 
     fn acked() -> PublishOutcome {
         let (received_at, acked_at) = (Timestamp::from_nanos(5), Timestamp::from_nanos(6));
-        Ok(Acked { route: route(), offset: Offset::new(12), received_at, acked_at, copies: Copies::default() })
+        Ok(Acked {
+            route: route(),
+            offset: Offset::new(12),
+            received_at,
+            acked_at,
+            copies: Copies::default(),
+            duplicate: None,
+        })
     }
 
     /// What is sent to the inbox for this outcome.
@@ -257,6 +304,7 @@ mod tests {
             reception_timestamp: 5,
             commit_timestamp: 6,
             ack_error: api::ack::Error::Ok.into(),
+            ..api::Ack::default()
         };
         assert_eq!(enveloped(AckPolicy::All, acked()).unwrap(), expected);
         let nack = api::Ack { offset: 0, reception_timestamp: 0, commit_timestamp: 0, ..expected };

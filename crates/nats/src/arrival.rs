@@ -46,7 +46,7 @@ pub(crate) fn bare<'a>(subject: &'a str, reply: Option<&str>, payload: Bytes) ->
     }
     let message = Message { key: None, value: payload, headers: Vec::new() };
     let (ack_policy, expected_offset) = (AckPolicy::Leader, EXPECTED_OFFSET_OF_PLAIN);
-    Ok(SubjectMessage { subject, message, reply_subject: bytes_of(reply), ack_policy, expected_offset })
+    Ok(SubjectMessage { subject, message, reply_subject: bytes_of(reply), ack_policy, expected_offset, rest: None })
 }
 
 /// Reads a message. An error comes with the address that has to be told.
@@ -75,7 +75,10 @@ fn read_enveloped<'a>(subject: &'a str, reply: Option<&str>, enveloped: api::Mes
     // The envelope cannot tell a missing key from an empty one.
     let message = Message { key: Some(key).filter(|key| !key.is_empty()), value, headers };
     let reply_subject = bytes_of(reply);
-    Arrival { message: SubjectMessage { subject, message, reply_subject, ack_policy, expected_offset }, recipient }
+    Arrival {
+        message: SubjectMessage { subject, message, reply_subject, ack_policy, expected_offset, rest: None },
+        recipient,
+    }
 }
 
 fn read_plain<'a>(
@@ -97,7 +100,10 @@ fn read_plain<'a>(
     }
     let (message, reply_subject) = (Message { key: None, value, headers }, bytes_of(reply));
     let expected_offset = EXPECTED_OFFSET_OF_PLAIN;
-    Ok(Arrival { message: SubjectMessage { subject, message, reply_subject, ack_policy, expected_offset }, recipient })
+    Ok(Arrival {
+        message: SubjectMessage { subject, message, reply_subject, ack_policy, expected_offset, rest: None },
+        recipient,
+    })
 }
 
 /// Parses the value of the header.

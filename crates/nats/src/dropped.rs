@@ -22,6 +22,8 @@ pub(crate) enum Dropped {
     Refused,
     /// The message came to a server that no longer leads the partition. The new leader may have got it.
     LeaderMoved,
+    /// Its atomic batch had a gap, broke a limit, or was never committed.
+    BrokenBatch,
 }
 
 /// Registers the description of the counter.
@@ -39,6 +41,7 @@ pub(crate) fn dropped(reason: Dropped) -> Counter {
         Dropped::Overloaded => "overloaded",
         Dropped::Refused => "refused",
         Dropped::LeaderMoved => "leader_moved",
+        Dropped::BrokenBatch => "broken_batch",
     };
     counter!(DROPPED, "reason" => reason)
 }

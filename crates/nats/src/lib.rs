@@ -8,6 +8,7 @@
 mod ack_policy;
 mod acks;
 mod arrival;
+mod atomic_batches;
 mod attached_servers;
 mod attachment;
 mod audience;
@@ -29,6 +30,7 @@ mod tunnels;
 mod words;
 
 pub use arrival::ACK_HEADER;
+pub use atomic_batches::AtomicBatches;
 pub use attached_servers::AttachedServers;
 pub use attachment::{
     AttachError, Attachment, AttachmentConfig, Credentials, NatsDiscovery, Secret, TlsFiles, UnattachedServer,

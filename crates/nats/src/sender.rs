@@ -40,7 +40,7 @@ impl Sender {
         &mut self,
         message: SubjectMessage<'a>,
     ) -> Result<Authorized<SubjectMessage<'a>>, Forbidden> {
-        let bytes = message.message.payload_bytes();
+        let bytes = message.payload_bytes();
         let message = self.pass.admit(message).map_err(|_| Forbidden::Publish)?;
         self.delay = self.pass.spend(bytes);
         Ok(message)

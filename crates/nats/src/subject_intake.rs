@@ -7,7 +7,8 @@ use std::sync::Arc;
 use liftbridge_broker::{Broker, SubjectMessage, SubjectPublisher};
 
 use crate::acks::{Acks, Recipient};
-use crate::arrival::{self, Arrival};
+use crate::arrival;
+use crate::atomic_batches::{AtomicBatches, BatchOwner};
 use crate::attached_servers::AttachedServers;
 use crate::headers;
 use crate::intake::{Forbidden, Intake, Published, Waiting};
@@ -21,14 +22,22 @@ pub struct SubjectIntake {
     publisher: SubjectPublisher,
     acks: Acks,
     attached_servers: Arc<AttachedServers>,
+    broker: Broker,
+    batches: Arc<AtomicBatches>,
+    owner: BatchOwner,
 }
 
 impl SubjectIntake {
-    /// The intake of one connection. Acknowledgements go out through `network`. `attached_servers` is the same for
-    /// all connections.
-    pub fn new(broker: Broker, network: Arc<dyn Network>, attached_servers: Arc<AttachedServers>) -> Self {
-        let (publisher, acks) = (SubjectPublisher::new(broker), Acks::for_any_leader(network));
-        Self { publisher, acks, attached_servers }
+    /// The intake of one connection. Acknowledgements go out through `network`. `attached_servers` and `batches` are
+    /// the same for all connections.
+    pub fn new(
+        broker: Broker,
+        network: Arc<dyn Network>,
+        attached_servers: Arc<AttachedServers>,
+        batches: Arc<AtomicBatches>,
+    ) -> Self {
+        let (publisher, acks) = (SubjectPublisher::new(broker.clone()), Acks::for_any_leader(network));
+        Self { publisher, acks, attached_servers, broker, owner: batches.new_owner(), batches }
     }
 }
 
@@ -72,7 +81,7 @@ impl Intake for SubjectIntake {
         let read = arrival::read(subject, reply, headers, payload);
         let recipient = read.as_ref().map_or_else(|(_, recipient)| Some(recipient), |read| read.recipient.as_ref());
         recipient.map_or(Ok(()), |recipient| sender.check_answer(subject, recipient.inbox()))?;
-        let Arrival { message, recipient } = match read {
+        let mut arrival = match read {
             Ok(arrival) => arrival,
             Err((error, recipient)) => {
                 sender.admit_unstored(subject)?;
@@ -82,7 +91,12 @@ impl Intake for SubjectIntake {
                 return Ok(None);
             }
         };
-        self.store(sender, message, recipient)
+        if AtomicBatches::is_part(&arrival.message.message, &self.broker) && self.publisher.reaches(subject) {
+            sender.admit_unstored(subject)?;
+            let Some(whole) = self.batches.take(self.owner, arrival, &self.acks) else { return Ok(None) };
+            arrival = whole;
+        }
+        self.store(sender, arrival.message, arrival.recipient)
     }
 
     fn hand_over(&mut self) -> Option<Waiting> {

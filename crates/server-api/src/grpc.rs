@@ -1,7 +1,7 @@
 //! The Liftbridge API over gRPC, and the service for administrators.
 //!
-//! This module implements the calls of the services `proto.API`, and `Admin`, `Batches`, `Access` and `Auth` of
-//! `liftbridge.v1`. It reads each request, checks it, passes it to the broker and writes the answer.
+//! This module implements the calls of the services `proto.API`, and `Admin`, `Batches`, `Producers`, `Access` and
+//! `Auth` of `liftbridge.v1`. It reads each request, checks it, passes it to the broker and writes the answer.
 
 mod access;
 mod admin;
@@ -18,6 +18,7 @@ mod delivery_guard;
 mod flatbuffers;
 mod groups;
 mod metadata;
+mod producers;
 mod publish;
 mod publish_async;
 mod publish_to_subject;

@@ -99,6 +99,7 @@ clustering:
         auto_pause_disable_if_subscribers: true,
         compression: "zstd:1".parse().unwrap(),
         encryption: true,
+        duplicate_window: Duration::from_mins(2),
     };
     assert_eq!((config.stream_defaults, config.compactors), (streams, 3));
     assert_eq!(config.master_keys.file.as_deref(), Some(Path::new("/keys")));

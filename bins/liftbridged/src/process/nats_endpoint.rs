@@ -10,8 +10,8 @@ use std::time::Duration;
 use liftbridge_broker::{Broker, PeerFrames};
 use liftbridge_gate::Gate;
 use liftbridge_nats::{
-    AdvertisedAddress, AttachedServers, Endpoint, EndpointConfig, EndpointLimits, EndpointTls, Intake, NatsAudience,
-    SubjectIntake,
+    AdvertisedAddress, AtomicBatches, AttachedServers, Endpoint, EndpointConfig, EndpointLimits, EndpointTls, Intake,
+    NatsAudience, SubjectIntake,
 };
 use liftbridge_server_api::Tls;
 use tracing::warn;
@@ -80,9 +80,10 @@ impl NatsEndpoint {
         let peer_address = peers.map(PeerListener::advertised);
         let attached_servers = Arc::new(AttachedServers::new(broker, Arc::clone(&network), namespace, peer_address));
         let (id, cluster_id, broker) = (broker.id().clone(), broker.cluster_id(), broker.clone());
+        let batches = Arc::new(AtomicBatches::default());
         let intake = move || -> Box<dyn Intake> {
             let (broker, network) = (broker.clone(), Arc::clone(&network));
-            Box::new(SubjectIntake::new(broker, network, Arc::clone(&attached_servers)))
+            Box::new(SubjectIntake::new(broker, network, Arc::clone(&attached_servers), Arc::clone(&batches)))
         };
         self.endpoint.serve(id.as_str(), &cluster_id, Arc::new(intake));
     }

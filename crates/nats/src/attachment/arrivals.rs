@@ -17,6 +17,7 @@ use super::metrics::messages_in;
 use super::server_line::MessageLine;
 use crate::acks::Acks;
 use crate::arrival::{self, Arrival};
+use crate::atomic_batches::AtomicBatches;
 use crate::dropped::{Dropped, dropped};
 use crate::headers;
 use crate::intake::Published;
@@ -33,6 +34,8 @@ const KEPT_OVERHEAD_BYTES: usize = 256;
 pub(super) struct Arrivals {
     publisher: ListenerPublisher,
     acks: Acks,
+    broker: Broker,
+    batches: AtomicBatches,
     own: OwnMessages,
     /// Must be awaited before more is stored.
     waiting: Option<Waiting>,
@@ -59,7 +62,9 @@ impl Arrivals {
     /// An empty queue. Acknowledgements go out through `network`.
     pub(super) fn new(broker: Broker, network: Arc<dyn Network>, cluster_id: Arc<str>) -> Self {
         Self {
-            publisher: ListenerPublisher::new(broker),
+            publisher: ListenerPublisher::new(broker.clone()),
+            broker,
+            batches: AtomicBatches::default(),
             acks: Acks::for_leaders(network),
             own: OwnMessages::new(cluster_id),
             waiting: None,
@@ -168,7 +173,12 @@ impl Arrivals {
         let mut headers = headers.as_ref().map(headers::parse).unwrap_or_default();
         own_messages::remove_mark(&mut headers);
         match arrival::read(subject, reply, headers, payload) {
-            Ok(Arrival { message, recipient }) => {
+            Ok(mut arrival) => {
+                if AtomicBatches::is_part(&arrival.message.message, &self.broker) {
+                    let owner = (listener.id().0.get(), listener.route().partition.get());
+                    arrival = self.batches.take(owner, arrival, &self.acks)?;
+                }
+                let Arrival { message, recipient } = arrival;
                 let reply = || self.acks.reply(recipient.as_ref(), listener.route());
                 // The NATS servers have already checked that the sender may publish on this subject.
                 self.publisher.publish(listener, Authorized::internal(message), reply)

@@ -19,7 +19,7 @@ async fn orders() -> (Broker, Arc<Sent>, SubjectIntake) {
     let broker = broker_with_orders(1024 * 1024).await;
     let network = Arc::new(Sent::default());
     let attached_servers = AttachedServers::new(&broker, network.clone(), "ns", Some("here:1".to_owned()));
-    let intake = SubjectIntake::new(broker.clone(), network.clone(), Arc::new(attached_servers));
+    let intake = SubjectIntake::new(broker.clone(), network.clone(), Arc::new(attached_servers), Arc::default());
     (broker, network, intake)
 }
 

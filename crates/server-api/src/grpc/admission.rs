@@ -46,7 +46,7 @@ impl<T> Call<T> {
         let patience = match rpc {
             // A consumer that is over its quota must stay in its group. `SetCursor` counts its requests itself.
             "FetchConsumerGroupAssignments" | "SetCursor" | "WhoAmI" => return Ok(call),
-            "Publish" | "PublishToSubject" => patience_of_publish(deadline),
+            "Publish" | "PublishToSubject" | "PublishBatch" => patience_of_publish(deadline),
             _ => Some(patience_of_call(deadline)),
         };
         call.caller.wait_for_turn(Limit::Requests, 1, patience).await.map_err(status::refused)?;

@@ -3,6 +3,7 @@
 //! The call ends with the refusal of the first batch that is not stored. The partition stores no later batch of the
 //! call then, so the client can send the rest again without changing the order.
 
+use std::fmt::Display;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -11,11 +12,11 @@ use futures_util::stream::{FuturesOrdered, unfold};
 use futures_util::{FutureExt, Stream, StreamExt};
 use liftbridge_auth::Action;
 use liftbridge_broker::{
-    Acked, AppendBatches, BatchPublisher, EncodedBatch, PublishError, PublishOutcome, PublishedBatch,
+    Acked, AppendBatches, BatchPublisher, Duplicate, EncodedBatch, PublishError, PublishOutcome, PublishedBatch,
 };
 use liftbridge_gate::{Delay, Need, Pass, Refusal, RefusalKind};
 use liftbridge_proto::v1::{AppendRequest, AppendResponse};
-use liftbridge_types::{AckPolicy, Offset};
+use liftbridge_types::{AckPolicy, Offset, Stamp};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -85,11 +86,20 @@ fn answers_and_end(
     })
 }
 
+/// A batch that may be handed to its partition.
+struct Checked {
+    publisher: Arc<BatchPublisher>,
+    batch: EncodedBatch,
+    expected_offset: Option<Offset>,
+    stamp: Option<Stamp>,
+}
+
 /// A batch whose outcome is known.
 struct Done {
     outcome: PublishOutcome,
     /// The messages, if anything besides the partition gets them.
     for_others: Option<EncodedBatch>,
+    stamp: Option<Stamp>,
     bytes: usize,
     arrived_at: Instant,
 }
@@ -172,13 +182,13 @@ impl Appending {
     }
 
     async fn answer(&mut self, done: Done) -> Result<AppendResponse, Status> {
-        let Done { outcome, for_others, bytes, arrived_at } = done;
+        let Done { outcome, for_others, stamp, bytes, arrived_at } = done;
         self.under_way_bytes -= bytes;
         let took = arrived_at.elapsed();
         match outcome {
-            Ok(Acked { offset, received_at, copies, .. }) => {
+            Ok(Acked { offset, received_at, copies, duplicate, .. }) => {
                 if let (Some(publisher), Some(batch)) = (&self.publisher, for_others) {
-                    publisher.tell_others(&batch).await;
+                    publisher.tell_others(&batch, stamp).await;
                 }
                 self.stored.add(took);
                 Ok(AppendResponse {
@@ -186,6 +196,8 @@ impl Appending {
                     append_time: received_at.as_nanos(),
                     copies: copies.count,
                     synced: copies.synced,
+                    duplicate: duplicate.is_some(),
+                    duplicate_id: duplicate.is_some_and(Duplicate::is_by_id),
                 })
             }
             Err(error) => {
@@ -200,9 +212,9 @@ impl Appending {
     async fn take_in(&mut self, request: AppendRequest) {
         let arrived_at = Instant::now();
         match self.checked(request).await {
-            Ok((publisher, batch, expected_offset)) => {
+            Ok(checked) => {
                 let giving_up = self.service.lifetime.giving_up.clone();
-                self.taking = Some(hand_over(publisher, batch, expected_offset, arrived_at, giving_up).boxed());
+                self.taking = Some(hand_over(checked, arrived_at, giving_up).boxed());
             }
             Err(refusal) => {
                 request_finished(APPEND, refusal.code(), arrived_at.elapsed());
@@ -211,11 +223,8 @@ impl Appending {
         }
     }
 
-    async fn checked(
-        &mut self,
-        request: AppendRequest,
-    ) -> Result<(Arc<BatchPublisher>, EncodedBatch, Option<Offset>), Status> {
-        let AppendRequest { stream, partition, ack_policy, expected_offset, batch } = request;
+    async fn checked(&mut self, request: AppendRequest) -> Result<Checked, Status> {
+        let AppendRequest { stream, partition, ack_policy, expected_offset, batch, after, first } = request;
         let publisher = match &self.publisher {
             Some(publisher) => {
                 self.pass.admit(Need::on(Action::Publish, &self.stream)).map_err(refused)?;
@@ -227,10 +236,13 @@ impl Appending {
                 Arc::clone(self.publisher.insert(begun))
             }
         };
-        let batch = publisher.check(batch.into());
-        let batch = batch.map_err(|error| status::refused_for_good(Status::invalid_argument(error.to_string())))?;
+        let invalid = |error: &dyn Display| status::refused_for_good(Status::invalid_argument(error.to_string()));
+        let batch = publisher.check(batch.into()).map_err(|error| invalid(&error))?;
+        let stamp =
+            batch.producer().map(|it| Stamp::from_wire((it.id, it.epoch.into(), it.base_sequence), after, first));
+        let stamp = stamp.transpose().map_err(|error| invalid(&error))?;
         self.delay = self.pass.spend(batch.payload_bytes());
-        Ok((publisher, batch, expected_offset.map(Offset::new)))
+        Ok(Checked { publisher, batch, expected_offset: expected_offset.map(Offset::new), stamp })
     }
 }
 
@@ -266,14 +278,12 @@ async fn taken<F: Future + Unpin>(taking: &mut Option<F>) -> F::Output {
 
 /// Hands a batch to its partition. Returns the wait for its outcome, and its size.
 async fn hand_over(
-    publisher: Arc<BatchPublisher>,
-    batch: EncodedBatch,
-    expected_offset: Option<Offset>,
+    Checked { publisher, batch, expected_offset, stamp }: Checked,
     arrived_at: Instant,
     giving_up: CancellationToken,
 ) -> Result<(UnderWay, usize), Status> {
     let bytes = batch.bytes();
-    let published = publisher.publish(batch, expected_offset).await;
+    let published = publisher.publish(batch, expected_offset, stamp).await;
     let PublishedBatch { outcome, for_others } = published.map_err(|error| {
         let refusal = status::append(&error);
         request_finished(APPEND, refusal.code(), arrived_at.elapsed());
@@ -284,7 +294,7 @@ async fn hand_over(
             Some(outcome) => outcome.unwrap_or(Err(PublishError::Closed)),
             None => Err(PublishError::Stopped),
         };
-        Done { outcome, for_others, bytes, arrived_at }
+        Done { outcome, for_others, stamp, bytes, arrived_at }
     };
     Ok((under_way.boxed(), bytes))
 }

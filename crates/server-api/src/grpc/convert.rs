@@ -10,12 +10,13 @@ mod create_stream;
 mod cursors;
 mod groups;
 mod metadata;
+mod producers;
 mod publish;
 mod subscribe;
 
 use liftbridge_types::{
-    InvalidCompression, InvalidName, InvalidSetting, InvalidStreamCompression, InvalidSubject, InvalidSyncPolicy,
-    NAME_BYTES_MAX, UnknownSetting,
+    ATOMIC_MESSAGES_MAX, InvalidCompression, InvalidName, InvalidSetting, InvalidStamp, InvalidStreamCompression,
+    InvalidSubject, InvalidSyncPolicy, NAME_BYTES_MAX, UnknownSetting,
 };
 use thiserror::Error;
 
@@ -32,8 +33,10 @@ pub(crate) use groups::{
     report_coordinator, unknown_group,
 };
 pub(crate) use metadata::{broker, inclusive, partition, stream, unknown_stream};
+pub(crate) use producers::described_producers;
 pub(crate) use publish::{
-    ReplyTo, ack, ack_policy, nack, publish, publish_to_subject, wanted_compression, wire_ack_policy,
+    ReplyTo, ack, ack_policy, atomic_batch, nack, publish, publish_to_subject, stamp, wanted_compression,
+    wire_ack_policy,
 };
 pub(crate) use subscribe::subscribe;
 
@@ -56,6 +59,10 @@ pub(crate) enum InvalidRequest {
     Sync(#[from] InvalidSyncPolicy),
     #[error(transparent)]
     UnknownSetting(#[from] UnknownSetting),
+    #[error(transparent)]
+    Stamp(#[from] InvalidStamp),
+    #[error("a batch has 1 to {ATOMIC_MESSAGES_MAX} messages, and this one has {count}")]
+    BatchCount { count: usize },
     #[error("Group is {bytes} bytes long, the limit is {NAME_BYTES_MAX}")]
     Group { bytes: usize },
     #[error("Invalid partitions {partitions}")]

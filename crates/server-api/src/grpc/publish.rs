@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use liftbridge_auth::Limit;
-use liftbridge_broker::{AckInbox, Acked, PublishError, PublishOutcome, PublishReply};
+use liftbridge_broker::{AckInbox, Acked, Publish, PublishError, PublishOutcome, PublishReply};
 use liftbridge_gate::{Caller, Governed};
 use liftbridge_proto::api;
 use liftbridge_types::{AckPolicy, duration_text};
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::admission::{Call, admit, patience_of_publish};
-use super::convert::ReplyTo;
+use super::convert::{InvalidRequest, ReplyTo};
 use super::deadline::deadline;
 use super::{ApiService, convert, status};
 
@@ -24,18 +24,26 @@ const ACK_WAIT_MAX: Duration = Duration::from_secs(5);
 impl ApiService {
     pub(super) async fn on_publish(
         &self,
-        Call { caller, request }: Call<api::PublishRequest>,
+        call: Call<api::PublishRequest>,
+    ) -> Result<(api::PublishResponse, Duration), Status> {
+        self.publish_and_answer(call, |wire| convert::publish(wire).map_err(|(error, _)| error)).await
+    }
+
+    /// Publishes what `read` makes of a request. Returns the answer, and how long a quota has delayed it.
+    pub(super) async fn publish_and_answer<T>(
+        &self,
+        Call { caller, request }: Call<T>,
+        read: impl FnOnce(T) -> Result<(Publish, ReplyTo), InvalidRequest>,
     ) -> Result<(api::PublishResponse, Duration), Status> {
         let _waits = self.lifetime.publishes.token();
         let deadline = deadline(&request)?;
         let has_deadline = deadline.is_some();
         let compression = convert::wanted_compression(request.metadata()).map_err(|error| status::invalid(&error))?;
-        let (mut publish, reply_to) =
-            convert::publish(request.into_inner()).map_err(|(error, _)| status::invalid(&error))?;
+        let (mut publish, reply_to) = read(request.into_inner()).map_err(|error| status::invalid(&error))?;
         publish.compression = compression;
         let policy = publish.ack_policy;
         let publish = admit(&caller, publish)?;
-        let bytes = publish.request().message.payload_bytes();
+        let bytes = publish.request().payload_bytes();
         let delay = self.wait_to_publish(&caller, (publish.request(), bytes), &reply_to, deadline).await?;
         let (reply, outcome) = PublishReply::one();
         // A refusal must come before the wait ends, or its reason would be lost.
@@ -51,9 +59,12 @@ impl ApiService {
             };
             in_time(has_deadline, heard).await?.map(Some)
         };
-        let acked = acked.map_err(|error| status::publish(&error))?;
-        let ack = acked.map(|acked| convert::ack(&acked, policy, reply_to));
-        Ok((api::PublishResponse { ack, ..api::PublishResponse::default() }, delay))
+        let (ack, async_error) = match acked {
+            Ok(None) => (None, None),
+            Ok(Some(acked)) => (Some(convert::ack(&acked, policy, reply_to)), status::duplicate(&acked)),
+            Err(error) => (None, Some(status::of_stamp(&error).ok_or_else(|| status::publish(&error))?)),
+        };
+        Ok((api::PublishResponse { ack, async_error, correlation_id: String::new() }, delay))
     }
 
     /// Checks the inbox of a message that has passed the gate, and waits until the client's quota lets its bytes pass.

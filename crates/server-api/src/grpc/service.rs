@@ -53,7 +53,7 @@ macro_rules! unary {
 pub(super) use unary;
 
 /// An answer that tells the client how long its quota has delayed the message.
-fn with_delay<T>(response: Response<(T, Duration)>) -> Response<T> {
+pub(super) fn with_delay<T>(response: Response<(T, Duration)>) -> Response<T> {
     let (message, delay) = response.into_inner();
     let mut response = Response::new(message);
     if !delay.is_zero() {

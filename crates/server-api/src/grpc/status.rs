@@ -5,6 +5,7 @@
 mod access;
 mod append;
 mod groups;
+mod producers;
 
 use liftbridge_broker::{
     AckRefusal, ChangeStreamError, CreateStreamError, DescribeError, ElectLeaderError, ExplainError, GoOn,
@@ -14,6 +15,7 @@ use liftbridge_broker::{
 use liftbridge_gate::Refusal;
 use liftbridge_proto::api::{PublishAsyncError, ack, publish_async_error};
 use liftbridge_proto::{DETAIL, GO_ON_AT, NOTHING_TO_READ, PAUSED, REASON};
+use liftbridge_types::Sequence;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
@@ -22,6 +24,7 @@ use super::convert::InvalidRequest;
 pub(crate) use access::{access, refused};
 pub(crate) use append::{append, not_stored_yet, refused_for_good};
 pub(crate) use groups::{cursor, fetch_assignments, join_group, leave_group, report_coordinator};
+pub(crate) use producers::{describe_producers, duplicate, of_stamp, open_producer};
 
 /// The status of an invalid request.
 pub(crate) fn invalid(error: &InvalidRequest) -> Status {
@@ -38,7 +41,7 @@ pub(crate) fn create_stream(error: &CreateStreamError) -> Status {
         | CreateStreamError::TooManyReplicas { .. } => Code::InvalidArgument,
         CreateStreamError::Exists => Code::AlreadyExists,
         CreateStreamError::DiskFull { .. } => Code::ResourceExhausted,
-        CreateStreamError::NoMasterKey(_) => Code::FailedPrecondition,
+        CreateStreamError::NoMasterKey(_) | CreateStreamError::Level(_) => Code::FailedPrecondition,
         CreateStreamError::Metadata(reason) => return metadata("Failed to replicate partition", reason),
     };
     Status::new(code, error.to_string())
@@ -71,7 +74,7 @@ pub(crate) fn set_stream_readonly(error: &ChangeStreamError) -> Status {
 fn change_stream(operation: &str, error: &ChangeStreamError) -> Status {
     let code = match error {
         ChangeStreamError::Reserved | ChangeStreamError::Minimum(_) => Code::InvalidArgument,
-        ChangeStreamError::NoMasterKey(_) => Code::FailedPrecondition,
+        ChangeStreamError::NoMasterKey(_) | ChangeStreamError::Level(_) => Code::FailedPrecondition,
         ChangeStreamError::NotFoundForAll
         | ChangeStreamError::StreamNotFound
         | ChangeStreamError::PartitionNotFound => Code::NotFound,
@@ -105,7 +108,14 @@ pub(crate) fn publish(error: &PublishError) -> Status {
         | PublishError::AckPolicyRequired
         | PublishError::TooLarge { .. }
         | PublishError::TooManyHeaders { .. }
+        | PublishError::InvalidMessageId(_)
+        | PublishError::StampNeedsAll
         | PublishError::InvalidTimeToLive(_) => Code::InvalidArgument,
+        PublishError::OutOfSequence { .. }
+        | PublishError::SequenceForgotten { .. }
+        | PublishError::Fenced
+        | PublishError::UnknownProducer => Code::Aborted,
+        PublishError::PartlyStored => Code::AlreadyExists,
         PublishError::StreamNotFound { .. } | PublishError::PartitionNotFound { .. } => Code::NotFound,
         PublishError::Readonly { .. } | PublishError::NotLeader | PublishError::NoMajority(_) => {
             Code::FailedPrecondition
@@ -120,6 +130,7 @@ pub(crate) fn publish(error: &PublishError) -> Status {
         | PublishError::Offline { .. }
         | PublishError::TooFewInSync { .. }
         | PublishError::AfterRefused
+        | PublishError::TooManyProducers
         | PublishError::ShuttingDown => Code::Unavailable,
         // The message may have been stored. No client publishes again on its own after this code, and all clients
         // treat it as a missing ack.
@@ -128,9 +139,10 @@ pub(crate) fn publish(error: &PublishError) -> Status {
         | PublishError::Closed
         | PublishError::WentOffline { .. }
         | PublishError::Stopped
+        | PublishError::NotCommitted
         | PublishError::OthersReached { .. } => Code::DeadlineExceeded,
     };
-    Status::new(code, error.to_string())
+    producers::with_reason(Status::new(code, error.to_string()), error)
 }
 
 /// The error for a message of `PublishAsync` that was not stored.
@@ -146,7 +158,13 @@ pub(crate) fn publish_async(error: &PublishError) -> PublishAsyncError {
         | PublishError::AckPolicyRequired
         | PublishError::TooLarge { .. }
         | PublishError::TooManyHeaders { .. }
+        | PublishError::InvalidMessageId(_)
+        | PublishError::StampNeedsAll
+        | PublishError::PartlyStored
         | PublishError::InvalidTimeToLive(_) => Code::BadRequest,
+        PublishError::OutOfSequence { .. } | PublishError::SequenceForgotten { .. } => Code::OutOfSequence,
+        PublishError::Fenced => Code::Fenced,
+        PublishError::UnknownProducer => Code::UnknownProducer,
         PublishError::Readonly { .. } => Code::Readonly,
         PublishError::IncorrectOffset { .. } => Code::IncorrectOffset,
         PublishError::Resume(_)
@@ -164,9 +182,11 @@ pub(crate) fn publish_async(error: &PublishError) -> PublishAsyncError {
         | PublishError::WentOffline { .. }
         | PublishError::Stopped
         | PublishError::ShuttingDown
+        | PublishError::TooManyProducers
+        | PublishError::NotCommitted
         | PublishError::OthersReached { .. } => Code::Internal,
     };
-    async_error(code, error)
+    PublishAsyncError { last_sequence: producers::last_sequence(error).map(Sequence::get), ..async_error(code, error) }
 }
 
 /// The error for an invalid message of `PublishAsync`.
@@ -180,7 +200,7 @@ pub(crate) fn denied_async(error: &Refusal) -> PublishAsyncError {
 }
 
 fn async_error(code: publish_async_error::Code, error: &impl ToString) -> PublishAsyncError {
-    PublishAsyncError { code: code.into(), message: error.to_string() }
+    PublishAsyncError { code: code.into(), message: error.to_string(), last_sequence: None }
 }
 
 /// The error code in the ack, for calls that report this refusal with an ack. `None` = only a status reports it.

@@ -17,13 +17,14 @@ use super::parameters::header_text;
 use super::refusal::{Code, Refusal, quoted};
 
 /// The request headers that a page may set, besides those that begin with `x-liftbridge-`.
-const ALLOWED_HEADERS: [&str; 8] = [
+const ALLOWED_HEADERS: [&str; 9] = [
     "accept",
     "authorization",
     "client-id",
     "content-encoding",
     "content-type",
     "idempotency-key",
+    "liftbridge-duplicate",
     "last-event-id",
     "prefer",
 ];
@@ -140,7 +141,10 @@ pub(super) fn add_headers(origin: Option<HeaderValue>, headers: &mut HeaderMap) 
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     if let Some(origin) = origin {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-        headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("retry-after"));
+        headers.insert(
+            header::ACCESS_CONTROL_EXPOSE_HEADERS,
+            HeaderValue::from_static("retry-after, idempotency-replayed"),
+        );
         headers.insert(header::VARY, HeaderValue::from_static("Origin"));
     }
 }

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::context::Api;
 use super::login::Asker;
 use super::parameters::{Known, Parameters};
-use super::publish::{Plan, RequestBody, ingest, precision};
+use super::publish::{Idempotency, Plan, RequestBody, ingest, precision};
 use super::refusal::{Code, Refusal, json_line, quoted};
 
 /// The most bytes of the header that repeats an error, and of a query.
@@ -55,9 +55,10 @@ pub(super) async fn write(api: &Api, version: Version, known: Known, head: &Part
     };
     body.discard().await;
     match outcome {
-        Ok(report) => report.refused.first.first().map_or_else(ping, |first| {
-            refuse(first, &format!("partial write: {} dropped={}", first.error, report.refused.count))
-        }),
+        Ok(report) => report.refused.first.first().map_or_else(
+            || report.mark(ping()),
+            |first| refuse(first, &format!("partial write: {} dropped={}", first.error, report.refused.count)),
+        ),
         // At this text, Telegraf creates the database and sends its batch again.
         Err(refusal) if refusal.code == Code::NotFound => {
             refuse(&refusal, &format!("database not found: {stream:.200?}"))
@@ -78,6 +79,7 @@ fn plan(api: &Api, version: Version, known: Known, head: &Parts) -> Result<(Stri
     let options =
         LineProtocolOptions { precision: precision(&mut parameters)?.unwrap_or(usual), timestamp_in_value: false };
     let mut plan = Plan::new(api, Layout::LineProtocol(options));
+    plan.idempotency = Idempotency::of_request(&head.headers)?;
     plan.may_be_empty = true;
     plan.skips_bad_rows = !parameters.is("accept_partial", "false", "true")?;
     if parameters.is("no_sync", "true", "false")? {

@@ -5,6 +5,7 @@
 
 mod body;
 mod held;
+mod idempotency;
 mod plan;
 mod report;
 mod routing;
@@ -30,6 +31,7 @@ use super::refusal::{Code, Refusal, json_line};
 use crate::metrics::HTTP_ROWS;
 pub(super) use body::RequestBody;
 use held::HeldBody;
+pub(super) use idempotency::Idempotency;
 pub(super) use plan::{Plan, precision};
 pub(super) use report::Report;
 use routing::Routing;
@@ -62,10 +64,10 @@ pub(super) async fn publish(api: &Api, format: Option<Format>, known: Known, hea
         Ok((_, report))
             if report.refused.count == 0 && header_text(&head.headers, "prefer").contains("return=minimal") =>
         {
-            StatusCode::NO_CONTENT.into_response()
+            report.mark(StatusCode::NO_CONTENT.into_response())
         }
         Ok((AckPolicy::None, report)) => json_line(StatusCode::ACCEPTED, &report),
-        Ok((_, report)) => json_line(StatusCode::OK, &report),
+        Ok((_, report)) => report.mark(json_line(StatusCode::OK, &report)),
         Err(refusal) => {
             body.discard().await;
             let published = refusal.details.published.unwrap_or_default();
@@ -93,7 +95,8 @@ pub(super) async fn ingest(
     let count_rows = |outcome, count| {
         counter!(HTTP_ROWS, "format" => plan.options.layout.format().name(), "outcome" => outcome).increment(count);
     };
-    let routing = Routing { stream: &stream, named: plan.partition, keyless: api.next_partition(&stream) };
+    let keyless = plan.idempotency.partition(&stream).unwrap_or_else(|| api.next_partition(&stream));
+    let routing = Routing { stream: &stream, named: plan.partition, keyless };
     let may_be_refused = !plan.skips_bad_rows || !stream.readonly_partitions.is_empty();
     if plan.lists_offsets || (held.is_whole && may_be_refused) {
         let checked = check_rows(plan, routing, &held).await;
@@ -104,7 +107,7 @@ pub(super) async fn ingest(
     let passed = pass_rows(&mut parser, routing, &mut held, body, &mut storing).await;
     let (mut report, failure) = storing.finish().await;
     report.columns = parser.columns().map(<[String]>::to_vec);
-    count_rows("published", report.published);
+    count_rows("published", report.published - report.duplicates);
     count_rows("bad", report.refused.count);
     count_rows("failed", report.failed);
     // A failure to store comes first: it concerns an earlier row, and the sender must not drop its data.
@@ -114,7 +117,7 @@ pub(super) async fn ingest(
             Err(refusal.after(report.published))
         }
         Some(refusal) => Err(refusal.after(report.published)),
-        None => Ok(report),
+        None => report.refused_duplicates().map_or(Ok(report), Err),
     }
 }
 

@@ -28,6 +28,7 @@ pub(super) enum Code {
     NotFound,
     MethodNotAllowed,
     Timeout,
+    Duplicate,
     WrongOffset,
     TooLarge,
     UnsupportedFormat,
@@ -45,6 +46,7 @@ impl Code {
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
             Self::Timeout => StatusCode::REQUEST_TIMEOUT,
+            Self::Duplicate => StatusCode::CONFLICT,
             Self::WrongOffset => StatusCode::PRECONDITION_FAILED,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::UnsupportedFormat | Self::UnsupportedEncoding => StatusCode::UNSUPPORTED_MEDIA_TYPE,
@@ -86,6 +88,9 @@ pub(super) struct Details {
     pub(super) column: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) next_offset: Option<u64>,
+    /// Where the first copy of a duplicate is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) offset: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) end: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -109,6 +114,14 @@ impl Refusal {
 
     pub(super) fn stopping() -> Self {
         Self::unavailable("the server is stopping")
+    }
+
+    /// `count` messages were stored before, the first of them at `offset`.
+    pub(super) fn duplicate(offset: u64, count: u64) -> Self {
+        let what = if count == 1 { "a message was".to_owned() } else { format!("{count} messages were") };
+        let mut refusal = Self::new(Code::Duplicate, format!("{what} stored before with the same id"));
+        refusal.details.offset = Some(offset);
+        refusal
     }
 
     /// Messages were handed to the broker, and their outcome is not known.
@@ -210,7 +223,15 @@ impl From<&PublishError> for Refusal {
             E::NoStream | E::StreamNotFound { .. } | E::PartitionNotFound { .. } => Code::NotFound,
             E::Readonly { .. } => Code::Readonly,
             E::InvalidSubject | E::AckPolicyRequired => Code::BadParameter,
-            E::TooManyHeaders { .. } | E::InvalidTimeToLive(_) => Code::BadRow,
+            E::TooManyHeaders { .. } | E::InvalidTimeToLive(_) | E::InvalidMessageId(_) => Code::BadRow,
+            // HTTP has neither stamps nor atomic batches.
+            E::StampNeedsAll
+            | E::OutOfSequence { .. }
+            | E::SequenceForgotten { .. }
+            | E::Fenced
+            | E::UnknownProducer
+            | E::TooManyProducers
+            | E::PartlyStored => Code::BadRow,
             E::Resume(_)
             | E::DiskFull
             | E::FilesExhausted
@@ -226,6 +247,7 @@ impl From<&PublishError> for Refusal {
             | E::Closed
             | E::WentOffline { .. }
             | E::Stopped
+            | E::NotCommitted
             | E::OthersReached { .. } => Code::Unavailable,
         };
         let mut refusal = Self::new(code, error.to_string());

@@ -39,7 +39,7 @@ impl Forwarder {
 
     /// Sends a message, or refuses it if there is no connection. Never waits.
     pub(crate) fn publish(&self, request: Publish, reply: PublishReply) {
-        let bytes = request.message.payload_bytes();
+        let bytes = request.payload_bytes();
         let number = self.latest.fetch_add(1, Ordering::Relaxed);
         self.pending.lock().insert(number, reply);
         if self.outbox.push(Lane::Batches, convert::forwarded(request, number), bytes).is_err() {

@@ -98,7 +98,7 @@ fn payload_bytes(message: &v1::LinkMessage) -> usize {
     match &message.message {
         Some(Message::Raft(bytes) | Message::Endpoint(bytes)) => bytes.len(),
         Some(Message::Replication(message)) => match &message.body {
-            Some(Body::Append(append)) => total(&append.batches),
+            Some(Body::Append(append)) => total(&append.batches) + append.producers.len(),
             Some(Body::Repair(repair)) => total(&repair.batches),
             _ => 0,
         },

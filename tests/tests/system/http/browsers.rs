@@ -71,7 +71,7 @@ async fn a_listed_origin_can_read_answers_and_refusals() {
         let answer = request.header("origin", LISTED).header("sec-fetch-site", "cross-site").send().await;
         assert_eq!(answer.assert_status(status).header("access-control-allow-origin"), Some(LISTED));
         assert!(answer.header("vary").unwrap().to_lowercase().contains("origin"), "{answer:?}");
-        assert_eq!(answer.header("access-control-expose-headers"), Some("retry-after"));
+        assert_eq!(answer.header("access-control-expose-headers"), Some("retry-after, idempotency-replayed"));
     }
     assert!(Socket::upgrade(&site.server, MESSAGES, &[("origin", LISTED)]).await.is_ok());
 }

@@ -80,6 +80,10 @@ pub(super) struct SettingArguments {
     /// When messages are forced to disk: commit (before they count as committed), never, or a time such as 100ms.
     #[arg(long, value_name = "POLICY")]
     sync: Option<SyncPolicy>,
+    /// For how long a message with the id of a stored one is not stored again, as in 10min; at most 24h. 0 never
+    /// compares ids.
+    #[arg(long, value_parser = values::time_limit, allow_hyphen_values = true, value_name = "TIME")]
+    duplicate_window: Option<Duration>,
 }
 
 #[derive(Debug, Serialize)]
@@ -130,6 +134,7 @@ impl From<SettingArguments> for SettingOverrides {
             encryption: given.encryption,
             compression: given.compression,
             sync: given.sync,
+            duplicate_window: given.duplicate_window,
         }
     }
 }

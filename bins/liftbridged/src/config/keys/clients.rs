@@ -79,6 +79,26 @@ pub(super) const KEYS: &[Key] = &[
          each subscription reads only a few messages at a time, at least one.",
     ),
     works(
+        "limits.producers.bytes",
+        Kind::Size(MIB, i64::MAX),
+        "64MiB",
+        "Most memory for idempotent producers, over all partitions. Beyond it, those that have been silent for 15 \
+         minutes are forgotten, and then new ones wait.",
+    ),
+    works(
+        "limits.message.ids.bytes",
+        Kind::Size(MIB, i64::MAX),
+        "64MiB",
+        "Most memory for message ids, over all partitions. Beyond it, the windows of the busiest partitions get shorter.",
+    ),
+    works(
+        "producers.expire.after",
+        Kind::Duration,
+        "24h",
+        "Time without a message after which a partition forgets an idempotent producer, at least 1m. Give all servers \
+         the same value.",
+    ),
+    works(
         "metrics.streams",
         Kind::OneOf(&["auto", "all", "none"]),
         "auto",

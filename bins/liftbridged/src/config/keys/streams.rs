@@ -48,6 +48,12 @@ pub(super) const KEYS: &[Key] = &[
          compacted is new.",
     ),
     works(
+        "streams.duplicate.window",
+        ANY_TIME,
+        "2m",
+        "For how long a message with the id of a stored one is not stored again, at most 24h; 0 = ids are not compared.",
+    ),
+    works(
         "streams.auto.pause.time",
         ANY_TIME,
         "0s",

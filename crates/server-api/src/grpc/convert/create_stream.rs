@@ -6,7 +6,7 @@ use std::time::Duration;
 use liftbridge_broker::{AlterStream, CreateStream, ReplicationFactor};
 use liftbridge_proto::api::{CreateStreamRequest, NullableBool, NullableInt32, NullableInt64};
 use liftbridge_proto::v1::AlterStreamRequest;
-use liftbridge_types::{InvalidSetting, NAME_BYTES_MAX, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{InvalidSetting, NAME_BYTES_MAX, SettingOverrides, StreamName, StreamSettings, Subject};
 
 use super::InvalidRequest;
 
@@ -73,7 +73,14 @@ fn overrides(wire: &CreateStreamRequest) -> Result<SettingOverrides, InvalidRequ
         encryption: flag(wire.encryption),
         compression: word(&wire.compression)?,
         sync: word(&wire.sync)?,
+        duplicate_window: wire.duplicate_window.map(duplicate_window).transpose()?,
     })
+}
+
+fn duplicate_window(wire: NullableInt64) -> Result<Duration, InvalidSetting> {
+    let window = u64::try_from(wire.value).ok().map(Duration::from_millis);
+    let window = window.filter(|window| *window <= StreamSettings::DUPLICATE_WINDOW_MAX);
+    window.ok_or(InvalidSetting { name: "duplicateWindow", value: wire.value, allowed: "0 to 86400000 (24 hours)" })
 }
 
 /// An empty text means that the client has not set this. Clients that do not know the setting send an empty text.

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use liftbridge_broker::{Acked, PartitionRoute, Publish, PublishToSubject};
-use liftbridge_proto::COMPRESSION;
+use liftbridge_broker::{Acked, Duplicate, PartitionRoute, Publish, PublishToSubject};
 use liftbridge_proto::api::{self, PublishRequest, PublishToSubjectRequest};
-use liftbridge_types::{AckPolicy, Compression, Header, Message};
+use liftbridge_proto::{COMPRESSION, v1};
+use liftbridge_types::{ATOMIC_MESSAGES_MAX, AckPolicy, Compression, Header, Message, Stamp};
 use tonic::metadata::MetadataMap;
 
 use super::InvalidRequest;
@@ -22,21 +22,38 @@ pub(crate) struct ReplyTo {
 /// [`ReplyTo`].
 pub(crate) fn publish(wire: PublishRequest) -> Result<(Publish, ReplyTo), (InvalidRequest, ReplyTo)> {
     let reply_to = ReplyTo { correlation_id: wire.correlation_id, ack_inbox: wire.ack_inbox };
-    let ack_policy = match ack_policy(wire.ack_policy) {
-        Ok(policy) => policy,
+    let (ack_policy, stamp) = match ack_policy(wire.ack_policy).and_then(|policy| Ok((policy, stamp(wire.producer)?))) {
+        Ok(checked) => checked,
         Err(error) => return Err((error, reply_to)),
     };
-    let publish = Publish {
-        ack_policy,
-        message: message(wire.key, wire.value, wire.headers),
-        arrived_on: None,
-        reply_subject: Bytes::new(),
-        compression: Compression::NONE,
-        stream: wire.stream.into(),
-        partition: wire.partition,
-        expected_offset: wire.expected_offset,
-    };
+    let message = message(wire.key, wire.value, wire.headers);
+    let publish = Publish::new(wire.stream.into(), wire.partition, message, ack_policy);
+    let publish = Publish { expected_offset: wire.expected_offset, stamp, ..publish };
     Ok((publish, reply_to))
+}
+
+/// Reads the messages of an atomic batch.
+pub(crate) fn atomic_batch(wire: v1::PublishBatchRequest) -> Result<Publish, InvalidRequest> {
+    // There is always an answer, so it has to wait for something.
+    let ack_policy = match ack_policy(wire.ack_policy)? {
+        AckPolicy::None => AckPolicy::Leader,
+        policy => policy,
+    };
+    let count = wire.messages.len();
+    let mut messages = wire.messages.into_iter().map(|it| message(it.key, it.value, it.headers));
+    let first = messages.next().filter(|_| count <= ATOMIC_MESSAGES_MAX).ok_or(InvalidRequest::BatchCount { count })?;
+    Ok(Publish {
+        expected_offset: wire.expected_offset.map_or(-1, |offset| offset.try_into().unwrap_or(i64::MAX)),
+        stamp: stamp(wire.producer)?,
+        rest: Some(messages.collect()),
+        ..Publish::new(wire.stream.into(), wire.partition, first, ack_policy)
+    })
+}
+
+/// Reads the stamp of a message.
+#[inline]
+pub(crate) fn stamp(wire: Option<api::ProducerStamp>) -> Result<Option<Stamp>, InvalidRequest> {
+    Ok(wire.map(|it| Stamp::from_wire((it.id, it.epoch, it.sequence), it.after, it.first)).transpose()?)
 }
 
 /// The compression that a publisher chose for its messages. It applies to streams that leave the choice to
@@ -93,6 +110,8 @@ pub(crate) fn ack(acked: &Acked, policy: AckPolicy, reply_to: ReplyTo) -> api::A
         reception_timestamp: acked.received_at.as_nanos(),
         commit_timestamp: acked.acked_at.as_nanos(),
         ack_error: api::ack::Error::Ok.into(),
+        duplicate: acked.duplicate.is_some(),
+        duplicate_id: acked.duplicate.is_some_and(Duplicate::is_by_id),
     }
 }
 

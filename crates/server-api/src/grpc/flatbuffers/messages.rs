@@ -12,7 +12,7 @@ use crate::grpc::subscribe::Delivered;
 /// A `PublishRequest`.
 impl Decode for PublishMessage {
     fn from_table(table: &Table<'_>) -> Result<Self, Malformed> {
-        let [key, value, stream, partition, headers, ack_inbox, correlation_id, ack_policy, expected_offset] =
+        let [key, value, stream, partition, headers, ack_inbox, correlation_id, ack_policy, expected_offset, producer] =
             std::array::from_fn(|slot| slot);
         // Answers return on this call, so the ack inbox is only checked.
         table.text(ack_inbox)?;
@@ -29,6 +29,7 @@ impl Decode for PublishMessage {
             correlation_id: CorrelationId::from_slice(table.text(correlation_id)?.as_bytes()),
             ack_policy: table.int(ack_policy)?,
             expected_offset: table.long(expected_offset)?,
+            stamp: table.table(producer)?.as_ref().map(Decode::from_table).transpose()?,
         })
     }
 }
@@ -37,7 +38,7 @@ impl Decode for PublishMessage {
 impl Encode for Answer {
     fn with_fields(&self, take: &mut dyn FnMut(&[Field<'_>])) {
         match self {
-            Self::Acked { acked, policy, correlation_id } => {
+            Self::Acked { acked, policy, correlation_id } if acked.duplicate.is_none() => {
                 let ack = [
                     Field::bytes(acked.route.stream.as_str()),
                     Field::bytes(acked.route.stream_subject.as_str()),
@@ -51,10 +52,7 @@ impl Encode for Answer {
                 ];
                 take(&[Field::Table(&ack), Field::Absent, Field::bytes(correlation_id)]);
             }
-            Self::Refused { error, correlation_id } => {
-                let empty_ack: [Field<'_>; 0] = [];
-                take(&[Field::Table(&empty_ack), Field::Table(error), Field::bytes(correlation_id)]);
-            }
+            rare => rare.to_response().with_fields(take),
         }
     }
 }

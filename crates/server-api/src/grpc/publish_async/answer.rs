@@ -7,8 +7,9 @@ use liftbridge_types::AckPolicy;
 use prost::Message as _;
 
 use super::message::CorrelationId;
-use crate::grpc::convert;
+use crate::grpc::convert::ReplyTo;
 use crate::grpc::wire_fields::{DELIMITED, Field, put_tagged};
+use crate::grpc::{convert, status};
 
 /// The answer to one message.
 #[derive(Debug)]
@@ -46,15 +47,26 @@ impl Answer {
     /// Writes the answer.
     pub(super) fn encode(&self, into: &mut impl BufMut) {
         match self {
-            Self::Acked { acked, policy, correlation_id } => encode_acked(acked, *policy, correlation_id, into),
-            Self::Refused { error, correlation_id } => {
-                // Include an empty ack, because older clients read nothing else.
-                let (ack, async_error) = (Some(api::Ack::default()), Some(error.clone()));
-                let correlation_id = String::from_utf8_lossy(correlation_id).into_owned();
-                let response = api::PublishResponse { ack, async_error, correlation_id };
-                response.encode(into).expect("the buffer grows as needed");
+            Self::Acked { acked, policy, correlation_id } if acked.duplicate.is_none() => {
+                encode_acked(acked, *policy, correlation_id, into);
             }
+            rare => rare.to_response().encode(into).expect("the buffer grows as needed"),
         }
+    }
+
+    /// The answer as the generated type. This is slower, and good enough for refusals and duplicates.
+    pub(crate) fn to_response(&self) -> api::PublishResponse {
+        let (Self::Acked { correlation_id, .. } | Self::Refused { correlation_id, .. }) = self;
+        let correlation_id = String::from_utf8_lossy(correlation_id).into_owned();
+        let (ack, async_error) = match self {
+            Self::Acked { acked, policy, .. } => {
+                let reply_to = ReplyTo { correlation_id: correlation_id.clone(), ack_inbox: String::new() };
+                (convert::ack(acked, *policy, reply_to), status::duplicate(acked))
+            }
+            // Include an empty ack, because older clients read nothing else.
+            Self::Refused { error, .. } => (api::Ack::default(), Some(error.clone())),
+        };
+        api::PublishResponse { ack: Some(ack), async_error, correlation_id }
     }
 }
 
@@ -104,7 +116,8 @@ mod tests {
                 partition_subject: Subject::new("foo.3").unwrap(),
             });
             let (received_at, acked_at) = (Timestamp::from_nanos(received), Timestamp::from_nanos(acked));
-            let acked = Acked { route, offset: Offset::new(offset), received_at, acked_at, copies: Default::default() };
+            let (offset, copies) = (Offset::new(offset), Default::default());
+            let acked = Acked { route, offset, received_at, acked_at, copies, duplicate: None };
             let ack = api::Ack { correlation_id: id.clone(), ..convert::ack(&acked, policy, Default::default()) };
             let ack = Some(ack);
             let expected = api::PublishResponse { ack, async_error: None, correlation_id: id.clone() };
@@ -117,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_refusal_has_an_empty_ack_for_older_clients() {
-        let error = api::PublishAsyncError { code: 2, message: "no such partition".to_owned() };
+        let error = api::PublishAsyncError { code: 2, message: "no such partition".to_owned(), last_sequence: None };
         let refused = Answer::Refused { error: error.clone(), correlation_id: CorrelationId::from_slice(b"7") };
         let expected = api::PublishResponse {
             ack: Some(api::Ack::default()),

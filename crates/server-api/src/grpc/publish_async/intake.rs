@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
 use futures_util::{FutureExt, Stream, StreamExt};
 use liftbridge_broker::{Publish, PublishReply, Publisher, ReplyQueue, Waiting};
 use liftbridge_gate::{Delay, Pass};
@@ -140,7 +139,7 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
         pending: &mut Slab<PendingReply>,
         refused: &mut VecDeque<Answer>,
     ) {
-        let PublishMessage { stream, partition, message, correlation_id, ack_policy, expected_offset } = message;
+        let PublishMessage { stream, partition, message, correlation_id, ack_policy, expected_offset, stamp } = message;
         self.in_a_row += 1;
         self.taken += 1;
         let mut refuse = |code, error, correlation_id| {
@@ -152,20 +151,13 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
             // Do not even repeat the correlation id, because it is too long.
             return refuse(Code::InvalidArgument, status::invalid_async(&error), CorrelationId::new());
         }
-        let ack_policy = match convert::ack_policy(ack_policy) {
-            Ok(policy) => policy,
+        let checked = convert::ack_policy(ack_policy).and_then(|policy| Ok((policy, convert::stamp(stamp)?)));
+        let (ack_policy, stamp) = match checked {
+            Ok(checked) => checked,
             Err(error) => return refuse(Code::InvalidArgument, status::invalid_async(&error), correlation_id),
         };
-        let publish = Publish {
-            stream,
-            partition,
-            message,
-            arrived_on: None,
-            reply_subject: Bytes::new(),
-            compression: self.compression,
-            ack_policy,
-            expected_offset,
-        };
+        let publish = Publish::new(stream, partition, message, ack_policy);
+        let publish = Publish { compression: self.compression, expected_offset, stamp, ..publish };
         match self.pass.admit(publish) {
             Ok(publish) => {
                 self.delay = self.pass.spend(publish.request().message.payload_bytes());

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use liftbridge_proto::api::ProducerStamp;
 use liftbridge_types::{Header, Message};
 use smallvec::SmallVec;
 use thiserror::Error;
@@ -23,6 +24,7 @@ pub(crate) struct PublishMessage {
     pub(crate) correlation_id: CorrelationId,
     pub(crate) ack_policy: i32,
     pub(crate) expected_offset: i64,
+    pub(crate) stamp: Option<ProducerStamp>,
 }
 
 /// Why the bytes are not a valid `PublishRequest`.
@@ -51,6 +53,13 @@ const ACK_INBOX: u64 = 6;
 const CORRELATION_ID: u64 = 7;
 const ACK_POLICY: u64 = 8;
 const EXPECTED_OFFSET: u64 = 9;
+const PRODUCER: u64 = 100;
+
+const STAMP_ID: u64 = 1;
+const STAMP_EPOCH: u64 = 2;
+const STAMP_SEQUENCE: u64 = 3;
+const STAMP_AFTER: u64 = 4;
+const STAMP_FIRST: u64 = 6;
 
 const HEADER_NAME: u64 = 1;
 const HEADER_VALUE: u64 = 2;
@@ -88,7 +97,7 @@ impl PublishReader {
         let (mut stream, mut correlation_id): (&[u8], &[u8]) = (&[], &[]);
         let (mut key, mut value) = (0..0, 0..0);
         let mut headers = Vec::new();
-        let (mut partition, mut ack_policy, mut expected_offset) = (0, 0, 0);
+        let (mut partition, mut ack_policy, mut expected_offset, mut stamp) = (0, 0, 0, None);
         while let Some((field, wire_type)) = cursor.tag()? {
             match field {
                 KEY => key = cursor.delimited(field, wire_type)?,
@@ -110,6 +119,7 @@ impl PublishReader {
                 CORRELATION_ID => correlation_id = cursor.text(field, wire_type)?,
                 ACK_POLICY => ack_policy = as_i32(cursor.number(field, wire_type)?),
                 EXPECTED_OFFSET => expected_offset = as_i64(cursor.number(field, wire_type)?),
+                PRODUCER => read_stamp(&bytes, cursor.delimited(field, wire_type)?, stamp.get_or_insert_default())?,
                 _ => cursor.skip(field, wire_type, DEPTH_MAX)?,
             }
         }
@@ -118,7 +128,7 @@ impl PublishReader {
         // The API does not distinguish a missing key from an empty one. So an empty key becomes a missing one.
         let key = (!key.is_empty()).then(|| bytes.slice(key));
         let message = Message { key, value: narrowed(bytes, value), headers: by_name(headers) };
-        Ok(PublishMessage { stream, partition, message, correlation_id, ack_policy, expected_offset })
+        Ok(PublishMessage { stream, partition, message, correlation_id, ack_policy, expected_offset, stamp })
     }
 
     fn stream_named(&mut self, name: &[u8]) -> Result<Arc<str>, Malformed> {
@@ -150,6 +160,22 @@ fn read_header(bytes: &Bytes, entry: Range<usize>) -> Result<Header, Malformed> 
         }
     }
     Ok(Header { name: bytes.slice(name), value: bytes.slice(value) })
+}
+
+/// If the field comes twice, the format merges both into one stamp.
+fn read_stamp(bytes: &[u8], content: Range<usize>, stamp: &mut ProducerStamp) -> Result<(), Malformed> {
+    let mut cursor = Cursor { bytes: bytes.get(..content.end).ok_or(Malformed::Short)?, at: content.start };
+    while let Some((field, wire_type)) = cursor.tag()? {
+        match field {
+            STAMP_ID => stamp.id = cursor.number(field, wire_type)?,
+            STAMP_EPOCH => stamp.epoch = as_i32(cursor.number(field, wire_type)?).cast_unsigned(),
+            STAMP_SEQUENCE => stamp.sequence = as_i32(cursor.number(field, wire_type)?).cast_unsigned(),
+            STAMP_AFTER => stamp.after = Some(as_i32(cursor.number(field, wire_type)?).cast_unsigned()),
+            STAMP_FIRST => stamp.first = cursor.number(field, wire_type)? != 0,
+            _ => cursor.skip(field, wire_type, DEPTH_MAX - 1)?,
+        }
+    }
+    Ok(())
 }
 
 /// Sorts headers by name, so that equal messages are stored as equal bytes. If several headers have the same name,

@@ -19,6 +19,7 @@ pub(crate) fn append(error: &PublishError) -> Status {
         | PublishError::TooFewInSync { .. }
         | PublishError::Overloaded { .. }
         | PublishError::AfterRefused
+        | PublishError::TooManyProducers
         | PublishError::ShuttingDown => not_stored_yet(status),
         PublishError::NoStream
         | PublishError::StreamNotFound { .. }
@@ -28,6 +29,12 @@ pub(crate) fn append(error: &PublishError) -> Status {
         | PublishError::TooLarge { .. }
         | PublishError::TooManyHeaders { .. }
         | PublishError::InvalidTimeToLive(_)
+        | PublishError::InvalidMessageId(_)
+        | PublishError::StampNeedsAll
+        | PublishError::OutOfSequence { .. }
+        | PublishError::Fenced
+        | PublishError::UnknownProducer
+        | PublishError::PartlyStored
         | PublishError::Readonly { .. }
         | PublishError::IncorrectOffset { .. } => refused_for_good(status),
         // The batches may have been stored.
@@ -36,6 +43,8 @@ pub(crate) fn append(error: &PublishError) -> Status {
         | PublishError::Closed
         | PublishError::WentOffline { .. }
         | PublishError::Stopped
+        | PublishError::SequenceForgotten { .. }
+        | PublishError::NotCommitted
         | PublishError::OthersReached { .. } => status,
     }
 }

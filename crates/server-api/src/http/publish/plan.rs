@@ -11,6 +11,7 @@ use liftbridge_ingest_formats::{
 use liftbridge_types::{AckPolicy, Header, TIME_TO_LIVE_HEADER, time_to_live};
 
 use super::held::HeldBody;
+use super::idempotency::Idempotency;
 use crate::http::context::Api;
 use crate::http::parameters::{ACK_POLICIES, Known, Parameters, ack_policy, header_text};
 use crate::http::refusal::{Code, Refusal, quoted};
@@ -30,6 +31,7 @@ pub(in crate::http) struct Plan {
     pub(super) partition: Option<u32>,
     pub(super) expected_offset: Option<u64>,
     pub(super) lists_offsets: bool,
+    pub(in crate::http) idempotency: Idempotency,
     /// How long the server waits for the next ack.
     pub(super) timeout: Duration,
     pub(in crate::http) may_be_empty: bool,
@@ -48,6 +50,7 @@ impl Plan {
             partition: None,
             expected_offset: None,
             lists_offsets: false,
+            idempotency: Idempotency::default(),
             timeout: Duration::from_secs(TIMEOUT_DEFAULT),
             may_be_empty: false,
             is_format_guessed: false,
@@ -57,9 +60,6 @@ impl Plan {
 
     /// The plan of a request to a publish path. `of_path` is the format that the path names.
     pub(super) fn of_request(api: &Api, of_path: Option<Format>, known: Known, head: &Parts) -> Result<Self, Refusal> {
-        if head.headers.contains_key("idempotency-key") {
-            return Err(Refusal::bad_parameter("this version does not know `Idempotency-Key`: use `expected_offset`"));
-        }
         let mut parameters = Parameters::parse(head.uri.query(), known)?;
         parameters.add_header("key_field", &head.headers, "X-Liftbridge-Key-Field")?;
         parameters.add_header("ack", &head.headers, "X-Liftbridge-Ack-Policy")?;
@@ -75,6 +75,7 @@ impl Plan {
             expected_offset: parameters.number("expected_offset", 0..=i64::MAX.unsigned_abs())?,
             lists_offsets: parameters.is("offsets", "true", "false")?,
             timeout: Duration::from_secs(parameters.number("timeout", 1..=TIMEOUT_MAX)?.unwrap_or(TIMEOUT_DEFAULT)),
+            idempotency: Idempotency::of_request(&head.headers)?,
             may_be_empty: of_path == Some(Format::Raw),
             is_format_guessed,
             is_from_curl_data: media.name == FORM,
@@ -111,6 +112,7 @@ impl Plan {
         if let Some(partition) = self.partition.filter(|partition| *partition >= stream.partition_count) {
             return Err(Refusal::no_partition(partition, stream.partition_count));
         }
+        self.idempotency.check_against(stream)?;
         let (expects_offset, is_unacknowledged) = (self.expected_offset.is_some(), self.ack_policy == AckPolicy::None);
         let error = match () {
             () if stream.readonly_partitions.len() == stream.partition_count as usize => {

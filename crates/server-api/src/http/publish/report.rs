@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use liftbridge_broker::Acked;
+use axum::http::HeaderValue;
+use axum::response::Response;
+use liftbridge_broker::{Acked, Duplicate};
 use liftbridge_ingest_formats::BadRow;
 use serde::{Serialize, Serializer};
 
+use super::idempotency::REPLAYED_HEADER;
 use crate::http::refusal::Refusal;
 
 /// How many bad rows an answer describes.
@@ -16,6 +19,12 @@ const DESCRIBED_ROWS_MAX: usize = 10;
 pub(in crate::http) struct Report {
     pub(super) stream: String,
     pub(in crate::http) published: u64,
+    /// How many of those were stored before.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(super) duplicates: u64,
+    /// The offset of the first duplicate for which the sender wants an error.
+    #[serde(skip)]
+    pub(super) refused_duplicate: Option<u64>,
     /// How many good rows were not acknowledged.
     #[serde(skip)]
     pub(super) failed: u64,
@@ -61,9 +70,15 @@ impl BadRows {
 
 impl Report {
     /// Notes the ack of a good row. `number` counts these rows from 0.
-    pub(super) fn add(&mut self, number: usize, acked: &Acked) {
+    pub(super) fn add(&mut self, number: usize, acked: &Acked, refuses_duplicates: bool) {
         let (partition, offset) = (acked.route.partition.get(), acked.offset.get());
         self.published += 1;
+        if let Some(duplicate) = acked.duplicate {
+            self.duplicates += 1;
+            if refuses_duplicates || duplicate == Duplicate::RefusedId {
+                self.refused_duplicate.get_or_insert(offset);
+            }
+        }
         if let Some(partitions) = &mut self.partitions {
             let own = partitions.entry(partition).or_insert(PartitionReport {
                 partition,
@@ -78,6 +93,23 @@ impl Report {
             offsets[number] = (partition, offset);
         }
     }
+
+    /// The error for a sender that wants one if a row was stored before.
+    pub(super) fn refused_duplicates(&self) -> Option<Refusal> {
+        Some(Refusal::duplicate(self.refused_duplicate?, self.duplicates).after(self.published - self.duplicates))
+    }
+
+    /// Adds the header that says that the request has stored nothing new.
+    pub(in crate::http) fn mark(&self, mut answer: Response) -> Response {
+        if self.duplicates > 0 && self.duplicates == self.published {
+            answer.headers_mut().insert(REPLAYED_HEADER, HeaderValue::from_static("true"));
+        }
+        answer
+    }
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 fn as_list<S: Serializer>(partitions: &Option<BTreeMap<u32, PartitionReport>>, to: S) -> Result<S::Ok, S::Error> {

@@ -5,12 +5,11 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use bytes::Bytes;
 use liftbridge_auth::Limit;
 use liftbridge_broker::{Publish, PublishReply, Publisher, QueuedOutcome, ReplyQueue, StreamOutline, Waiting};
 use liftbridge_gate::{Meter, Pass};
 use liftbridge_ingest_formats::{BadRow, Reach};
-use liftbridge_types::{AckPolicy, Compression, Message};
+use liftbridge_types::{AckPolicy, Message};
 
 use super::plan::Plan;
 use super::report::Report;
@@ -90,11 +89,12 @@ impl<'a> Storing<'a> {
     /// # Errors
     /// When the request ends here.
     pub(super) async fn add(&mut self, row: Result<(u32, Message), BadRow>) -> Result<(), Refusal> {
-        let (partition, message) = match row.inspect_err(|bad| self.report.refused.add(bad)) {
+        let (partition, mut message) = match row.inspect_err(|bad| self.report.refused.add(bad)) {
             Ok(row) => row,
             Err(bad) if self.plan.skips_bad_rows && bad.reach == Reach::Row => return Ok(()),
             Err(bad) => return Err(bad.into()),
         };
+        self.plan.idempotency.identify(&mut message, self.row_count as u64 + self.report.refused.count + 1);
         self.gathered_bytes += message.payload_bytes();
         self.gathered.push((partition, self.row_count, message));
         self.row_count += 1;
@@ -186,7 +186,7 @@ impl<'a> Storing<'a> {
             while let Some(QueuedOutcome { ticket, outcome }) = self.outcomes.pop_front() {
                 self.under_way = self.under_way.saturating_sub(1);
                 match outcome {
-                    Ok(acked) => self.report.add(ticket, &acked),
+                    Ok(acked) => self.report.add(ticket, &acked, self.plan.idempotency.refuses_duplicates),
                     Err(error) if self.failure.is_none() || error.may_be_stored() => self.fail((&error).into()),
                     Err(_) => {}
                 }
@@ -231,14 +231,5 @@ pub(in crate::http) fn publish_of(
     message: Message,
     ack_policy: AckPolicy,
 ) -> Publish {
-    Publish {
-        stream: Arc::clone(stream),
-        partition: partition.try_into().unwrap_or(i32::MAX),
-        message,
-        arrived_on: None,
-        reply_subject: Bytes::new(),
-        compression: Compression::NONE,
-        ack_policy,
-        expected_offset: ANY_OFFSET,
-    }
+    Publish::new(Arc::clone(stream), partition.try_into().unwrap_or(i32::MAX), message, ack_policy)
 }

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use liftbridge_broker::{
-    Acked, Copies, MetadataUnavailable, PartitionRoute, Publish, PublishError, PublishOutcome, QueuedOutcome,
+    Acked, Copies, Duplicate, MetadataUnavailable, PartitionRoute, Publish, PublishError, PublishOutcome, QueuedOutcome,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::forwarded_outcome::Outcome;
 use liftbridge_proto::v1::not_resumed;
 use liftbridge_proto::v1::publish_refusal::Reason;
 use liftbridge_types::{
-    AckPolicy, Compression, Header, InvalidTimeToLive, Message, Offset, PartitionId, StreamName, Subject, Timestamp,
+    AckPolicy, Compression, Header, InvalidMessageId, InvalidTimeToLive, Message, Offset, PartitionId, ProducerEpoch,
+    ProducerId, Sequence, Stamp, StreamName, Subject, Timestamp,
 };
 
 /// Reads the headers of a message or a record.
@@ -40,13 +41,49 @@ pub(crate) fn publish(wire: v1::ForwardedPublish) -> Publish {
         partition: wire.partition,
         ack_policy,
         expected_offset: wire.expected_offset,
+        stamp: wire.stamp.map(stamp),
+        rest: (!wire.rest.is_empty()).then(|| wire.rest.into_iter().map(further_message).collect()),
     }
+}
+
+fn further_message(wire: v1::ForwardedMessage) -> Message {
+    Message { key: wire.key, value: wire.value, headers: headers(wire.headers) }
+}
+
+/// The other server has checked the numbers.
+fn stamp(wire: v1::ForwardedStamp) -> Stamp {
+    let sequence = |number: u32| Sequence::wrapping(number.into());
+    Stamp {
+        producer: ProducerId::new(wire.producer).unwrap_or_default(),
+        epoch: ProducerEpoch::new(wire.epoch).unwrap_or_default(),
+        sequence: sequence(wire.sequence),
+        after: wire.after.map(sequence),
+    }
+}
+
+fn wire_stamp(Stamp { producer, epoch, sequence, after }: Stamp) -> v1::ForwardedStamp {
+    let (epoch, after) = (epoch.get().into(), after.map(Sequence::get));
+    v1::ForwardedStamp { producer: producer.get(), epoch, sequence: sequence.get(), after }
+}
+
+fn wire_message(Message { key, value, headers }: Message) -> v1::ForwardedMessage {
+    v1::ForwardedMessage { key, value, headers: wire_headers(headers) }
 }
 
 /// The wire form of a message for another server. The answer repeats `correlation`.
 pub(crate) fn forwarded(publish: Publish, correlation: u64) -> v1::ForwardedPublish {
-    let Publish { stream, partition, message, arrived_on, reply_subject, compression, ack_policy, expected_offset } =
-        publish;
+    let Publish {
+        stream,
+        partition,
+        message,
+        arrived_on,
+        reply_subject,
+        compression,
+        ack_policy,
+        expected_offset,
+        stamp,
+        rest,
+    } = publish;
     let ack_policy = match ack_policy {
         AckPolicy::Leader => v1::ForwardedAckPolicy::Leader,
         AckPolicy::All => v1::ForwardedAckPolicy::All,
@@ -63,6 +100,8 @@ pub(crate) fn forwarded(publish: Publish, correlation: u64) -> v1::ForwardedPubl
         arrived_on: arrived_on.map(|subject| subject.as_str().to_owned()),
         reply_subject,
         compression: if compression == Compression::NONE { String::new() } else { compression.to_string() },
+        stamp: stamp.map(wire_stamp),
+        rest: rest.iter().flat_map(|rest| rest.iter().cloned()).map(wire_message).collect(),
         value: message.value,
     }
 }
@@ -83,7 +122,14 @@ fn ack(acked: &Acked) -> v1::ForwardedAck {
         stream_subject: acked.route.stream_subject.as_str().to_owned(),
         partition_subject: acked.route.partition_subject.as_str().to_owned(),
     };
+    let duplicate = match acked.duplicate {
+        None => v1::ForwardedDuplicate::None,
+        Some(Duplicate::Stamp) => v1::ForwardedDuplicate::Stamp,
+        Some(Duplicate::Id) => v1::ForwardedDuplicate::Id,
+        Some(Duplicate::RefusedId) => v1::ForwardedDuplicate::RefusedId,
+    };
     v1::ForwardedAck {
+        duplicate: duplicate.into(),
         offset: acked.offset.get(),
         received_at: acked.received_at.as_nanos(),
         acked_at: acked.acked_at.as_nanos(),
@@ -108,6 +154,12 @@ impl Routes {
     }
 
     fn acked(&mut self, ack: v1::ForwardedAck) -> Option<Acked> {
+        let duplicate = match ack.duplicate() {
+            v1::ForwardedDuplicate::None => None,
+            v1::ForwardedDuplicate::Stamp => Some(Duplicate::Stamp),
+            v1::ForwardedDuplicate::Id => Some(Duplicate::Id),
+            v1::ForwardedDuplicate::RefusedId => Some(Duplicate::RefusedId),
+        };
         let wire = ack.route?;
         let is_latest = |latest: &Arc<PartitionRoute>| {
             latest.stream.as_str() == wire.stream
@@ -131,6 +183,7 @@ impl Routes {
             received_at: Timestamp::from_nanos(ack.received_at),
             acked_at: Timestamp::from_nanos(ack.acked_at),
             copies: Copies::default(),
+            duplicate,
         })
     }
 }
@@ -152,6 +205,15 @@ fn refusal(error: PublishError) -> v1::PublishRefusal {
         PublishError::TooLarge { bytes, limit } => Reason::TooLarge(out_of_bounds(bytes, limit)),
         PublishError::TooManyHeaders { headers, limit } => Reason::TooManyHeaders(out_of_bounds(headers, limit)),
         PublishError::InvalidTimeToLive(InvalidTimeToLive) => Reason::InvalidTimeToLive(NOTHING),
+        PublishError::InvalidMessageId(InvalidMessageId) => Reason::InvalidMessageId(NOTHING),
+        PublishError::OutOfSequence { last } => Reason::OutOfSequence(last.get()),
+        PublishError::SequenceForgotten { last } => Reason::SequenceForgotten(last.get()),
+        PublishError::StampNeedsAll => Reason::StampNeedsAll(NOTHING),
+        PublishError::Fenced => Reason::Fenced(NOTHING),
+        PublishError::UnknownProducer => Reason::UnknownProducer(NOTHING),
+        PublishError::TooManyProducers => Reason::TooManyProducers(NOTHING),
+        PublishError::PartlyStored => Reason::PartlyStored(NOTHING),
+        PublishError::NotCommitted => Reason::NotCommitted(NOTHING),
         PublishError::DiskFull => Reason::DiskFull(NOTHING),
         PublishError::FilesExhausted => Reason::FilesExhausted(NOTHING),
         PublishError::Offline { reason } => Reason::Offline(reason),
@@ -195,6 +257,15 @@ fn error(reason: Reason) -> PublishError {
             PublishError::TooManyHeaders { headers: size(bounds.found), limit: size(bounds.limit) }
         }
         Reason::InvalidTimeToLive(_) => PublishError::InvalidTimeToLive(InvalidTimeToLive),
+        Reason::InvalidMessageId(_) => PublishError::InvalidMessageId(InvalidMessageId),
+        Reason::OutOfSequence(last) => PublishError::OutOfSequence { last: Sequence::wrapping(last.into()) },
+        Reason::SequenceForgotten(last) => PublishError::SequenceForgotten { last: Sequence::wrapping(last.into()) },
+        Reason::StampNeedsAll(_) => PublishError::StampNeedsAll,
+        Reason::Fenced(_) => PublishError::Fenced,
+        Reason::UnknownProducer(_) => PublishError::UnknownProducer,
+        Reason::TooManyProducers(_) => PublishError::TooManyProducers,
+        Reason::PartlyStored(_) => PublishError::PartlyStored,
+        Reason::NotCommitted(_) => PublishError::NotCommitted,
         Reason::DiskFull(_) => PublishError::DiskFull,
         Reason::FilesExhausted(_) => PublishError::FilesExhausted,
         Reason::Offline(reason) => PublishError::Offline { reason },
@@ -263,8 +334,11 @@ mod tests {
                         compression: compression.parse().unwrap(),
                         ack_policy,
                         expected_offset: -1,
+                        stamp: Stamp::from_wire((7, 2, 9), Some(5), false).ok().filter(|_| key.is_some()),
+                        rest: key.clone().map(|value| [Message { value, ..Message::default() }].into()),
                     };
                     let arrived = publish(forwarded(sent.clone(), 7));
+                    assert_eq!((arrived.stamp, arrived.rest), (sent.stamp, sent.rest));
                     assert_eq!((arrived.stream, arrived.partition), (sent.stream, sent.partition));
                     assert_eq!((arrived.message, arrived.ack_policy), (sent.message, sent.ack_policy));
                     assert_eq!((arrived.arrived_on, arrived.reply_subject), (sent.arrived_on, sent.reply_subject));
@@ -295,6 +369,15 @@ mod tests {
             PublishError::InvalidSubject,
             PublishError::Readonly { partition: PartitionId::new(2).unwrap() },
             PublishError::AckPolicyRequired,
+            PublishError::InvalidMessageId(InvalidMessageId),
+            PublishError::OutOfSequence { last: Sequence::wrapping(7) },
+            PublishError::SequenceForgotten { last: Sequence::wrapping(7) },
+            PublishError::StampNeedsAll,
+            PublishError::Fenced,
+            PublishError::UnknownProducer,
+            PublishError::TooManyProducers,
+            PublishError::PartlyStored,
+            PublishError::NotCommitted,
             PublishError::Resume(MetadataUnavailable::NoLeader { why: None }),
             PublishError::Resume(MetadataUnavailable::LogFailed { reason: "r".into() }),
             PublishError::Resume(MetadataUnavailable::TooLarge { bytes: 10, limit }),
@@ -337,12 +420,14 @@ mod tests {
             received_at: Timestamp::from_nanos(-1),
             acked_at: Timestamp::from_nanos(2),
             copies: Copies::default(),
+            duplicate: (offset > 0).then_some(Duplicate::RefusedId),
         };
         let mut routes = Routes::default();
         let mut pass = |sent: &Acked| {
             let arrived = routes.outcome(outcome(queued(Ok(sent.clone()))).outcome).unwrap();
             assert_eq!((&arrived.route, arrived.offset), (&sent.route, sent.offset));
             assert_eq!((arrived.received_at, arrived.acked_at), (sent.received_at, sent.acked_at));
+            assert_eq!(arrived.duplicate, sent.duplicate);
             arrived.route
         };
         let (zero, one) = (route(0), route(1));

@@ -28,7 +28,8 @@ pub(crate) fn wire_partition_message(sent: PartitionMessage) -> v1::ReplicationM
         Body::Reset { asked, start } => {
             Wire::Reset(v1::ReplicationReset { asked: Some(wire_tail(asked)), start: start.get() })
         }
-        Body::Append { previous, high_watermark, batches } => Wire::Append(v1::ReplicationAppend {
+        Body::Append { previous, high_watermark, batches, producers } => Wire::Append(v1::ReplicationAppend {
+            producers: producers.unwrap_or_default(),
             previous: Some(wire_tail(previous)),
             high_watermark: high_watermark.get(),
             batches,
@@ -74,6 +75,7 @@ pub(crate) fn partition_message(wire: v1::ReplicationMessage) -> Result<Partitio
             previous: tail(append.previous)?,
             high_watermark: Offset::new(append.high_watermark),
             batches: append.batches,
+            producers: Some(append.producers).filter(|producers| !producers.is_empty()),
         },
         Wire::Progress(progress) => Body::Progress {
             incarnation: BrokerIncarnation::new(progress.incarnation),
@@ -139,8 +141,13 @@ mod tests {
             Body::Position { incarnation, tail: empty, durable_end: offset(0), damaged: damaged.clone(), full: true },
             Body::EpochEnd { asked: tail, answer: empty },
             Body::Reset { asked: empty, start: offset(5) },
-            Body::Append { previous: tail, high_watermark: offset(6), batches: batches.clone() },
-            Body::Append { previous: empty, high_watermark: offset(0), batches: Vec::new() },
+            Body::Append { previous: tail, high_watermark: offset(6), batches: batches.clone(), producers: None },
+            Body::Append {
+                previous: empty,
+                high_watermark: offset(0),
+                batches: Vec::new(),
+                producers: Some("state".into()),
+            },
             Body::Progress { incarnation, durable_end: offset(8) },
             Body::Fenced,
             Body::Damaged { incarnation, damaged },

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::Bytes;
 use liftbridge_broker::{
     BrokerLife, Command, CursorError, CursorName, FetchCursor, FoundCursor, Heartbeat, HeartbeatAnswer, Join,
     JoinAnswer, LogIndex, PartitionExtent, PeerError, Peers, PositionCorrection, ProposeAnswer, Publish, PublishError,
     PublishReply, Rejection, SetCursor, StoredPosition, UnreadPartitions,
 };
-use liftbridge_types::{AckPolicy, BrokerIncarnation, Compression, GroupId, Message, Offset, PartitionId, StreamId};
+use liftbridge_types::{AckPolicy, BrokerIncarnation, GroupId, Message, Offset, PartitionId, StreamId};
 
 use crate::peer::pairs::LinkEvent;
 use crate::peer::testing::{Means, Node, id, pair, within};
@@ -29,16 +28,7 @@ fn join(name: &str) -> Join {
 }
 
 fn publish(text: &'static str) -> Publish {
-    Publish {
-        stream: "s".into(),
-        partition: 0,
-        message: Message { value: text.into(), ..Message::default() },
-        arrived_on: None,
-        reply_subject: Bytes::new(),
-        compression: Compression::NONE,
-        ack_policy: AckPolicy::All,
-        expected_offset: -1,
-    }
+    Publish::new("s".into(), 0, Message { value: text.into(), ..Message::default() }, AckPolicy::All)
 }
 
 #[tokio::test]

@@ -14,9 +14,7 @@ use liftbridge_broker::{
 };
 use liftbridge_commitlog::ReadError;
 use liftbridge_metadata_raft::{ClusterState, Command, Partition};
-use liftbridge_types::{
-    AckPolicy, BrokerId, Compression, GroupId, LeaderEpoch, Message, Offset, PartitionId, group_of_cursor,
-};
+use liftbridge_types::{AckPolicy, BrokerId, GroupId, LeaderEpoch, Message, Offset, PartitionId, group_of_cursor};
 use parking_lot::Mutex;
 
 use super::{Asked, Process};
@@ -233,16 +231,7 @@ impl Process {
         (keeper, turn): (Arc<Mutex<CursorKeeper>>, Bytes),
         message: Message,
     ) {
-        let publish = Publish {
-            stream: CURSORS.into(),
-            partition: key.partition.to_wire(),
-            message,
-            arrived_on: None,
-            reply_subject: Bytes::new(),
-            compression: Compression::NONE,
-            ack_policy: AckPolicy::All,
-            expected_offset: -1,
-        };
+        let publish = Publish::new(CURSORS.into(), key.partition.to_wire(), message, AckPolicy::All);
         let stored = Arc::clone(&self.groups.stored);
         self.partitions.publish((key.stream, key.partition), publish, move |outcome| {
             keeper.lock().end_turn(&turn);

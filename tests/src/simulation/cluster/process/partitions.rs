@@ -28,6 +28,8 @@ impl Process {
             compression: Compression::NONE,
             ack_policy: publish.ack_policy,
             expected_offset: publish.expected_offset.map_or(-1, |offset| offset.get().cast_signed()),
+            stamp: None,
+            rest: None,
         };
         let report = self.reporter(partition, leadership, vec![publish]);
         self.partitions.publish((partition.stream, partition.partition), request, report);

@@ -21,14 +21,27 @@ fn generated(bytes: &[u8]) -> Option<PublishMessage> {
         correlation_id: CorrelationId::from_slice(wire.correlation_id.as_bytes()),
         ack_policy: wire.ack_policy,
         expected_offset: wire.expected_offset,
+        stamp: wire.producer,
     })
 }
 
 fn requests() -> impl Strategy<Value = api::PublishRequest> {
     let bytes = || proptest::collection::vec(any::<u8>(), 0..40).prop_map(Bytes::from);
     let headers = proptest::collection::hash_map("[a-z]{0,3}", bytes(), 0..4);
-    (bytes(), bytes(), ".{0,9}", any::<i32>(), headers, ".{0,5}", ".{0,50}", any::<i32>(), any::<i64>()).prop_map(
-        |(key, value, stream, partition, headers, ack_inbox, correlation_id, ack_policy, expected_offset)| {
+    let stamp = any::<(u64, u32, u32, Option<u32>, bool)>()
+        .prop_map(|(id, epoch, sequence, after, first)| api::ProducerStamp { id, epoch, sequence, after, first });
+    let numbers = (any::<i32>(), any::<i64>(), proptest::option::of(stamp));
+    (bytes(), bytes(), ".{0,9}", any::<i32>(), headers, ".{0,5}", ".{0,50}", numbers).prop_map(
+        |(
+            key,
+            value,
+            stream,
+            partition,
+            headers,
+            ack_inbox,
+            correlation_id,
+            (ack_policy, expected_offset, producer),
+        )| {
             api::PublishRequest {
                 key,
                 value,
@@ -39,6 +52,7 @@ fn requests() -> impl Strategy<Value = api::PublishRequest> {
                 correlation_id,
                 ack_policy,
                 expected_offset,
+                producer,
             }
         },
     )

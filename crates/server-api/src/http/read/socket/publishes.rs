@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use futures_util::FutureExt as _;
-use liftbridge_broker::{PublishReply, Publisher, QueuedOutcome, ReplyQueue, Waiting};
+use liftbridge_broker::{Acked, Duplicate, PublishReply, Publisher, QueuedOutcome, ReplyQueue, Waiting};
 use liftbridge_gate::{Delay, Pass};
 use liftbridge_ingest_formats::JsonMessage;
 use liftbridge_types::AckPolicy;
@@ -114,11 +114,14 @@ impl<'a> Publishes<'a> {
             let Some((id, policy)) = self.pending.try_remove(ticket) else { continue };
             match outcome {
                 Ok(_) if policy == AckPolicy::None => {}
-                Ok(acked) => {
-                    let (partition, offset) = (acked.route.partition, acked.offset);
-                    answers.push(
-                        format!(r#"{{"ack":{{"id":{id},"partition":{partition},"offset":{offset}}}}}"#).into_bytes(),
-                    );
+                Ok(Acked { offset, duplicate: Some(Duplicate::RefusedId), .. }) => {
+                    answers.push(error_frame(Some(&id), &Refusal::duplicate(offset.get(), 1)));
+                }
+                Ok(Acked { route, offset, duplicate, .. }) => {
+                    let (partition, mark) =
+                        (route.partition, if duplicate.is_some() { r#","duplicate":true"# } else { "" });
+                    let ack = format!(r#"{{"ack":{{"id":{id},"partition":{partition},"offset":{offset}{mark}}}}}"#);
+                    answers.push(ack.into_bytes());
                 }
                 Err(error) => answers.push(error_frame(Some(&id), &(&error).into())),
             }

@@ -1,0 +1,63 @@
+//! The header `Idempotency-Key`. Each row gets a message id from it, so a request that is sent again stores only the
+//! rows that are missing.
+
+use axum::http::HeaderMap;
+use liftbridge_broker::StreamOutline;
+use liftbridge_types::{DUPLICATE_HEADER, Header, MESSAGE_ID_HEADER, Message, message_id, refuses_duplicate};
+
+use crate::http::parameters::header_text;
+use crate::http::refusal::Refusal;
+
+/// The header of an answer whose rows were all stored before.
+pub(super) const REPLAYED_HEADER: &str = "idempotency-replayed";
+/// A message id has room for a key of this length, a slash and a row number.
+const KEY_BYTES_MAX: usize = 235;
+
+/// What a request says about duplicates.
+#[derive(Debug, Default)]
+pub(in crate::http) struct Idempotency {
+    key: Option<String>,
+    /// Whether a row that was stored before makes the answer an error.
+    pub(super) refuses_duplicates: bool,
+}
+
+impl Idempotency {
+    pub(in crate::http) fn of_request(headers: &HeaderMap) -> Result<Self, Refusal> {
+        // The header's draft standard has the key in quotes. Most clients send it bare.
+        let text = header_text(headers, "idempotency-key");
+        let key = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(text);
+        if headers.contains_key("idempotency-key") && !(1..=KEY_BYTES_MAX).contains(&key.len()) {
+            return Err(Refusal::bad_parameter(format!(
+                "`Idempotency-Key` needs 1 to {KEY_BYTES_MAX} ASCII characters"
+            )));
+        }
+        let wish = (DUPLICATE_HEADER.as_bytes(), header_text(headers, DUPLICATE_HEADER).as_bytes());
+        Ok(Self { key: (!key.is_empty()).then(|| key.to_owned()), refuses_duplicates: refuses_duplicate([wish]) })
+    }
+
+    /// Refuses a key that would have no effect on this stream.
+    pub(super) fn check_against(&self, stream: &StreamOutline) -> Result<(), Refusal> {
+        if self.key.is_none() || stream.compares_ids {
+            return Ok(());
+        }
+        Err(Refusal::bad_parameter(
+            "`Idempotency-Key` needs a stream whose `duplicate-window` is not 0, and feature level 6 on all servers",
+        ))
+    }
+
+    /// The partition for rows without a key. It follows from the request's key, because ids count per partition.
+    pub(super) fn partition(&self, stream: &StreamOutline) -> Option<u32> {
+        let first = crc32fast::hash(self.key.as_ref()?.as_bytes()) % stream.partition_count;
+        (first..stream.partition_count).chain(0..first).find(|partition| !stream.is_readonly(*partition))
+    }
+
+    /// Gives a row its id, unless it has its own. `row` counts good and bad rows from 1.
+    #[inline]
+    pub(super) fn identify(&self, message: &mut Message, row: u64) {
+        if let Some(key) = &self.key
+            && message_id(message.header_pairs()) == Ok(None)
+        {
+            message.headers.push(Header { name: MESSAGE_ID_HEADER.into(), value: format!("{key}/{row}").into() });
+        }
+    }
+}

@@ -14,7 +14,8 @@ use crate::idempotence::Lost;
 use crate::idempotence::identity::Reports;
 use crate::idempotence::sequences::Sequences;
 
-/// Servers do not forget a producer that has stored a message within this time, not even when their memory is full.
+/// Servers do not forget a producer that has stored a message within this time, unless `producers.expire.after` is set
+/// far below its default. When their memory is full, they keep a producer for 15 minutes.
 const REMEMBERED_TIME_MIN: Duration = Duration::from_mins(10);
 
 /// Why a leader has refused a message for its stamp.
@@ -127,6 +128,9 @@ impl Sequencer {
                 let count = state.sequences.on_last_stored(None);
                 if count > 0 && state.acked_at.elapsed() < REMEMBERED_TIME_MIN {
                     tokio::spawn(self.clone().report_unless_stream_is_new(count));
+                } else if count > 0 {
+                    let Shared { stream, partition, .. } = &*self.0;
+                    warn!(stream, %partition, "the partition has forgotten the producer: it may have been idle too long");
                 }
                 Repair::SendAgainUnlessInDoubt
             }

@@ -309,6 +309,19 @@ async fn a_stamped_message_is_not_stored_after_a_later_one_without_a_stamp() {
 }
 
 #[tokio::test]
+async fn messages_behind_a_wrong_expected_offset_get_their_own_errors_with_two_tries_each() {
+    let (broker, Sender::Producer(producer)) = Sender::started(Way::Stream).await else { unreachable!() };
+    let mut acks = Vec::new();
+    for message in (2..52).map(|offset| all("x").expected_offset(Offset::new(offset))).chain(["a", "b"].map(all)) {
+        acks.push(tokio::task::unconstrained(producer.publish("foo", message)).await.unwrap());
+    }
+    let outcomes = join_all(acks).await;
+    assert_eq!(outcomes[..50], vec![Err(PublishError::IncorrectOffset); 50]);
+    assert_eq!(broker.logged(), ["first", "a", "b"]);
+    assert!(broker.script().published.len() <= 2 * outcomes.len());
+}
+
+#[tokio::test]
 async fn a_cluster_without_producers_is_asked_for_an_id_once() {
     let broker = MockBroker::start().await;
     broker.has_stream("foo", 1);

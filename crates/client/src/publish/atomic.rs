@@ -37,7 +37,8 @@ impl Client {
     /// it also repeats a batch with an unknown outcome, without storing it twice.
     ///
     /// # Errors
-    /// As [`Client::publish`]. The error holds for all messages.
+    /// As [`Client::publish`]. The error holds for all messages. If the partition knows the [ids](Outgoing::id) of some
+    /// messages and the batch repeats no stored one, it is [`PublishError::Refused`] with [`Code::AlreadyExists`].
     pub async fn publish_atomic(
         &self,
         stream: &str,

@@ -20,6 +20,8 @@ struct Shared {
     last_stored_without_stamp: AtomicU64,
     /// Whether a stamped message waits to be sent again. The leader would refuse the stamped messages behind it.
     is_held: AtomicBool,
+    /// Whether the last message with an outcome has failed for its expected offset.
+    is_in_conflict: AtomicBool,
 }
 
 impl Route {
@@ -49,6 +51,16 @@ impl Route {
 
     pub(crate) fn is_held(&self) -> bool {
         self.0.is_held.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_in_conflict(&self, is_in_conflict: bool) {
+        self.0.is_in_conflict.store(is_in_conflict, Ordering::Relaxed);
+    }
+
+    /// Whether the next stamped messages probably fail for their expected offsets, too. The leader refuses only one of
+    /// them for that in each round, and the others for their stamps. So they are sent again one at a time.
+    pub(crate) fn is_in_conflict(&self) -> bool {
+        self.0.is_in_conflict.load(Ordering::Relaxed)
     }
 
     pub(crate) fn identity(&self) -> RouteId {

@@ -55,6 +55,7 @@ pub(crate) struct Logged {
     pub(crate) value: String,
     pub(crate) stamp: Option<Stamp>,
     id: Option<Vec<u8>>,
+    expected_offset: Option<usize>,
 }
 
 enum Verdict {
@@ -65,7 +66,7 @@ enum Verdict {
 impl Logged {
     fn new<'a>(value: &[u8], headers: impl Iterator<Item = (&'a [u8], &'a [u8])>, stamp: Option<Stamp>) -> Self {
         let id = message_id(headers).unwrap().map(<[u8]>::to_vec);
-        Self { value: String::from_utf8_lossy(value).into_owned(), stamp, id }
+        Self { value: String::from_utf8_lossy(value).into_owned(), stamp, id, expected_offset: None }
     }
 }
 
@@ -104,6 +105,9 @@ impl Log {
         }
         if let Some(verdict) = messages[0].stamp.and_then(|stamp| self.judge_stamp(stamp)) {
             return verdict;
+        }
+        if messages[0].expected_offset.is_some_and(|expected| expected != self.messages.len()) {
+            return Verdict::Refused(Code::IncorrectOffset, "incorrect expected offset", None);
         }
         let known = |new: &Logged| self.messages.iter().position(|old| old.id.is_some() && old.id == new.id);
         match messages.iter().find_map(known) {
@@ -193,6 +197,7 @@ impl MockBroker {
         request: wire::PublishRequest,
     ) -> Option<Result<wire::PublishResponse, Status>> {
         let message = Logged::new(&request.value, pairs(&request.headers), request.producer.map(stamp_of));
+        let message = Logged { expected_offset: request.expected_offset.try_into().ok(), ..message };
         Some(self.append_with_fault(vec![message])?.map(|verdict| {
             let (ack, async_error) = verdict.into_answer(refuses_duplicate(pairs(&request.headers)));
             wire::PublishResponse { ack, async_error, correlation_id: request.correlation_id }

@@ -16,7 +16,7 @@ use crate::publish::outbox::Numbered;
 use crate::publish::outgoing::id_in;
 use crate::publish::pending::entry::{Again, Entry, Outcome};
 use crate::publish::pending::{Failed, State};
-use crate::publish::route::RouteId;
+use crate::publish::route::{Route, RouteId};
 
 /// What an answer means for its message.
 enum Step {
@@ -38,6 +38,7 @@ impl State {
         let mut entry = self.entries.remove(&id)?;
         match self.step(&mut entry, answer, failed) {
             Step::Settle(outcome) => {
+                entry.waiting.route.set_in_conflict(matches!(outcome.result, Err(PublishError::IncorrectOffset)));
                 entry.may_be_stored(id);
                 failed.extend(self.take_overtaken(id));
                 Some((entry, outcome))
@@ -131,9 +132,10 @@ impl State {
     /// a later message of their partition that a broker may have. Messages after the id `left_queue` were not sent yet.
     pub(super) fn take_repeatable(&mut self, left_queue: u64, now: Again) -> Vec<Numbered> {
         // From its first refused stamped message on, the messages of a partition go together or not at all.
-        let mut is_ready: HashMap<RouteId, bool> = HashMap::new();
-        for entry in self.entries.range(..=left_queue).map(|(_, entry)| entry) {
+        let (mut is_ready, mut oldest): (HashMap<RouteId, bool>, HashMap<RouteId, u64>) = Default::default();
+        for (id, entry) in self.entries.range(..=left_queue) {
             let route = entry.waiting.route.identity();
+            oldest.entry(route).or_insert(*id);
             if entry.is_refused() && entry.is_stamped() {
                 is_ready.entry(route).or_insert(true);
             }
@@ -141,13 +143,17 @@ impl State {
                 *is_ready &= entry.again.is_some_and(|again| again == Again::AtOnce || now == Again::AfterPause);
             }
         }
+        let is_due = |id: &u64, route: &Route| match is_ready.get(&route.identity()) {
+            Some(is_ready) => *is_ready && (!route.is_in_conflict() || oldest.get(&route.identity()) == Some(id)),
+            None => now == Again::AfterPause,
+        };
         let (mut chosen, mut under_way) = (HashSet::new(), HashSet::new());
         (self.has_refused, self.has_refused_stamps) = (false, false);
         for (id, entry) in self.entries.range(..=left_queue).rev() {
             let route = entry.waiting.route.identity();
             if !entry.is_refused() {
                 under_way.insert(route);
-            } else if !under_way.contains(&route) && *is_ready.get(&route).unwrap_or(&(now == Again::AfterPause)) {
+            } else if !under_way.contains(&route) && is_due(id, &entry.waiting.route) {
                 chosen.insert(*id);
             } else {
                 self.has_refused = true;

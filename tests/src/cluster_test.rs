@@ -2,9 +2,10 @@
 //! reads everything back from every replica.
 //!
 //! The test checks these promises: no message acknowledged under `ALL` is lost or changed, all replicas have the
-//! same records, messages that a consumer has read stay, and a consumer group processes all messages. These parts
-//! do not depend on each other: the faults (`fault`, `network`, `disk`), the publishers (`workload`), the readers
-//! (`readers`, `group`, `read_back`) and the rules (`checker`).
+//! same records, messages that a consumer has read stay, and a consumer group processes all messages. Messages
+//! with a stamp or a message id are stored once and in order, however often they are sent. These parts do not depend
+//! on each other: the faults (`fault`, `network`, `disk`), the publishers (`workload`), the readers (`readers`,
+//! `group`, `read_back`) and the rules (`checker`).
 
 mod checker;
 mod disk;

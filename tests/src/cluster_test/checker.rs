@@ -2,6 +2,7 @@
 //! there were.
 
 mod group;
+mod once;
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -9,7 +10,7 @@ use super::ledger::Acked;
 use super::message_id::MessageId;
 use super::raw_copy::RawCopy;
 use super::read_back::Record;
-use super::workload::GO_PUBLISHER;
+use super::workload::may_be_stored_twice;
 
 /// How many examples of each broken rule are kept.
 const EXAMPLES_MAX: usize = 5;
@@ -57,10 +58,15 @@ pub(super) struct Judgement {
     pub(super) changed: Findings,
     /// Offsets at which copies differ, and missing offsets in a copy.
     pub(super) diverged: Findings,
-    /// Messages that were sent once and stored more than once.
+    /// Messages that are stored more than once, although they were sent once, or with a stamp or a message id.
     pub(super) duplicated: Findings,
-    /// Acknowledged messages of one publisher that are not stored in the order in which it sent them.
+    /// Acknowledged messages of one publisher that are not stored in the order in which it sent them. With a stamp or a
+    /// message id, messages without an ack count too.
     pub(super) reordered: Findings,
+    /// Messages that are stored although their client said that they certainly are not.
+    pub(super) denied: Findings,
+    /// Messages of an atomic batch that are not stored in a row with all the others.
+    pub(super) torn: Findings,
     /// Messages that a consumer got and that are not stored any more, or that it did not get in order.
     pub(super) forgotten: Findings,
     /// Messages that were published until they were acknowledged, and that are missing or stored behind a later
@@ -96,13 +102,15 @@ pub(super) struct Judgement {
 
 impl Judgement {
     /// The rules, each with the cases in which it was broken.
-    pub(super) fn rules(&self) -> [(&'static str, &Findings); 11] {
+    pub(super) fn rules(&self) -> [(&'static str, &Findings); 13] {
         [
             ("lost", &self.lost),
             ("changed", &self.changed),
             ("diverged", &self.diverged),
             ("duplicated", &self.duplicated),
             ("reordered", &self.reordered),
+            ("denied", &self.denied),
+            ("torn", &self.torn),
             ("forgotten", &self.forgotten),
             ("incomplete", &self.incomplete),
             ("unlike", &self.unlike),
@@ -230,7 +238,7 @@ impl Judgement {
         }
     }
 
-    /// Checks that a message that was sent once is stored once.
+    /// Checks that no attempt to publish a message is stored twice.
     fn weigh_copies_of_messages(&mut self, partition: usize, acked: &[Acked], copy: &Copy) {
         let mut places: BTreeMap<MessageId, Vec<u64>> = BTreeMap::new();
         for record in &copy.records {
@@ -245,8 +253,7 @@ impl Judgement {
                 messages += 1;
                 last = Some((id.publisher, id.sequence));
             }
-            // The Go client repeats messages by itself.
-            if offsets.len() > 1 && id.publisher < GO_PUBLISHER {
+            if offsets.len() > 1 && !may_be_stored_twice(id.publisher) {
                 self.duplicated.add(|| format!("{id} is at {offsets:?} of partition {partition}"));
             }
         }

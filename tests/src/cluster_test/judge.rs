@@ -25,6 +25,7 @@ pub(super) async fn judge(
 ) -> Result<(Judgement, Vec<Failure>), Failure> {
     let view = nodes.view().await.ok_or_else(|| Failure("no server says which replicas there are".to_owned()))?;
     let (mut judgement, mut unreadable) = (Judgement::default(), Vec::new());
+    judgement.weigh_losses(told);
     // For each partition, the servers that keep it, and the end of the records that all copies have.
     let mut committed_ends = Vec::new();
     for (partition, (acked, seen)) in told.acked.iter().zip(seen).enumerate() {
@@ -42,6 +43,7 @@ pub(super) async fn judge(
             }
         }
         judgement.weigh(&Evidence { partition, acked, copies: &copies, seen });
+        judgement.weigh_once(partition, told, &copies);
         if let Some(promised) = promised.get(partition) {
             judgement.weigh_promised(partition, promised, &copies);
         }

@@ -1,12 +1,14 @@
 //! Notes all acknowledgements that publishers get, and counts their failures.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use liftbridge_client::{Ack, Lost, PublishError, Stored};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::message_id::MessageId;
+use super::workload::{Once, reason};
 
 /// A message that was acknowledged under `ALL`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +19,41 @@ pub(super) struct Acked {
     pub(super) sent: Duration,
     /// The time when its ack arrived.
     pub(super) acked: Duration,
+}
+
+/// Where an ack says that its message is.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Place {
+    pub(super) offset: u64,
+    /// Whether the partition had the message already.
+    pub(super) is_duplicate: bool,
+}
+
+impl From<Ack> for Place {
+    fn from(ack: Ack) -> Self {
+        Self { offset: ack.offset.get(), is_duplicate: ack.duplicate }
+    }
+}
+
+impl From<Stored> for Place {
+    fn from(stored: Stored) -> Self {
+        Self { offset: stored.offset.get(), is_duplicate: stored.duplicate }
+    }
+}
+
+/// The final answers to a publisher whose messages are stored exactly once.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Outcomes {
+    /// The number of acknowledged messages.
+    pub(super) acked: u64,
+    /// How many of them were answered as duplicates. Each was stored, and then sent again.
+    pub(super) duplicates: u64,
+    /// The number of messages whose outcome stayed unknown.
+    pub(super) unknown: u64,
+    /// The sequences of the messages that were certainly not stored, as the client says.
+    pub(super) refused: BTreeSet<u32>,
+    /// The losses that the client has found.
+    pub(super) losses: Vec<Lost>,
 }
 
 /// The acknowledgements of all publishers.
@@ -33,12 +70,14 @@ pub(super) struct Told {
     pub(super) acked: Vec<Vec<Acked>>,
     /// How often publishing failed, by reason.
     pub(super) failed: BTreeMap<String, u64>,
+    /// The outcomes of the publishers whose messages are stored exactly once.
+    pub(super) once: BTreeMap<Once, Outcomes>,
 }
 
 impl Ledger {
     /// An empty ledger. Its time starts now.
     pub(super) fn new(partitions: usize) -> Self {
-        let told = Told { acked: vec![Vec::new(); partitions], failed: BTreeMap::new() };
+        let told = Told { acked: vec![Vec::new(); partitions], ..Told::default() };
         Self { started: Instant::now(), told: Mutex::new(told) }
     }
 
@@ -56,6 +95,42 @@ impl Ledger {
     /// Notes that a message was not acknowledged, with the reason.
     pub(super) fn failed(&self, reason: &str) {
         *self.told.lock().failed.entry(reason.to_owned()).or_default() += 1;
+    }
+
+    /// Notes the final answer to a message that its publisher does not send again.
+    pub(super) fn answered(
+        &self,
+        partition: usize,
+        id: MessageId,
+        sent: Duration,
+        answer: Result<Place, PublishError>,
+    ) {
+        let once = Once::of(id.publisher);
+        match (&answer, once) {
+            (Ok(place), _) => self.acked(partition, id, place.offset, sent),
+            (Err(error), Some(once)) => self.failed(&format!("{}, {}", once.name(), reason(error))),
+            (Err(error), None) => self.failed(&reason(error)),
+        }
+        let Some(once) = once else { return };
+        let mut told = self.told.lock();
+        let outcomes = told.once.entry(once).or_default();
+        match answer {
+            Ok(place) => {
+                outcomes.acked += 1;
+                outcomes.duplicates += u64::from(place.is_duplicate);
+            }
+            Err(error) if error.outcome_unknown() => outcomes.unknown += 1,
+            Err(_) => {
+                outcomes.refused.insert(id.sequence);
+            }
+        }
+    }
+
+    /// Notes the losses that a publisher's client has found. Only an idempotent client finds any.
+    pub(super) fn lost(&self, publisher: u16, losses: Vec<Lost>) {
+        if let Some(once) = Once::of(publisher) {
+            self.told.lock().once.entry(once).or_default().losses.extend(losses);
+        }
     }
 
     /// All answers so far.
@@ -105,7 +180,7 @@ mod tests {
             sent: Duration::from_millis(sent),
             acked: Duration::from_millis(acked),
         });
-        Told { acked: vec![acked.collect()], failed: BTreeMap::new() }
+        Told { acked: vec![acked.collect()], ..Told::default() }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::checker::Judgement;
 use super::hurt::Outage;
-use super::ledger::Told;
+use super::ledger::{Outcomes, Told};
 use super::plan::{Plan, Scenario};
 
 /// How long a partition may take no message at most. Beyond that the run has failed. No fault lasts long, and at
@@ -23,7 +23,7 @@ pub struct Report {
     pub(super) judgement: Judgement,
     pub(super) outages: Vec<Outage>,
     pub(super) told: Told,
-    /// The faults that were left out because this machine does not allow them.
+    /// What the run does not show, such as the faults that this machine does not allow.
     pub(super) left_out: Vec<String>,
     /// Reports of the cluster not becoming whole again by itself.
     pub(super) not_whole: Vec<String>,
@@ -55,6 +55,10 @@ impl Report {
             "partition_silence_ms": millis(self.partition_silence()),
             "outages": failovers, "failed": self.told.failed, "left_out": self.left_out, "not_whole": self.not_whole,
         });
+        for (once, Outcomes { acked, duplicates, unknown, refused, .. }) in &self.told.once {
+            line["exactly_once"][once.name().replace(' ', "_")] =
+                json!({ "acked": acked, "duplicates": duplicates, "unknown": unknown, "refused": refused.len() });
+        }
         for (rule, findings) in self.judgement.rules() {
             line[rule.replace(' ', "_")] = findings.count.into();
         }
@@ -67,6 +71,25 @@ impl Report {
             "ended_ms": millis(outage.ended), "led": outage.partitions.len(),
             "failover_ms": self.failover(outage).map(millis), "whole_ms": outage.whole.map(millis),
         })
+    }
+
+    /// Writes a line for each publisher whose messages are stored exactly once, and their sums.
+    fn write_outcomes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.told.once.is_empty() {
+            return Ok(());
+        }
+        writeln!(f, "\nexactly once            acked  as duplicates  stayed unknown    refused")?;
+        let mut row = |name: &str, [acked, duplicates, unknown, refused]: [u64; 4]| {
+            writeln!(f, "{name:<19} {acked:>9} {duplicates:>14} {unknown:>15} {refused:>10}")
+        };
+        let mut sums = [0; 4];
+        for (once, Outcomes { acked, duplicates, unknown, refused, .. }) in &self.told.once {
+            let counts = [*acked, *duplicates, *unknown, refused.len() as u64];
+            sums = std::array::from_fn(|column| sums[column] + counts[column]);
+            row(&format!("{} {}", once.number(), once.name()), counts)?;
+        }
+        row("together", sums)?;
+        writeln!(f)
     }
 
     /// The longest time in which no message of a partition was acknowledged.
@@ -108,6 +131,7 @@ impl fmt::Display for Report {
         for (reason, count) in &self.told.failed {
             writeln!(f, "  {count:>6} x {reason}")?;
         }
+        self.write_outcomes(f)?;
         for (rule, findings) in self.judgement.rules() {
             writeln!(f, "{rule:<18} {:>9}", findings.count)?;
             for example in &findings.examples {

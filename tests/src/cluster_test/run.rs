@@ -81,6 +81,9 @@ async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     let seen = readers.finish().await;
     let group = group.finish(&ledger.told()).await;
     let told = ledger.told();
+    if told.once.values().all(|outcomes| outcomes.duplicates == 0) {
+        left_out.push("that a repeated message is stored once: no message was answered as a duplicate".to_owned());
+    }
     let identify = |message: &wire::Message| MessageId::of(&message.key, &message.value);
     let (mut judgement, unreadable) = judge(&mut nodes, STREAM, &told, &seen, &[], &identify).await?;
     judgement.weigh_group(&told, &group);

@@ -1,20 +1,27 @@
 //! Publishers under `ALL`, one for each way in which clients can publish. They note the answers in the ledger, and
 //! do not look at the servers' state.
+//!
+//! The publishers that are listed here are not idempotent, like clients in other languages. `once` lists the others.
 
+mod atomic;
+mod by_id;
 mod in_batches;
+mod once;
 mod one_by_one;
 mod pipelined;
+mod single;
 mod through_any;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_client::{AckPolicy, Client, ClientBuilder, Outgoing, PublishError};
+use liftbridge_client::{AckPolicy, Client, ClientBuilder, Outgoing, PublishError, partition_of_key};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior};
 
+pub(super) use self::once::Once;
 use super::ledger::Ledger;
 use super::message_id::MessageId;
 
@@ -28,12 +35,21 @@ const PIPELINED: u16 = 3;
 const THROUGH_ANY: u16 = 2;
 /// The compression of each publisher that encodes batches.
 const IN_BATCHES: [&str; 2] = ["none", "lz4"];
+/// For how long they send a batch again. This outlasts the election of a leader.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(5);
+/// The number of messages in an atomic batch. The sequence of its first message is a multiple of this.
+pub(super) const ATOMIC_MESSAGES: u32 = 3;
 /// The first number of each kind of publisher.
 const FIRST_PIPELINED: u16 = 100;
 const FIRST_THROUGH_ANY: u16 = 200;
 const FIRST_IN_BATCHES: u16 = 400;
 /// The number of the Go client's publisher.
 pub(super) const GO_PUBLISHER: u16 = 300;
+/// The number of the first publisher of the weather. It is higher than the numbers of all other publishers.
+pub(super) const FIRST_AIRPORT: u16 = 1000;
+
+/// Changes the settings of a publisher's client.
+type SetUp = fn(ClientBuilder) -> ClientBuilder;
 
 /// The data that all publishers share.
 #[derive(Clone, Debug)]
@@ -55,14 +71,22 @@ impl Load {
             publishers.spawn(one_by_one::run(self.clone(), partition));
         }
         for number in 0..PIPELINED {
-            let set_up = if number == 0 { ClientBuilder::without_batches } else { std::convert::identity };
+            let set_up: SetUp = match number {
+                0 => |builder| builder.without_idempotence().without_batches(),
+                _ => ClientBuilder::without_idempotence,
+            };
             publishers.spawn(pipelined::run(self.clone(), FIRST_PIPELINED + number, set_up));
         }
         for (publisher, compression) in (FIRST_IN_BATCHES..).zip(IN_BATCHES) {
-            publishers.spawn(in_batches::run(self.clone(), publisher, compression.parse().expect("it is a codec")));
+            let (set_up, compression) =
+                (ClientBuilder::without_idempotence, compression.parse().expect("it is a codec"));
+            publishers.spawn(in_batches::run(self.clone(), publisher, set_up, compression, GIVE_UP_AFTER));
         }
         for number in 0..THROUGH_ANY {
             publishers.spawn(through_any::run(self.clone(), FIRST_THROUGH_ANY + number));
+        }
+        for once in Once::ALL {
+            once.start(self.clone(), &mut publishers);
         }
         publishers
     }
@@ -72,12 +96,7 @@ impl Load {
     }
 
     /// A client that tries the server with this number first. `None` if the load is over before any server answers.
-    async fn client(&self, first: u16) -> Option<Client> {
-        self.client_with(first, std::convert::identity).await
-    }
-
-    /// The same with further settings.
-    async fn client_with(&self, first: u16, set_up: fn(ClientBuilder) -> ClientBuilder) -> Option<Client> {
+    async fn client(&self, first: u16, set_up: SetUp) -> Option<Client> {
         let mut servers: Vec<String> = self.servers.iter().map(ToString::to_string).collect();
         let count = servers.len();
         servers.rotate_left(usize::from(first) % count);
@@ -93,9 +112,27 @@ impl Load {
         None
     }
 
+    /// Notes the losses that a publisher's client has found, and closes it.
+    async fn close(&self, publisher: u16, client: Client) {
+        self.ledger.lost(publisher, client.take_losses());
+        client.close().await;
+    }
+
+    /// The partition of a message's key. The checker looks for the message there, whatever the ack says.
+    fn partition_of(&self, id: MessageId) -> usize {
+        let partition = partition_of_key(id.key().as_bytes(), self.partitions);
+        usize::try_from(partition.get()).expect("partition numbers are small")
+    }
+
     fn message(&self, id: MessageId) -> Outgoing {
         Outgoing::new(id.value()).key(id.key()).ack(AckPolicy::All)
     }
+}
+
+/// Whether a publisher repeats messages in a way that neither a partition nor the checker can recognise. The Go client
+/// does, and so do the publishers of the weather.
+pub(super) fn may_be_stored_twice(publisher: u16) -> bool {
+    publisher == GO_PUBLISHER || publisher >= FIRST_AIRPORT
 }
 
 /// An interval whose ticks are at least this far apart, even after a delay.

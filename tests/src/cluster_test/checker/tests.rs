@@ -12,12 +12,18 @@ fn record(offset: u64, id: MessageId) -> Record {
     Record { offset, id: Some(id), digest: u64::from(id.sequence) + 1000 * u64::from(id.attempt) }
 }
 
-fn log(ids: &[MessageId]) -> Vec<Record> {
+pub(super) fn log(ids: &[MessageId]) -> Vec<Record> {
     (0..).zip(ids).map(|(offset, id)| record(offset, *id)).collect()
 }
 
 fn acked(offset: u64, id: MessageId) -> Acked {
     Acked { id, offset, sent: Duration::ZERO, acked: Duration::ZERO }
+}
+
+/// The rules that are broken, and how often.
+pub(super) fn broken(judgement: &Judgement) -> Vec<(&'static str, u64)> {
+    let counts = judgement.rules().into_iter().map(|(rule, findings)| (rule, findings.count));
+    counts.filter(|(_, count)| *count > 0).collect()
 }
 
 /// Checks which rules are broken by two copies, the acks for them, and the messages that a consumer got.
@@ -27,13 +33,7 @@ fn check(copies: [Vec<Record>; 2], acked: &[Acked], seen: &[Record], expected: &
         (0..).zip(copies).map(|(number, records): (u8, _)| Copy { node: format!("node-{number}"), records }).collect();
     let mut judgement = Judgement::default();
     judgement.weigh(&Evidence { partition: 0, acked, copies: &copies, seen });
-    let broken: Vec<(&str, u64)> = judgement
-        .rules()
-        .into_iter()
-        .filter(|(_, findings)| findings.count > 0)
-        .map(|(rule, findings)| (rule, findings.count))
-        .collect();
-    assert_eq!(broken, expected);
+    assert_eq!(broken(&judgement), expected);
     assert_eq!(judgement.is_clean(), expected.is_empty());
 }
 

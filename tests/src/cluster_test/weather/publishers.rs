@@ -88,7 +88,7 @@ impl Publishers {
 
 impl Airport {
     async fn publish(mut self) -> Result<(), Failure> {
-        let builder = Client::builder(self.servers.clone());
+        let builder = Client::builder(self.servers.clone()).without_idempotence();
         let builder = builder.ack_timeout(ACK_MAX).connect_timeout(ACK_MAX).request_timeout(ACK_MAX);
         let client = builder.connect().await.map_err(|error| Failure::new("no client", error))?;
         let count = self.readings.of_airport(self.airport);

@@ -6,11 +6,10 @@ use liftbridge_client::{AckPolicy, Outgoing, partition_of_key};
 
 use crate::api::wire;
 use crate::cluster_test::message_id::MessageId;
+use crate::cluster_test::workload::FIRST_AIRPORT;
 
 /// The header with the number of the reading among those of its airport. Some readings differ only in the hour.
 const NUMBER: &str = "number";
-/// The number of the first airport's publisher. It is higher than the numbers of all other publishers.
-const FIRST_PUBLISHER: u16 = 400;
 
 /// The readings of some airports. Those of one airport are in the order in which they were made.
 #[derive(Debug)]
@@ -82,7 +81,7 @@ impl Readings {
 }
 
 fn publisher(airport: usize) -> u16 {
-    FIRST_PUBLISHER + u16::try_from(airport).expect("there are few airports")
+    FIRST_AIRPORT + u16::try_from(airport).expect("there are few airports")
 }
 
 #[cfg(test)]
@@ -104,6 +103,6 @@ mod tests {
         ] {
             assert_eq!(readings.identify(&changed), None, "{changed:?}");
         }
-        assert_eq!(readings.promised(), [vec![(FIRST_PUBLISHER, 2)]]);
+        assert_eq!(readings.promised(), [vec![(FIRST_AIRPORT, 2)]]);
     }
 }

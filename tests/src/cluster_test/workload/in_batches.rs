@@ -1,12 +1,12 @@
 //! A publisher that encodes batches for all partitions, by key. Its producer sends batches again that were certainly
-//! not stored, and no others.
+//! not stored. An idempotent one also repeats those with an unknown outcome.
 
 use std::time::Duration;
 
-use liftbridge_client::{AckPolicy, Compression, Record, StreamProducer, partition_of_key};
+use liftbridge_client::{AckPolicy, Compression, Record, StreamProducer, StreamProducerBuilder};
 use tokio::task::JoinSet;
 
-use super::{Load, RETRY_EVERY, every, reason};
+use super::{Load, RETRY_EVERY, SetUp, every, reason};
 use crate::cluster_test::message_id::MessageId;
 use crate::dice::Dice;
 
@@ -16,12 +16,13 @@ const PAUSE: Duration = Duration::from_millis(100);
 const BURST_MAX: u64 = 40;
 /// A few messages fill a batch, so that a partition has several batches under way when a fault comes.
 const BATCH_BYTES: usize = 2048;
-/// For how long a batch is sent again. This outlasts the election of a leader.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(5);
 
 /// Publishes bursts until the load is over, and ends when all messages are answered.
-pub(super) async fn run(load: Load, publisher: u16, compression: Compression) {
-    let Some(producer) = producer(&load, publisher, compression).await else { return };
+pub(super) async fn run(load: Load, publisher: u16, set_up: SetUp, compression: Compression, give_up_after: Duration) {
+    let Some(client) = load.client(publisher, set_up).await else { return };
+    let builder = client.producer_for(&load.stream).ack(AckPolicy::All);
+    let builder = builder.compression(compression).batch_bytes(BATCH_BYTES).give_up_after(give_up_after);
+    let Some(producer) = build(&load, builder).await else { return };
     let mut dice = Dice::new(load.seed ^ u64::from(publisher));
     let mut pause = every(PAUSE);
     let mut answers = JoinSet::new();
@@ -33,26 +34,20 @@ pub(super) async fn run(load: Load, publisher: u16, compression: Compression) {
             sequence += 1;
             let (key, value, sent) = (id.key(), id.value(), load.ledger.now());
             let answer = producer.send(Record::new(&value).key(&key)).await;
-            // The checker looks for the message in the partition of its key, whatever the ack says.
-            let partition = partition_of_key(key.as_bytes(), load.partitions);
-            let partition = usize::try_from(partition.get()).expect("partition numbers are small");
-            let ledger = load.ledger.clone();
+            let (ledger, partition) = (load.ledger.clone(), load.partition_of(id));
             answers.spawn(async move {
-                match async { answer?.await }.await {
-                    Ok(stored) => ledger.acked(partition, id, stored.offset.get(), sent),
-                    Err(error) => ledger.failed(&format!("batch, {}", reason(&error))),
-                }
+                let answer = async { answer?.await }.await;
+                ledger.answered(partition, id, sent, answer.map(Into::into));
             });
         }
         while answers.try_join_next().is_some() {}
     }
     answers.join_all().await;
+    load.ledger.lost(publisher, producer.take_losses());
 }
 
 /// `None` if the load is over before any server describes the stream.
-async fn producer(load: &Load, publisher: u16, compression: Compression) -> Option<StreamProducer> {
-    let builder = load.client(publisher).await?.producer_for(&load.stream).ack(AckPolicy::All);
-    let builder = builder.compression(compression).batch_bytes(BATCH_BYTES).give_up_after(GIVE_UP_AFTER);
+async fn build(load: &Load, builder: StreamProducerBuilder) -> Option<StreamProducer> {
     let mut trying = every(RETRY_EVERY);
     while !load.is_over() {
         match builder.clone().build().await {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use liftbridge_client::PartitionId;
+use liftbridge_client::{ClientBuilder, PartitionId};
 
 use super::{Load, RETRY_EVERY, every, reason};
 use crate::cluster_test::message_id::MessageId;
@@ -14,7 +14,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// Publishes to one partition until the load is over.
 pub(super) async fn run(load: Load, partition: u32) {
     let publisher = u16::try_from(partition).expect("there are few partitions");
-    let Some(client) = load.client(publisher).await else { return };
+    let Some(client) = load.client(publisher, ClientBuilder::without_idempotence).await else { return };
     let place = PartitionId::new(partition).expect("partition numbers are small");
     let index = usize::from(publisher);
     let (mut pause, mut trying) = (every(PAUSE), every(RETRY_EVERY));

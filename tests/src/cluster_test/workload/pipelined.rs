@@ -1,11 +1,12 @@
-//! A publisher that sends messages to all partitions, by key, without waiting for the acks. It repeats none.
+//! A publisher that sends messages to all partitions, by key, without waiting for the acks. It leaves all
+//! repetitions to its client.
 
 use std::time::Duration;
 
-use liftbridge_client::{ClientBuilder, ProducerWindow, partition_of_key};
+use liftbridge_client::ProducerWindow;
 use tokio::task::JoinSet;
 
-use super::{Load, every, reason};
+use super::{Load, SetUp, every};
 use crate::cluster_test::message_id::MessageId;
 use crate::dice::Dice;
 
@@ -17,8 +18,8 @@ const BURST_MAX: u64 = 10;
 const WINDOW: ProducerWindow = ProducerWindow { messages: 256, bytes: 1 << 20 };
 
 /// Publishes bursts until the load is over, and ends when all messages are answered.
-pub(super) async fn run(load: Load, publisher: u16, set_up: fn(ClientBuilder) -> ClientBuilder) {
-    let Some(client) = load.client_with(publisher, set_up).await else { return };
+pub(super) async fn run(load: Load, publisher: u16, set_up: SetUp) {
+    let Some(client) = load.client(publisher, set_up).await else { return };
     let producer = client.producer_with(WINDOW);
     let mut dice = Dice::new(load.seed ^ u64::from(publisher));
     let mut pause = every(PAUSE);
@@ -30,26 +31,23 @@ pub(super) async fn run(load: Load, publisher: u16, set_up: fn(ClientBuilder) ->
             let id = MessageId { publisher, sequence, attempt: 0 };
             sequence += 1;
             let sent = load.ledger.now();
+            let (ledger, partition) = (load.ledger.clone(), load.partition_of(id));
             let answer = match producer.publish(&load.stream, load.message(id).by_key()).await {
                 Ok(answer) => answer,
                 Err(error) => {
-                    load.ledger.failed(&reason(&error));
+                    ledger.answered(partition, id, sent, Err(error));
                     break;
                 }
             };
-            let ledger = load.ledger.clone();
-            let partition = partition_of_key(id.key().as_bytes(), load.partitions);
-            let partition = usize::try_from(partition.get()).expect("partition numbers are small");
             answers.spawn(async move {
-                match answer.await {
-                    Ok(Some(ack)) => ledger.acked(partition, id, ack.offset.get(), sent),
-                    Ok(None) => ledger.failed("client: an answer without an ack"),
-                    Err(error) => ledger.failed(&reason(&error)),
+                match answer.await.transpose() {
+                    Some(answer) => ledger.answered(partition, id, sent, answer.map(Into::into)),
+                    None => ledger.failed("client: an answer without an ack"),
                 }
             });
         }
         while answers.try_join_next().is_some() {}
     }
     answers.join_all().await;
-    client.close().await;
+    load.close(publisher, client).await;
 }

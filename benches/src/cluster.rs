@@ -93,8 +93,9 @@ fn start_cluster(directory: &Path) -> Result<Vec<ServerProcess>, Failure> {
     Ok(servers)
 }
 
+/// The clients are not idempotent, so that their messages share batches of the log.
 async fn connect(servers: &[String], replicas: u32) -> Result<Vec<Client>, Failure> {
-    let connecting = (0..PUBLISHERS).map(|_| Client::builder(servers.iter().cloned()).connect());
+    let connecting = (0..PUBLISHERS).map(|_| Client::builder(servers.iter().cloned()).without_idempotence().connect());
     let clients = try_join_all(connecting).await?;
     let Some(client) = clients.first() else { return Err("there are no publishers".into()) };
     create(client, STREAM, 1, replicas).await?;

@@ -150,7 +150,8 @@ impl Publisher for Consumer {
 async fn connect(server: &ServerProcess) -> Result<Vec<(Client, ApiClient<Channel>)>, Failure> {
     let address = server.address();
     let connecting = (0..CONNECTIONS).map(async |_| {
-        let client = Client::builder([address.to_string()]).connect().await?;
+        // The reference is a plain publish, and cursors have no stamps either.
+        let client = Client::builder([address.to_string()]).without_idempotence().connect().await?;
         let publisher = Endpoint::new(format!("http://{address}"))?.tcp_nodelay(true).connect().await?;
         Ok::<_, Failure>((client, ApiClient::new(publisher)))
     });

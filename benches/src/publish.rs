@@ -27,7 +27,7 @@ use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
 
 pub(crate) const STREAM: &str = "synced";
-const PUBLISHERS: usize = 64;
+pub(crate) const PUBLISHERS: usize = 64;
 const VALUE_BYTES: usize = 1024;
 const VALUE: Bytes = Bytes::from_static(&[7; VALUE_BYTES]);
 
@@ -182,8 +182,10 @@ pub(crate) async fn start_broker(directory: &Path) -> Result<Broker, Failure> {
     Ok(broker)
 }
 
+/// The clients are not idempotent, like the publishers in this process. `idempotence` measures what stamps cost.
 pub(crate) async fn connect(server: &ServerProcess) -> Result<Vec<Client>, Failure> {
-    let connecting = (0..PUBLISHERS).map(|_| Client::builder([server.address().to_string()]).connect());
+    let connecting =
+        (0..PUBLISHERS).map(|_| Client::builder([server.address().to_string()]).without_idempotence().connect());
     let clients = try_join_all(connecting).await?;
     for client in clients.iter().take(1) {
         client.create_stream(NewStream::new(STREAM)).await?;

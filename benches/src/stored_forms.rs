@@ -111,8 +111,9 @@ async fn store(
         encryption: Some(form.encryption),
         ..SettingOverrides::default()
     };
-    let connecting =
-        (0..PUBLISHERS).map(|_| Client::builder([server.address().to_string()]).without_batches().connect());
+    // The server does not compress messages of different idempotent producers together.
+    let builder = Client::builder([server.address().to_string()]).without_batches().without_idempotence();
+    let connecting = (0..PUBLISHERS).map(|_| builder.clone().connect());
     let clients = try_join_all(connecting).await?;
     let first = clients.first().ok_or("there are publishers")?;
     first.create_stream(NewStream::new(stream).settings(settings)).await?;

@@ -135,8 +135,10 @@ fn catch_up(
 async fn fill(cluster: &[ServerProcess], stream: &str, bytes: u64) -> Result<(), Failure> {
     let count = bytes / VALUE.len() as u64 / PUBLISHERS;
     let publishing = (0..PUBLISHERS).map(|_| async {
+        // Stamps would divide the log into smaller batches, one for each producer in turn.
         let client = Client::builder(cluster.iter().map(|server| server.address().to_string()))
             .without_batches()
+            .without_idempotence()
             .connect()
             .await?;
         let producer = client.producer();

@@ -128,7 +128,9 @@ async fn publish(
     failed: Arc<AtomicU64>,
     over: watch::Receiver<bool>,
 ) -> Result<Vec<Instant>, Failure> {
-    let client = Client::builder(servers).ack_timeout(ACK_TIME_MAX).request_timeout(ACK_TIME_MAX).connect().await?;
+    // An idempotent client would repeat messages with an unknown outcome, and so hide failures that are to be counted.
+    let builder = Client::builder(servers).without_idempotence();
+    let client = builder.ack_timeout(ACK_TIME_MAX).request_timeout(ACK_TIME_MAX).connect().await?;
     let mut acks = Vec::new();
     while !*over.borrow() {
         let message = Outgoing::new("on").partition(partition).ack(AckPolicy::All);

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand, ValueEnum};
 use liftbridge_benches::{
     Failure, Scale, Table, VersusArguments, measure_cluster, measure_compaction, measure_cursors, measure_groups,
-    measure_grpc, measure_idle, measure_log, measure_nats, measure_publish, measure_stored_forms, measure_subjects,
-    measure_versus,
+    measure_grpc, measure_idempotence, measure_idle, measure_log, measure_nats, measure_publish, measure_stored_forms,
+    measure_subjects, measure_versus,
 };
 
 /// What can be measured.
@@ -21,6 +21,8 @@ enum Group {
     Forms,
     /// Publishers that wait for syncs.
     Publish,
+    /// Publishing with stamps or message ids beside publishing without them.
+    Idempotence,
     /// Messages on subjects beside messages to partitions.
     Subjects,
     /// Cursors beside messages.
@@ -102,6 +104,7 @@ fn run(arguments: &Arguments) -> Result<Table, Failure> {
                 Group::Compaction => measure_compaction(&scale)?,
                 Group::Forms => measure_stored_forms(&scale)?,
                 Group::Publish => measure_publish(&scale)?,
+                Group::Idempotence => measure_idempotence(&scale)?,
                 Group::Subjects => measure_subjects(&scale)?,
                 Group::Cursors => measure_cursors(&scale)?,
                 Group::Groups => measure_groups(&scale)?,

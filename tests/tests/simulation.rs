@@ -1,6 +1,6 @@
 //! The simulation in the tests: seeds that are always tried, and that a seed is one run.
 
-use liftbridge_tests::simulation::{run, run_cluster};
+use liftbridge_tests::simulation::{Summary, run, run_cluster};
 
 /// Seeds that are tried on every run of the tests; `cargo xtask sim` tries any number of others.
 const SEEDS: u64 = 300;
@@ -54,19 +54,21 @@ fn cluster_seeds_that_once_broke_a_rule_break_none_now() {
 }
 
 #[track_caller]
-fn check_cluster(seed: u64, steps: u64) -> (usize, usize) {
+fn check_cluster(seed: u64, steps: u64) -> Summary {
     match run_cluster(seed, steps) {
-        Ok(summary) => (summary.acked, summary.committed),
+        Ok(summary) => summary,
         Err(failure) => panic!("{failure}"),
     }
 }
 
 #[test]
 fn no_seed_of_a_cluster_breaks_a_rule() {
-    let done = (0..CLUSTER_SEEDS).map(|seed| check_cluster(seed, CLUSTER_STEPS));
-    let (acked, committed) = done.fold((0, 0), |sum, (acked, committed)| (sum.0 + acked, sum.1 + committed));
+    let done: Vec<Summary> = (0..CLUSTER_SEEDS).map(|seed| check_cluster(seed, CLUSTER_STEPS)).collect();
+    let sum = |count: fn(&Summary) -> usize| done.iter().map(count).sum::<usize>();
+    let (acked, committed, duplicates) = (sum(|it| it.acked), sum(|it| it.committed), sum(|it| it.duplicates));
     assert!(acked > 500, "the publishers get something done: {acked}");
     assert!(committed > 500, "the consumers get something done: {committed}");
+    assert!(duplicates > 200, "repeated messages are recognised: {duplicates}");
 }
 
 #[test]

@@ -23,6 +23,7 @@ struct Runs {
     tried: u64,
     acked: usize,
     committed: usize,
+    duplicates: usize,
     lives: u64,
     leaderships: usize,
     virtual_time: Duration,
@@ -39,6 +40,7 @@ impl Runs {
             tried: 0,
             acked,
             committed,
+            duplicates: 0,
             lives: 0,
             leaderships,
             virtual_time: Duration::ZERO,
@@ -66,6 +68,7 @@ impl Runs {
     fn add(&mut self, summary: Summary) {
         self.acked += summary.acked;
         self.committed += summary.committed;
+        self.duplicates += summary.duplicates;
         self.lives += summary.lives;
         self.leaderships += summary.leaderships;
         self.virtual_time += summary.virtual_time;
@@ -77,11 +80,13 @@ impl Runs {
     }
 
     fn told(&self) -> String {
-        let Self { world, first, steps, tried, acked, committed, lives, leaderships, failures, .. } = self;
+        let Self { world, first, steps, tried, acked, committed, duplicates, lives, leaderships, failures, .. } = self;
         let hours = self.virtual_time.as_secs_f64() / 3600.0;
         let what = match world {
             WorldKind::Node => format!("{lives} openings"),
-            WorldKind::Cluster => format!("{committed} positions, {lives} starts, {leaderships} leaderships"),
+            WorldKind::Cluster => {
+                format!("{duplicates} duplicates, {committed} positions, {lives} starts, {leaderships} leaderships")
+            }
         };
         let outcome =
             if *failures == 0 { "no rule broken".to_owned() } else { format!("{failures} seeds broke a rule") };

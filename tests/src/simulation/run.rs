@@ -14,6 +14,8 @@ pub struct Summary {
     pub acked: usize,
     /// The number of positions that members of consumer groups have committed.
     pub committed: usize,
+    /// The number of repeated messages that were answered as duplicates under `ALL`.
+    pub duplicates: usize,
     /// How often the partition was opened, or a server started.
     pub lives: u64,
     /// The number of leaderships that began.
@@ -77,6 +79,7 @@ pub fn run(seed: u64, steps: u64) -> Result<Summary, Failure> {
         fingerprint: world.trace().fingerprint(),
         acked: world.acked_count(),
         committed: 0,
+        duplicates: 0,
         lives: world.lives(),
         leaderships: 0,
         virtual_time: world.virtual_time(),

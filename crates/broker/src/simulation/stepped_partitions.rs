@@ -297,6 +297,17 @@ impl SteppedPartitions {
         true
     }
 
+    /// The same for messages that arrive together, so that they may share a proposal.
+    pub fn publish_together(
+        &self,
+        key: (StreamId, PartitionId),
+        requests: Vec<(Publish, impl FnOnce(PublishOutcome) + Send + 'static)>,
+    ) {
+        let Some(partition) = self.partitions.get(&key).filter(|_| !requests.is_empty()) else { return };
+        let requests = requests.into_iter().map(|(request, take)| (request, PublishReply::calling(take)));
+        partition.publish(&mut requests.collect::<Vec<_>>(), &AdmissionPermit::none());
+    }
+
     /// The same for a batch that a client has encoded. Returns `false` also if the batch is not valid.
     pub fn publish_batch(
         &self,

@@ -15,6 +15,7 @@ mod offsets;
 mod own_commits;
 mod positions;
 mod processed;
+pub(super) mod producers;
 mod readers;
 mod replicas;
 mod watermark;

@@ -5,6 +5,7 @@ mod agreement;
 mod follow;
 mod groups;
 mod partitions;
+mod producers;
 mod registration;
 mod session;
 

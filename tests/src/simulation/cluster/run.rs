@@ -30,6 +30,7 @@ pub fn run_cluster(seed: u64, steps: u64) -> Result<Summary, Failure> {
         fingerprint: world.trace().fingerprint(),
         acked: world.acked_count(),
         committed: world.committed_count(),
+        duplicates: world.duplicate_count(),
         lives: world.lives(),
         leaderships: world.leaderships(),
         virtual_time: world.now(),

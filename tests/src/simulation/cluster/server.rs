@@ -1,5 +1,6 @@
 //! A machine: its volume, its clock, and its process while there is one.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use liftbridge_commitlog::FaultyVolume;
@@ -34,6 +35,8 @@ pub(super) struct Server {
     pub(super) is_to_be_removed: bool,
     /// Whether the cluster has expelled it with its present disk.
     pub(super) expelled: bool,
+    /// Whether its volume may lack space or file descriptors.
+    pub(super) is_short: Cell<bool>,
     pub(super) settings: Settings,
 }
 
@@ -51,6 +54,7 @@ impl Server {
             power_fails_at: None,
             is_to_be_removed: false,
             expelled: false,
+            is_short: Cell::new(false),
             settings,
         }
     }
@@ -78,6 +82,7 @@ impl Server {
 
     /// Ends all planned faults of its volume.
     pub(super) fn mend_volume(&self) {
+        self.is_short.set(false);
         self.power.volume.fail_syncs(None);
         self.power.volume.limit_free_bytes(None);
         self.power.volume.exhaust_files(None);

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_broker::{BrokerConfig, ClusterConfig, SyncRules};
+use liftbridge_broker::{BrokerConfig, ClusterConfig, ProducerLimits, SyncRules};
 use liftbridge_commitlog::{FaultyVolume, KeyRing, LogOptions, MasterKey, SyncPolicy};
 use liftbridge_types::{BrokerId, StreamSettings};
 
@@ -25,11 +25,63 @@ pub(super) struct Settings {
     batch_messages_max: usize,
     window_bytes: usize,
     syncs: SyncRules,
+    pub(super) repeating: Repeating,
+}
+
+/// What a world does about repeated messages.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Repeating {
+    kind: RepeatingKind,
+    pub(super) limits: ProducerLimits,
+    pub(super) id_window: Duration,
+    /// Whether streams have optimistic concurrency control. Only without it do messages share a proposal.
+    pub(super) expects_offsets: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RepeatingKind {
+    /// No client repeats a message.
+    Off,
+    /// Partitions have room for all producers and ids, and no clock is so wrong that a producer expires.
+    Remembered,
+    /// There is room for a few only, and producers expire soon.
+    Forgotten,
+}
+
+impl Repeating {
+    /// Only half of the seeds have clients that repeat messages, so the others keep the runs that once found bugs.
+    pub(super) fn of_seed(seed: u64) -> Self {
+        let (limits, id_window) = (ProducerLimits::default(), StreamSettings::default().duplicate_window);
+        if !matches!(seed % 4, 1 | 2) {
+            return Self { kind: RepeatingKind::Off, limits, id_window, expects_offsets: true };
+        }
+        let mut dice = Dice::new(seed.rotate_left(32));
+        let (kind, limits) = if dice.percent(25) {
+            let expire_after =
+                if dice.percent(70) { Duration::from_secs(2 + dice.below(8)) } else { limits.expire_after };
+            let (producers_bytes_max, ids_bytes_max) = (1500 + dice.index(4000), 800 + dice.index(3000));
+            (RepeatingKind::Forgotten, ProducerLimits { producers_bytes_max, ids_bytes_max, expire_after })
+        } else {
+            (RepeatingKind::Remembered, ProducerLimits { expire_after: Duration::from_hours(24 * 365 * 50), ..limits })
+        };
+        let id_window = Duration::from_secs([2, 10, 120, 120][dice.index(4)]);
+        Self { kind, limits, id_window, expects_offsets: dice.percent(30) }
+    }
+
+    /// Whether clients repeat messages.
+    pub(super) fn is_on(&self) -> bool {
+        self.kind != RepeatingKind::Off
+    }
+
+    /// Whether partitions may forget a producer or an id at any time.
+    pub(super) fn forgets(&self) -> bool {
+        self.kind == RepeatingKind::Forgotten
+    }
 }
 
 impl Settings {
     /// A random configuration.
-    pub(super) fn roll(dice: &mut Dice) -> Self {
+    pub(super) fn roll(dice: &mut Dice, repeating: Repeating) -> Self {
         let log_options = LogOptions {
             index_interval_bytes: 100 + u32::try_from(dice.below(400)).expect("it is small"),
             checkpoint_interval_bytes: 200 + dice.below(8000),
@@ -50,6 +102,7 @@ impl Settings {
             batch_messages_max: 1 + dice.index(8),
             window_bytes: 500 + dice.index(3000),
             syncs: Self::roll_syncs(dice),
+            repeating,
         }
     }
 
@@ -79,8 +132,8 @@ impl Settings {
                 retention_max_age: None,
                 cleaner_interval: self.cleaner_interval,
                 segment_max_bytes: self.segment_bytes_max,
-                // Without this, a publisher that expects an offset could get another one.
-                optimistic_concurrency_control: true,
+                optimistic_concurrency_control: self.repeating.expects_offsets,
+                duplicate_window: self.repeating.id_window,
                 sync: self.sync,
                 ..StreamSettings::default()
             },
@@ -89,6 +142,7 @@ impl Settings {
             batch_messages_max: self.batch_messages_max,
             park_after: self.park_after,
             syncs: self.syncs,
+            producers: self.repeating.limits,
             replica_window_bytes: self.window_bytes,
             cluster: ClusterConfig { replica_lag_max: LAG_MAX, ..ClusterConfig::default() },
             ..BrokerConfig::new(Arc::new(volume), id)

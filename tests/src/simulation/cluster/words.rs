@@ -8,6 +8,8 @@ use liftbridge_metadata_raft::{Applied, Command, Heartbeat, HeartbeatAnswer, Joi
 use liftbridge_replication::Message;
 use liftbridge_types::{AckPolicy, BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionId, StreamId};
 
+use super::parcel::Receipt;
+
 /// A partition of a stream. The stream's id tells it from other streams of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PartitionKey {
@@ -110,6 +112,8 @@ pub(super) fn key_of(value: &[u8]) -> u8 {
 pub(super) enum Vouching {
     /// An acknowledgement under `ALL` to a publisher.
     Acknowledging,
+    /// The answer under `ALL` that a message is stored already. Its record may be removed by now.
+    Recognising,
     /// A confirmation to the leader.
     Confirming,
     /// A high watermark that is shown to readers.
@@ -148,6 +152,12 @@ pub(super) enum Said {
     },
     /// To a publisher: the message is not stored, or its outcome is unknown.
     Refused,
+    /// To the client that has sent a parcel.
+    Answered {
+        request: u64,
+        leadership: Leadership,
+        receipt: Receipt,
+    },
     /// To readers: everything before this offset is committed.
     Committed {
         partition: PartitionKey,

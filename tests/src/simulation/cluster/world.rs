@@ -11,6 +11,8 @@ mod full_disk;
 mod healing;
 mod judging;
 mod operator;
+mod producer_judging;
+mod producers;
 mod reading;
 mod set_back;
 
@@ -18,9 +20,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use liftbridge_metadata_raft::{ClusterState, ProposalOutcome};
-use liftbridge_types::StreamId;
+use liftbridge_types::{Offset, StreamId};
 
 use super::accident::Accident;
+use super::checkers::producers::{Duplicates, History, SentMessages, Tables};
 use super::checkers::{
     AckedMessages, Ages, AgreedOrder, Changes, Decisions, GroupEpochs, GroupPlace, Leaders, Memberships, Offsets,
     OwnCommits, Positions, Processed, PublishedActivity, ReadMessages, Replicas, Watermarks,
@@ -29,11 +32,12 @@ use super::consumer::Consumer;
 use super::network::Network;
 use super::process::{Beginning, Process};
 use super::server::Server;
-use super::settings::Settings;
+use super::settings::{Repeating, Settings};
 use super::words::{Packet, PartitionKey, PositionTold, Said};
 use crate::dice::Dice;
 use crate::simulation::trace::Trace;
 use clocks::Clocks;
+use producers::Producers;
 use reading::Question;
 
 /// The most servers in a world.
@@ -59,7 +63,9 @@ struct Rules {
     agreed: AgreedOrder,
     changes: Changes,
     decisions: Decisions,
+    duplicates: Duplicates,
     groups: GroupEpochs,
+    history: History,
     leaders: Leaders,
     memberships: Memberships,
     offsets: Offsets,
@@ -68,6 +74,8 @@ struct Rules {
     processed: Processed,
     readers: ReadMessages,
     replicas: Replicas,
+    sent: SentMessages,
+    tables: Tables,
     watermarks: Watermarks,
 }
 
@@ -107,6 +115,9 @@ pub(super) struct World {
     removals: BTreeMap<u64, u64>,
     removal_forced: BTreeSet<u64>,
     consumers: Vec<Consumer>,
+    producers: Producers,
+    /// The offset before which a client has asked to remove the messages, by partition.
+    trimmed: BTreeMap<PartitionKey, Offset>,
     /// The stream that keeps the positions of groups.
     cursors: Option<StreamId>,
     /// The streams of messages that are compacted.
@@ -130,7 +141,7 @@ impl World {
     pub(super) fn new(seed: u64) -> Result<Self, String> {
         let mut dice = Dice::new(seed);
         let count = 3 + dice.below(SERVERS_MAX - 2);
-        let settings = Settings::roll(&mut dice);
+        let settings = Settings::roll(&mut dice, Repeating::of_seed(seed));
         let servers = (1..=count).map(|number| (number, Server::new(number, dice.number(), settings))).collect();
         let voters_max = if dice.percent(30) { 3 } else { 0 };
         let mut world = Self {
@@ -157,6 +168,8 @@ impl World {
             removals: BTreeMap::new(),
             removal_forced: BTreeSet::new(),
             consumers: consumers::all(),
+            producers: Producers::default(),
+            trimmed: BTreeMap::new(),
             cursors: None,
             compacted: BTreeSet::new(),
             aging: BTreeSet::new(),
@@ -185,6 +198,7 @@ impl World {
         let pause = Duration::from_micros(500 + self.dice.below(30_000));
         self.beat(pause)?;
         self.disturb_clocks();
+        self.compare_clocks();
         let accident = Accident::roll(&mut self.dice);
         let told = self.happen(accident)?;
         self.trace.tell(format!("{step} {:?} {accident:?}: {told}", self.now));
@@ -203,6 +217,10 @@ impl World {
         self.rules.own_commits.count()
     }
 
+    pub(super) fn duplicate_count(&self) -> usize {
+        self.rules.duplicates.count()
+    }
+
     pub(super) fn lives(&self) -> u64 {
         self.lives
     }
@@ -218,6 +236,7 @@ impl World {
     /// Lets some time pass on all servers.
     fn beat(&mut self, pause: Duration) -> Result<(), String> {
         self.now += pause;
+        self.compare_clocks();
         let listening: BTreeSet<u64> = self.numbers(Server::is_moving).into_iter().collect();
         for flight in self.network.arrivals(self.now, |to| listening.contains(&to)) {
             self.with(flight.to, |process| process.receive(flight.from, flight.packet))?;
@@ -226,6 +245,7 @@ impl World {
         for number in self.numbers(Server::is_moving) {
             self.with(number, Process::tick)?;
         }
+        self.check_suspects()?;
         self.finish_power_cuts();
         self.let_consumers_work()?;
         self.pursue_removals()
@@ -341,6 +361,7 @@ impl World {
             drop(server.process.take());
             server.paused = false;
         }
+        self.producers.on_ended(number);
         self.network.drop_to(number);
         self.rules.watermarks.forget(number);
         self.rules.agreed.forget(number);

@@ -12,6 +12,7 @@ use crate::simulation::cluster::words::PartitionKey;
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct AckedMessages {
     partitions: BTreeMap<PartitionKey, Kept>,
+    duplicates: BTreeMap<PartitionKey, Kept>,
     count: usize,
 }
 
@@ -34,6 +35,17 @@ impl AckedMessages {
         }
     }
 
+    /// Notes the answer that a message is stored already. It promises as much as an acknowledgement.
+    pub(in crate::simulation::cluster) fn on_duplicate(
+        &mut self,
+        partition: PartitionKey,
+        epoch: LeaderEpoch,
+        offset: Offset,
+        value: &[u8],
+    ) {
+        self.duplicates.entry(partition).or_default().entry(offset).or_insert_with(|| (epoch, value.to_vec()));
+    }
+
     /// Checks a log when its server begins to lead in epoch `before`, or at the end of the run (`None`): it must
     /// have all messages.
     pub(in crate::simulation::cluster) fn check(
@@ -42,6 +54,9 @@ impl AckedMessages {
         contents: &Contents,
         before: Option<LeaderEpoch>,
     ) -> Verdict {
+        if let Some(kept) = self.duplicates.get(&partition) {
+            check_kept(kept, contents, before, &format!("of {partition}, named to a duplicate"))?;
+        }
         let Some(kept) = self.partitions.get(&partition) else { return Ok(()) };
         check_kept(kept, contents, before, &format!("of {partition}, acknowledged under ALL"))
     }

@@ -9,6 +9,7 @@ use crate::simulation::cluster::words::PartitionKey;
 
 impl Process {
     pub(super) fn carry_out_all(&mut self, Applied { index, events }: Applied) {
+        self.follow_producers();
         let left = self.partitions.remove(self.changes.take_unremoved());
         self.changes.keep_unremoved(left);
         for event in events {

@@ -48,6 +48,7 @@ impl Process {
     fn begin_to_serve(&mut self, incarnation: BrokerIncarnation) {
         self.partitions.on_registered(incarnation);
         self.incarnation = Some(incarnation);
+        self.follow_producers();
         let Some(metadata) = &self.metadata else { return };
         let (applied, streams) = (metadata.applied(), metadata.state().streams().clone());
         for stream in streams.iter() {

@@ -66,10 +66,12 @@ impl World {
                 Ok(self.with_failing_disk(|server, _| server.power.volume.fail_syncs(Some(io::ErrorKind::Other))))
             }
             Accident::FillDisk => Ok(self.with_disk(|server, dice| {
+                server.is_short.set(true);
                 server.power.volume.limit_free_bytes(Some(dice.below(FREE_BYTES_MAX)));
             })),
             Accident::FreeDisk => Ok(self.with_disk(|server, _| server.mend_volume())),
             Accident::ExhaustFiles => Ok(self.with_failing_disk(|server, dice| {
+                server.is_short.set(true);
                 server.power.volume.exhaust_files(Some(dice.below(FAULT_DISTANCE_MAX)));
             })),
             Accident::ReleaseFiles => Ok(self.with_disk(|server, _| server.power.volume.exhaust_files(None))),
@@ -248,7 +250,10 @@ impl World {
         let after = self.dice.below(FAULT_DISTANCE_MAX);
         let kind = if self.dice.percent(50) { io::ErrorKind::StorageFull } else { io::ErrorKind::Other };
         let told = format!("{kind:?} after {after} on ");
-        told + &self.with_failing_disk(|server, _| server.power.volume.fail_operation(after, kind))
+        told + &self.with_failing_disk(|server, _| {
+            server.is_short.set(server.is_short.get() || kind == io::ErrorKind::StorageFull);
+            server.power.volume.fail_operation(after, kind);
+        })
     }
 
     /// Whether the other servers certainly have the data that one server loses.

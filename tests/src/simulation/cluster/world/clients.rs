@@ -20,6 +20,8 @@ const TOGETHER_MAX: u64 = 5;
 const VALUE_BYTES_MAX: usize = 120;
 /// How often messages that arrive together are one batch that their client has encoded.
 const BATCH_PERCENT: u64 = 35;
+/// How often a client that repeats messages has the turn, in a world that has such clients.
+const REPEATING_PERCENT: u64 = 70;
 
 impl World {
     /// Sends messages to a server that takes itself for the leader of a partition.
@@ -28,6 +30,9 @@ impl World {
         let Some((number, key)) = self.some_replica(leads) else {
             return Ok("no partition for clients has a leader".to_owned());
         };
+        if self.repeating().is_on() && !self.producers.gapped.contains(&key) && self.dice.percent(REPEATING_PERCENT) {
+            return self.produce(number, key);
+        }
         let publishes: Vec<Publish> =
             (0..=self.dice.below(TOGETHER_MAX)).map(|_| self.new_message(number, key)).collect();
         let told = format!("{} to {key} on server {number}", publishes.len());
@@ -40,11 +45,17 @@ impl World {
         Ok(told)
     }
 
-    pub(super) fn new_message(&mut self, number: u64, key: PartitionKey) -> Publish {
+    /// The value of the next message.
+    pub(super) fn new_value(&mut self) -> Vec<u8> {
         self.published += 1;
         self.published_at.push(self.now);
         let mut value = self.published.to_be_bytes().to_vec();
         value.resize(8 + self.dice.index(VALUE_BYTES_MAX), b'.');
+        value
+    }
+
+    pub(super) fn new_message(&mut self, number: u64, key: PartitionKey) -> Publish {
+        let value = self.new_value();
         let ack_policy = match self.dice.below(10) {
             0..7 => AckPolicy::All,
             7..9 => AckPolicy::Leader,
@@ -52,7 +63,7 @@ impl World {
         };
         let process = self.servers[&number].process.as_ref();
         let log_end = process.and_then(|process| process.replicas().get(&key)).map(Replica::log_end);
-        let expected_offset = log_end.filter(|_| self.dice.percent(5));
+        let expected_offset = log_end.filter(|_| self.dice.percent(5) && self.repeating().expects_offsets);
         Publish { value, ack_policy, expected_offset }
     }
 
@@ -189,6 +200,8 @@ impl World {
         };
         let partition = PartitionName { stream: stream.name.clone(), stream_id: key.stream, partition: key.partition };
         let start = Offset::new(self.dice.below(high_watermark.get() + 1));
+        let trimmed = self.trimmed.entry(key).or_default();
+        *trimmed = start.max(*trimmed);
         self.ask(Command::TrimPartition(TrimPartition { partition, start }), None)
     }
 

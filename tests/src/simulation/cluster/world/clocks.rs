@@ -10,6 +10,7 @@ use liftbridge_types::Offset;
 use super::World;
 use crate::dice::Dice;
 use crate::simulation::cluster::checkers::{Ages, LeaderClock, Stamp};
+use crate::simulation::cluster::parcel::number_of;
 use crate::simulation::cluster::server::BEGINNING;
 use crate::simulation::cluster::words::PartitionKey;
 use crate::simulation::read_back::Seen;
@@ -45,13 +46,20 @@ pub(super) struct Clocks {
     are_close: bool,
     /// The log starts that servers reached while their clock was ahead.
     removed_early: BTreeMap<PartitionKey, BTreeSet<Offset>>,
+    /// The furthest that a clock was ever behind, and ahead, in nanoseconds.
+    extremes: (i64, i64),
 }
 
 impl Clocks {
     pub(super) fn new(seed: u64) -> Self {
         let mut dice = Dice::new(!seed);
         let are_close = dice.percent(50);
-        Self { dice, are_close, removed_early: BTreeMap::new() }
+        Self { dice, are_close, removed_early: BTreeMap::new(), extremes: (0, 0) }
+    }
+
+    /// The most by which two clocks have differed so far, also at different times.
+    pub(super) fn widest_difference(&self) -> Duration {
+        Duration::from_nanos(self.extremes.1.abs_diff(self.extremes.0))
     }
 
     /// By which factor right clocks are closer than in other worlds.
@@ -91,6 +99,13 @@ impl World {
         server.clock_error = error;
         let wall = server.wall(self.now);
         self.trace.tell(format!("{:?} the clock of server {number} is set to {wall}", self.now));
+    }
+
+    /// Notes how wrong the clocks are.
+    pub(super) fn compare_clocks(&mut self) {
+        for off in self.servers.values().map(|server| server.clock_off + server.clock_error) {
+            self.clocks.extremes = (self.clocks.extremes.0.min(off), self.clocks.extremes.1.max(off));
+        }
     }
 
     /// Sets all clocks right.
@@ -170,7 +185,7 @@ impl World {
                 let key = PartitionKey { stream: stream.id, partition: id };
                 for number in self.numbers(|server| self.rotten != Some(server.number)) {
                     if let Some(contents) = self.contents(number, key)?.filter(|_| !self.excused.contains(&key)) {
-                        Ages::check_old(key, &contents, |value| self.when_published(value), oldest)
+                        Ages::check_old(key, &contents, |value| self.when_last_sent(value), oldest)
                             .map_err(|broken| format!("server {number}: {broken}"))?;
                     }
                 }
@@ -179,9 +194,14 @@ impl World {
         Ok(())
     }
 
-    /// The time at which the message with this value was published.
+    /// The time at which the message with this value was last sent. That may be the time at which it was stored.
+    fn when_last_sent(&self, value: &[u8]) -> Option<Duration> {
+        self.producers.sent_at.get(&number_of(value)?).copied().or_else(|| self.when_published(value))
+    }
+
+    /// The time at which the message with this value was first published.
     fn when_published(&self, value: &[u8]) -> Option<Duration> {
-        let number = u64::from_be_bytes(value.get(..8)?.try_into().ok()?);
+        let number = number_of(value)?;
         self.published_at.get(usize::try_from(number.checked_sub(1)?).ok()?).copied()
     }
 }

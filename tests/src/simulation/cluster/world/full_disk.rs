@@ -29,6 +29,7 @@ impl World {
         let Some(number) = self.one_of(Server::is_moving) else { return Ok(false) };
         self.trace.tell(format!("{:?} the disk of server {number} is full", self.now));
         self.servers[&number].power.volume.limit_free_bytes(Some(0));
+        self.servers[&number].is_short.set(true);
         let (began, end) = (self.now, self.now + FULL_FOR);
         while self.now < end {
             let pause = Duration::from_micros(2000 + self.dice.below(12_000));

@@ -207,10 +207,11 @@ impl World {
                 for id in partition.replicas.iter().filter(|id| !follows_rot || Some(server(id)) == leader) {
                     self.check_kept(server(id), key, None)?;
                     self.check_committed(server(id), key)?;
+                    self.check_producers(server(id), key)?;
                 }
             }
         }
-        Ok(())
+        self.check_history()
     }
 
     fn check_states(&self, state: &ClusterState) -> Result<(), String> {

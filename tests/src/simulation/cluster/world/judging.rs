@@ -31,6 +31,7 @@ impl World {
                 }
                 Ok(())
             }
+            Said::Answered { request, leadership, receipt } => self.on_answered(number, request, leadership, &receipt),
             // The end of a damaged batch is not known.
             Said::Vouched { .. } if self.rotten == Some(number) => Ok(()),
             Said::Vouched { partition, vouching, end, durable_end } => {
@@ -44,6 +45,7 @@ impl World {
                     return Err(format!("{partition} on server {number}: {reason}"));
                 }
                 self.rules.watermarks.on_closed(number, partition);
+                self.producers.on_ended(number);
                 Ok(())
             }
             Said::Vacated { partition } => {
@@ -53,9 +55,14 @@ impl World {
             }
             Said::Cut { partition, log } => {
                 self.trace.tell(format!("{:?} server {number} cuts {log:?} off {partition}", self.now));
+                self.suspect(number, partition);
                 Ok(())
             }
             Said::LetGo { partition, offsets, may_be_reset } => {
+                if self.servers[&number].is_short.get() {
+                    self.producers.endangered.insert((number, partition));
+                }
+                self.suspect(number, partition);
                 self.on_let_go(number, partition, offsets, may_be_reset)
             }
             Said::Applied(applied) => {
@@ -89,6 +96,7 @@ impl World {
         for seen in found.seen {
             self.rules.replicas.on_committed(partition, number, seen.offset, &seen.value)?;
             self.note_age(partition, &seen);
+            self.note_committed(partition, &seen);
         }
         Ok(())
     }
@@ -97,6 +105,7 @@ impl World {
         let Leadership { epoch, .. } = leadership;
         self.trace.tell(format!("{:?} server {number} leads {partition} in epoch {epoch}", self.now));
         self.rules.leaders.on_leads(partition, leadership)?;
+        self.suspect(number, partition);
         // With its older files it may begin to lead, and then has to find out that others have more.
         if self.set_back == Some(number) {
             return Ok(());

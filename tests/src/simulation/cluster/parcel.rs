@@ -1,0 +1,36 @@
+//! Messages that a client may send more than once, and that a partition has to store only once.
+
+use liftbridge_broker::{Duplicate, PublishError};
+use liftbridge_types::{AckPolicy, Compression, Offset, Stamp};
+
+/// One request of a client: a message, or messages that are stored together or not at all.
+#[derive(Clone, Debug)]
+pub(super) struct Parcel {
+    /// The value and the id of each message. The numbers in the values rise by one.
+    pub(super) messages: Vec<(Vec<u8>, Option<u64>)>,
+    /// The stamp of the first message.
+    pub(super) stamp: Option<Stamp>,
+    pub(super) ack_policy: AckPolicy,
+    /// Set if the client encodes the batch itself.
+    pub(super) encoded: Option<Compression>,
+}
+
+impl Parcel {
+    /// The number of its first message.
+    pub(super) fn number(&self) -> u64 {
+        self.messages.first().and_then(|(value, _)| number_of(value)).expect("a parcel has a message")
+    }
+
+    /// The number of its messages.
+    pub(super) fn count(&self) -> u32 {
+        u32::try_from(self.messages.len()).expect("they are few")
+    }
+}
+
+/// The offset of a parcel's first message and whether it was stored before, or the error.
+pub(super) type Receipt = Result<(Offset, Option<Duplicate>), PublishError>;
+
+/// The number of the message with this value.
+pub(super) fn number_of(value: &[u8]) -> Option<u64> {
+    value.first_chunk().copied().map(u64::from_be_bytes)
+}

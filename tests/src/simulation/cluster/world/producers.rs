@@ -1,0 +1,212 @@
+//! Clients that repeat messages: idempotent producers, two processes under one name, and publishers of messages with
+//! ids. Their requests and the answers get lost, and old requests arrive again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use liftbridge_metadata_raft::{Command, OpenProducer};
+use liftbridge_types::{AckPolicy, Compression, ProducerEpoch, ProducerId, ProducerName, Sequence};
+
+use super::{Step, World};
+use crate::simulation::cluster::parcel::{Parcel, Receipt};
+use crate::simulation::cluster::producer::Producer;
+use crate::simulation::cluster::words::PartitionKey;
+
+/// How many processes there are without a name, and with the one name.
+const UNNAMED_COUNT: usize = 3;
+const NAMED_COUNT: usize = 2;
+/// The most parcels that are sent together, that have no answer, and the most messages in one.
+const TOGETHER_MAX: u64 = 4;
+const OPEN_MAX: usize = 8;
+const MESSAGES_MAX: u64 = 4;
+/// How often a request is lost, and how often an answer.
+const LOST_REQUEST_PERCENT: u64 = 4;
+const LOST_ANSWER_PERCENT: u64 = 15;
+/// How often a message with an id has one that was used before.
+const KNOWN_ID_PERCENT: u64 = 35;
+
+/// The clients that repeat messages.
+#[derive(Debug, Default)]
+pub(super) struct Producers {
+    unnamed: Vec<Producer>,
+    /// The newest process is the last. The others do not end when they are fenced.
+    named: Vec<Producer>,
+    id_count: u64,
+    /// The message ids of each parcel that had some.
+    message_ids: BTreeMap<PartitionKey, Vec<Vec<Option<u64>>>>,
+    /// Requests without an answer.
+    pub(super) requests: BTreeMap<u64, Request>,
+    /// The time at which each message was last sent.
+    pub(super) sent_at: BTreeMap<u64, Duration>,
+    /// Replicas whose tables are checked soon, because something has happened to them.
+    pub(super) suspects: BTreeSet<(u64, PartitionKey)>,
+    /// Replicas that have removed messages on a full disk. They do so even if they cannot store their table first.
+    pub(super) endangered: BTreeSet<(u64, PartitionKey)>,
+    /// Partitions of which such a replica has then lost its memory. Their tables may have gaps, so nothing is repeated
+    /// there any more.
+    pub(super) gapped: BTreeSet<PartitionKey>,
+}
+
+/// A parcel that a server has got.
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) partition: PartitionKey,
+    pub(super) parcel: Parcel,
+    /// Whether that server showed it as committed at that time.
+    pub(super) was_committed: bool,
+}
+
+impl World {
+    /// Lets one of these clients send something to a server that takes itself for the leader.
+    pub(super) fn produce(&mut self, number: u64, key: PartitionKey) -> Step {
+        self.start_producers()?;
+        let parcels = if self.dice.percent(25) {
+            (0..=self.dice.below(TOGETHER_MAX)).map(|_| self.unstamped_parcel(key)).collect()
+        } else {
+            self.stamped_parcels(key)
+        };
+        let told = self.send_parcels(number, key, parcels)?;
+        if self.dice.percent(4) {
+            self.check_memory(number)?;
+        }
+        if self.dice.percent(10) {
+            self.producers.suspects.extend(self.servers.keys().map(|number| (*number, key)));
+        }
+        Ok(format!("to {key} on server {number}: {told}"))
+    }
+
+    /// Starts processes in place of those that have ended, and now and then in place of others.
+    fn start_producers(&mut self) -> Result<(), String> {
+        if !self.producers.unnamed.is_empty() && self.dice.percent(if self.repeating().forgets() { 25 } else { 2 }) {
+            self.producers.unnamed.remove(0);
+        }
+        while self.producers.unnamed.len() < UNNAMED_COUNT {
+            let id = self.fresh_id();
+            let producer = self.new_producer(id, ProducerEpoch::default());
+            self.producers.unnamed.push(producer);
+        }
+        let name = ProducerName::new("named").expect("a legal name");
+        if self.dice.percent(4) {
+            let (fresh_id, at) = (self.fresh_id(), self.servers[&1].wall(self.now));
+            let open = OpenProducer { name: name.clone(), owner: String::new(), fresh_id, at };
+            self.ask(Command::OpenProducer(open), None)?;
+        }
+        let state = self.furthest_state();
+        if let Some(opened) = state.as_ref().and_then(|state| state.producers().get(&name))
+            && self.producers.named.last().is_none_or(|newest| newest.epoch < opened.epoch)
+        {
+            let producer = self.new_producer(opened.id, opened.epoch);
+            self.producers.named.push(producer);
+            if self.producers.named.len() > NAMED_COUNT {
+                self.producers.named.remove(0);
+            }
+        }
+        Ok(())
+    }
+
+    fn fresh_id(&mut self) -> ProducerId {
+        self.producers.id_count += 1;
+        ProducerId::wrapping(self.producers.id_count)
+    }
+
+    /// Some producers begin shortly before the sequences wrap.
+    fn new_producer(&mut self, id: ProducerId, epoch: ProducerEpoch) -> Producer {
+        let first = if self.dice.percent(25) { u64::MAX - self.dice.below(8) } else { 0 };
+        Producer::new(id, epoch, Sequence::wrapping(first))
+    }
+
+    /// A producer sends new parcels, or all that have no answer yet, or an old one.
+    fn stamped_parcels(&mut self, key: PartitionKey) -> Vec<Parcel> {
+        let at = self.dice.index(self.producers.unnamed.len() + self.producers.named.len());
+        let lane = self.producers.process(at).lane(key);
+        let mut parcels = Vec::new();
+        if !lane.done.is_empty() && self.dice.percent(25) {
+            parcels.push(lane.done[self.dice.index(lane.done.len())].clone());
+        }
+        if lane.open.len() >= OPEN_MAX || self.dice.percent(50) {
+            parcels.extend(lane.open.iter().cloned());
+        }
+        if lane.open.len() < OPEN_MAX {
+            for _ in 0..=self.dice.below(TOGETHER_MAX) {
+                let (has_ids, left_out) = (self.dice.percent(15), u32::from(self.dice.percent(5)));
+                let parcel = self.new_parcel(key, has_ids);
+                parcels.push(self.producers.process(at).add(key, parcel, left_out));
+            }
+        }
+        // A partition that has forgotten a producer cannot recognise its first message.
+        let may_be_stored_twice = |parcel: &Parcel| {
+            parcel.stamp.is_some_and(|stamp| stamp.after.is_none()) && self.rules.sent.may_be_stored(parcel.number())
+        };
+        parcels.retain(|parcel| !(self.repeating().forgets() && may_be_stored_twice(parcel)));
+        parcels
+    }
+
+    fn unstamped_parcel(&mut self, key: PartitionKey) -> Parcel {
+        let has_ids = self.dice.percent(85);
+        let ack_policy = if self.dice.percent(80) { AckPolicy::All } else { AckPolicy::Leader };
+        Parcel { ack_policy, ..self.new_parcel(key, has_ids) }
+    }
+
+    /// A repeated id comes with a new value. So the log shows which of the two messages it has.
+    fn new_parcel(&mut self, key: PartitionKey, has_ids: bool) -> Parcel {
+        let count = if self.dice.percent(70) { 1 } else { 1 + self.dice.below(MESSAGES_MAX) };
+        let mut ids: Vec<_> = (1..=count).map(|index| has_ids.then_some(self.published + index)).collect();
+        if has_ids {
+            let used = self.producers.message_ids.entry(key).or_default();
+            if !used.is_empty() && self.dice.percent(KNOWN_ID_PERCENT) {
+                let among = if self.dice.percent(50) { used.len().min(3) } else { used.len() };
+                let known = &used[used.len() - 1 - self.dice.index(among)];
+                if self.dice.percent(85) { ids.clone_from(known) } else { ids[0] = known[0] }
+            }
+            used.push(ids.clone());
+        }
+        let compression = if self.dice.percent(30) { "lz4".parse().expect("a codec") } else { Compression::NONE };
+        let encoded = self.dice.percent(if ids.len() > 1 { 50 } else { 10 }).then_some(compression);
+        let messages = ids.into_iter().map(|id| (self.new_value(), id)).collect();
+        Parcel { messages, stamp: None, ack_policy: AckPolicy::All, encoded }
+    }
+
+    fn send_parcels(&mut self, number: u64, key: PartitionKey, mut parcels: Vec<Parcel>) -> Step {
+        parcels.retain(|_| !self.dice.percent(LOST_REQUEST_PERCENT));
+        let committed_end = self.servers[&number].process.as_ref().and_then(|process| process.committed_end(key));
+        let (mut requests, mut told) = (Vec::new(), Vec::new());
+        for parcel in parcels {
+            self.requests += 1;
+            self.rules.sent.on_sent(&parcel);
+            let first = parcel.number();
+            self.producers.sent_at.extend((0..parcel.count()).map(|index| (first + u64::from(index), self.now)));
+            let was_committed = self.rules.history.offset_of(first).is_some_and(|at| Some(at) < committed_end);
+            let stamp = parcel.stamp.map(|it| format!(" as {}:{}:{}", it.producer, it.epoch, it.sequence));
+            told.push(format!("{first}+{}{}", parcel.count(), stamp.unwrap_or_default()));
+            requests.push((self.requests, parcel.clone()));
+            self.producers.requests.insert(self.requests, Request { partition: key, parcel, was_committed });
+        }
+        self.with(number, |process| process.publish_parcels(key, &requests))?;
+        Ok(told.join(", "))
+    }
+
+    /// Gives an answer to its producer, unless it is lost.
+    pub(super) fn pass_on_receipt(&mut self, partition: PartitionKey, parcel: &Parcel, receipt: &Receipt) {
+        let Some(stamp) = parcel.stamp.filter(|_| !self.dice.percent(LOST_ANSWER_PERCENT)) else { return };
+        let goes_on = |producer: &mut Producer| {
+            (producer.id, producer.epoch) != (stamp.producer, stamp.epoch)
+                || producer.on_answer(partition, parcel.number(), receipt)
+        };
+        self.producers.unnamed.retain_mut(goes_on);
+        // A process with a name stays until the name is opened again.
+        for producer in &mut self.producers.named {
+            goes_on(producer);
+        }
+    }
+}
+
+impl Producers {
+    /// A server's process has ended, or it has closed a log after a failure.
+    pub(super) fn on_ended(&mut self, number: u64) {
+        self.gapped.extend(self.endangered.iter().filter(|(of, _)| *of == number).map(|(_, key)| *key));
+    }
+
+    fn process(&mut self, at: usize) -> &mut Producer {
+        self.unnamed.iter_mut().chain(&mut self.named).nth(at).expect("there are so many")
+    }
+}

@@ -156,7 +156,11 @@ impl Leader {
                 if let Some(follower) = self.replicas.follower_mut(from) {
                     follower.agree(tail.end, elapsed);
                     follower.set_damaged(damaged, &self.damaged, elapsed);
-                    follower.confirm(durable_end, log_end, elapsed);
+                    // A log that begins anew gets the state of producers with the first append, and must not lead
+                    // without it. So only the answer to an append counts.
+                    if tail.epoch.is_some() || tail.end == Offset::ZERO {
+                        follower.confirm(durable_end, log_end, elapsed);
+                    }
                 }
                 return;
             }

@@ -200,3 +200,18 @@ fn a_follower_that_has_restarted_is_asked_again_and_not_proposed_in_its_earlier_
         |effect: &Effect| matches!(effect, Effect::ProposeInSync(to) if to.in_sync.contains(&life("b", 2)));
     assert!(effects.iter().any(proposes_it), "{effects:?}");
 }
+
+/// The append carries the state of producers. A leader without it would store repeated messages again.
+#[test]
+fn a_follower_that_begins_anew_joins_only_after_it_has_answered_an_append() {
+    let mut fixture = Fixture::of_log(&["a", "b"], Some(1), log(&[(10, 0)], 6, 6, 6));
+    fixture.link("b", true);
+    fixture.agree(&["a"]);
+    fixture.step(Event::Trimmed { start: Offset::new(6) });
+    let effects = fixture.position("b", 1, None, 6, 6);
+    assert_eq!(asked(&effects), [""; 0]);
+    let is_append =
+        |effect: &Effect| matches!(effect, Effect::Send { message, .. } if matches!(message.body, Body::Append { .. }));
+    assert!(effects.iter().any(is_append), "{effects:?}");
+    assert_eq!(asked(&fixture.durable("b", 6)), ["a/1 b/1"]);
+}

@@ -15,11 +15,14 @@ const STATE_BYTES_MAX: usize = 16 * 1024 * 1024;
 impl Leading<'_> {
     /// Notes whether a follower's message says that its log is empty.
     pub(super) fn note_empty_follower(&mut self, from: &BrokerId, message: &Message) {
-        if let Body::Position { tail, .. } = &message.body {
-            self.open.empty_followers.retain(|(id, _)| id != from);
-            if tail.epoch.is_none() && tail.end > Offset::ZERO {
-                self.open.empty_followers.push((from.clone(), tail.end));
-            }
+        if let Body::Position { tail, .. } = &message.body
+            && tail.epoch.is_none()
+            && tail.end > Offset::ZERO
+        {
+            // Another position does not cancel the note: it may be an older message that arrives late.
+            let (note, start) = ((from.clone(), tail.end), self.open.log.log_start());
+            self.open.empty_followers.retain(|known| *known != note && known.1 >= start);
+            self.open.empty_followers.push(note);
         }
     }
 

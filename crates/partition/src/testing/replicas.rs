@@ -174,6 +174,12 @@ impl Replicas {
         }
     }
 
+    /// The messages that are under way to a replica.
+    pub(crate) fn under_way_to(&self, number: usize) -> Vec<PartitionMessage> {
+        let under_way = self.network.under_way.lock();
+        under_way.iter().filter(|(_, to, _)| *to == broker(number)).map(|(.., message)| message.clone()).collect()
+    }
+
     /// Drops all messages under way.
     pub(crate) async fn lose_messages(&self) {
         for partition in self.partitions.iter().flatten() {

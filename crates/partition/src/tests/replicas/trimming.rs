@@ -1,6 +1,10 @@
 //! A log start in the metadata log holds for every replica, whatever the replica has and whenever it hears of it.
 
+use liftbridge_replication::{Assignment, Body, LogTail, Message};
+use liftbridge_types::Damage;
+
 use super::*;
+use crate::turn::PeerEvent;
 
 fn starts(replicas: &Replicas) -> Vec<u64> {
     (0..3).map(|number| replicas.partition(number).status().log_start.get()).collect()
@@ -59,4 +63,28 @@ async fn a_paused_replica_removes_the_records_from_its_files_and_stays_paused() 
         assert_eq!((on_disk.log_start.get(), on_disk.log_end.get()), (2, 3));
         assert_eq!(partition.status().state, RunState::Paused);
     }
+}
+
+#[tokio::test]
+async fn an_emptied_replica_gets_the_state_of_producers_also_if_an_older_position_of_it_arrives_late() {
+    let mut replicas = replicas(3).await;
+    publish(&replicas, 0, &["a"]).await;
+    replicas.cut_off(2, true).await;
+    replicas.agree(|agreed| agreed.in_sync = vec![broker(0), broker(1)], &[0, 1]).await;
+    publish(&replicas, 0, &["b", "c"]).await;
+    replicas.agree(|agreed| agreed.trimmed_to = Offset::new(3), &[0, 1, 2]).await;
+    replicas.cut_off(2, false).await;
+
+    let Assignment { leader_epoch, replicas: lives, .. } = replicas.agreed();
+    let tail = LogTail { epoch: Some(*leader_epoch), end: Offset::new(1) };
+    let incarnation = lives[2].incarnation;
+    let late = Body::Position { incarnation, tail, durable_end: tail.end, damaged: Damage::default(), full: false };
+    replicas.partition(0).hear(PeerEvent::Message { from: broker(2), message: Message::new(*leader_epoch, late) });
+    replicas.settle().await;
+
+    // The leader cannot know whether the append before this one has arrived.
+    drop(replicas.partition(0).post_publish("d", AckPolicy::All, -1));
+    replicas.partition(0).settle().await;
+    let sent = replicas.under_way_to(2);
+    assert!(sent.iter().any(|sent| matches!(sent.message.body, Body::Append { producers: Some(_), .. })), "{sent:?}");
 }

@@ -29,6 +29,13 @@ pub(super) struct Lane {
     pub(super) done: Vec<Parcel>,
 }
 
+impl Lane {
+    /// Whether the next parcel is the first one.
+    pub(super) fn is_new(&self) -> bool {
+        self.last.is_none()
+    }
+}
+
 impl Producer {
     pub(super) fn new(id: ProducerId, epoch: ProducerEpoch, first: Sequence) -> Self {
         Self { id, epoch, first, lanes: BTreeMap::new() }

@@ -129,7 +129,10 @@ impl World {
         if lane.open.len() < OPEN_MAX {
             for _ in 0..=self.dice.below(TOGETHER_MAX) {
                 let (has_ids, left_out) = (self.dice.percent(15), u32::from(self.dice.percent(5)));
-                let parcel = self.new_parcel(key, has_ids);
+                // Others can follow a first message that was passed over for its id. It would then be stored behind
+                // them once the producer is forgotten.
+                let is_at_risk = self.repeating().forgets() && self.producers.process(at).lane(key).is_new();
+                let parcel = self.new_parcel(key, has_ids && !is_at_risk);
                 parcels.push(self.producers.process(at).add(key, parcel, left_out));
             }
         }

@@ -36,6 +36,8 @@ pub(crate) struct LogProducers {
     ids_start: Offset,
     /// The offset before which the file holds. `None` = there is no file, and so no producer and no id.
     file_end: Option<Offset>,
+    /// Whether the file could not be read. Then it may not exist at all.
+    may_lack_file: bool,
     file_bytes: u64,
     /// About how many bytes of batches lie behind `file_end`.
     unsaved_bytes: u64,
@@ -53,6 +55,7 @@ impl LogProducers {
             lifetimes: Lifetimes { producers: context.server.producers.limits.expire_after, ids: window },
             ids_start: Offset::ZERO,
             file_end: unless_unreadable(log.producers_end(), Some(Offset::ZERO))?,
+            may_lack_file: false,
             file_bytes: 0,
             unsaved_bytes: 0,
             loaded: None,
@@ -135,7 +138,7 @@ impl LogProducers {
         tracing::warn!(stream = %route.stream, partition = %route.partition,
             "the file `producers` is damaged: reading the whole log instead. Producers whose messages are removed are \
              forgotten");
-        self.file_end = Some(Offset::ZERO);
+        (self.file_end, self.may_lack_file) = (Some(Offset::ZERO), true);
         Ok((Offset::ZERO, Producers::new(salt)))
     }
 
@@ -154,7 +157,10 @@ impl LogProducers {
         self.load(log, damaged)?;
         if self.file_end.is_none() {
             self.write(log, log.high_watermark().min(log.durable_end()))?;
+        } else if self.may_lack_file && !matches!(log.producers_end(), Ok(Some(_))) {
+            self.write(log, Offset::ZERO)?;
         }
+        self.may_lack_file = false;
         Ok(())
     }
 

@@ -102,6 +102,8 @@ pub(crate) enum Failure {
         /// Whether there were more messages, which were not sent at all.
         rest_unsent: bool,
     },
+    #[error("{}", losses.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
+    AcknowledgedLost { losses: Vec<liftbridge_client::Lost> },
     #[error(
         "not everything was read: {damaged} stretches are damaged, {broken_off} partitions were not read to their end"
     )]
@@ -237,7 +239,7 @@ impl Failure {
             }
             Self::NotAcknowledged { first: PublishError::AckTimeout { .. }, .. } => Some("--timeout waits longer"),
             Self::NotAcknowledged { first: PublishError::OutcomeUnknown { .. }, .. } => {
-                Some("`publish --at-least-once` publishes such messages again")
+                Some("`publish --ack all` publishes such messages again, and stores each only once")
             }
             Self::LogKeys(KeyFileError::Key { .. }) | Self::OpenLog(OpenError::Key(_)) | Self::Locked { .. } => {
                 Some("--key-file names the file with the master keys; --stored-as says where a copy was made")

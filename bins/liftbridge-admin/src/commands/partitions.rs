@@ -4,6 +4,7 @@ mod assign;
 mod elect;
 mod explain;
 mod prefer;
+mod producers;
 
 use clap::Subcommand;
 use liftbridge_client::{Client, PartitionId, PartitionName};
@@ -15,6 +16,8 @@ use crate::output::Output;
 pub(crate) enum PartitionsCommand {
     /// Show why a partition commits messages, or why not.
     Explain(explain::ExplainArguments),
+    /// List the idempotent producers of a partition, and count its message ids.
+    Producers(producers::ProducersArguments),
     /// Move a partition to other servers. The old ones leave once the new ones have every message.
     Assign(assign::AssignArguments),
     /// Have a server lead a partition: within seconds if it is in sync, and from now on whenever it is.
@@ -26,6 +29,7 @@ pub(crate) enum PartitionsCommand {
 pub(crate) async fn run(command: &PartitionsCommand, client: &Client, output: &mut Output) -> Result<(), Failure> {
     match command {
         PartitionsCommand::Explain(arguments) => explain::run(arguments, client, output).await,
+        PartitionsCommand::Producers(arguments) => producers::run(arguments, client, output).await,
         PartitionsCommand::Assign(arguments) => assign::run(arguments, client, output).await,
         PartitionsCommand::Prefer(arguments) => prefer::run(arguments, client, output).await,
         PartitionsCommand::Elect(arguments) => elect::run(arguments, client, output).await,

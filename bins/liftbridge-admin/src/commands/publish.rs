@@ -13,9 +13,11 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::ArgGroup;
+use clap::builder::ArgPredicate;
 use liftbridge_client::{
     AckPolicy, Client, ClientBuilder, Compression, Outgoing, PartitionId, Partitioner, RoundRobin,
 };
+use liftbridge_types::message_id;
 
 use crate::arguments::ConnectionArguments;
 use crate::commands::publish::delivery::Delivery;
@@ -53,6 +55,10 @@ pub(crate) struct PublishArguments {
     /// Take the key of each CSV record from this column.
     #[arg(long, requires = "csv", conflicts_with = "key", value_name = "NAME")]
     key_column: Option<String>,
+    /// Take the message id of each CSV record from this column. A record is not stored if the stream has stored one
+    /// with its id within `duplicate-window`, so the command can be run again.
+    #[arg(long, requires = "csv", conflicts_with = "round_robin", value_name = "NAME")]
+    id_column: Option<String>,
     /// What separates the columns of CSV: one character or `tab`. Without it, a `sep=` line or the first rows tell.
     #[arg(long, requires = "csv", value_parser = delimiter, value_name = "CHARACTER")]
     delimiter: Option<u8>,
@@ -78,15 +84,21 @@ pub(crate) struct PublishArguments {
     /// Publish to the partition that belongs to the key. The default for messages with a key.
     #[arg(long)]
     by_key: bool,
-    /// Publish to one partition after the other. The default for messages without a key.
+    /// Publish to one partition after the other. The default for messages without a key and without an id.
     #[arg(long)]
     round_robin: bool,
-    /// What to wait for: `leader`, `all` in-sync replicas, or `none`.
-    #[arg(long, default_value = "leader", value_parser = values::ack_policy)]
+    /// What to wait for: `leader`, `all` in-sync replicas, or `none`. With `all`, a message whose outcome is unknown is
+    /// sent again, and stored only once. With --id-column the default is `all`.
+    #[arg(
+        long,
+        default_value = "leader",
+        default_value_if("id_column", ArgPredicate::IsPresent, "all"),
+        value_parser = values::ack_policy
+    )]
     ack: AckPolicy,
-    /// Publish a message again when it may have been stored or not, as when the leader is killed. It can then be
-    /// there twice. A message that has no ack after --timeout is not published again, nor are those behind it in its
-    /// batches.
+    /// Without `--ack all`: publish a message again when it may have been stored or not, as when the leader is killed.
+    /// It can then be there twice. A message that has no ack after --timeout is not published again, nor are those
+    /// behind it in its batches.
     #[arg(long)]
     at_least_once: bool,
     /// Write the numbers of the lines that were not acknowledged to this file, one a line, each with `not stored` or
@@ -107,8 +119,14 @@ pub(crate) async fn run(
     let mut input = Input::open(&arguments)?;
     let unacknowledged = Unacknowledged::begin(arguments.unacknowledged.clone(), arguments.file.as_deref())?;
     let client = connect(connection.builder()?.compression(arguments.compression), connection.timeout).await?;
+    if arguments.id_column.is_some() {
+        check_window(&client, &arguments.stream).await?;
+    }
     let bar = if arguments.message.is_none() { progress::messages(None) } else { indicatif::ProgressBar::hidden() };
     let mut delivery = Delivery::begin_with(&client, &arguments.stream, arguments.ack, bar, unacknowledged);
+    if arguments.has_ids() {
+        delivery.count_duplicates();
+    }
     let stopped = arguments.publish_all(&mut input, &mut delivery).await;
     let delivered = delivery.finish(stopped, output).await;
     client.close().await;
@@ -132,6 +150,17 @@ async fn connect(builder: ClientBuilder, timeout: Duration) -> Result<Client, Fa
     }
 }
 
+/// Refuses ids that would have no effect. If the question fails, publishing reports the reason or succeeds.
+async fn check_window(client: &Client, stream: &str) -> Result<(), Failure> {
+    let known = client.describe_producers(stream, PartitionId::default()).await;
+    if !known.is_ok_and(|known| known.duplicate_window.is_zero()) {
+        return Ok(());
+    }
+    let reason =
+        "the stream does not compare ids: it needs a `duplicate-window` above 0, and feature level 6 on all servers";
+    Err(Failure::BadInput { place: "--id-column".to_owned(), reason: reason.to_owned() })
+}
+
 /// The usage line of `publish` in a program that has the commands after `program`. The line that clap generates has
 /// the message before the stream.
 pub(crate) fn usage(program: &str) -> String {
@@ -150,11 +179,18 @@ impl PublishArguments {
         Ok(())
     }
 
+    fn has_ids(&self) -> bool {
+        let headers = self.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes()));
+        self.id_column.is_some() || message_id(headers) != Ok(None)
+    }
+
     fn message_from(&self, entry: Entry, turns: &RoundRobin) -> Outgoing {
         let key = entry.key.or_else(|| self.key.clone().map(Into::into));
         let partitioner = match self.partition {
             Some(partition) => Partitioner::Fixed(partition),
             None if self.by_key || (key.is_some() && !self.round_robin) => Partitioner::ByKey,
+            // Each partition has its own ids, so a message must go to the same one each time.
+            None if self.has_ids() && !self.round_robin => Partitioner::ById,
             None => Partitioner::RoundRobin(turns.clone()),
         };
         let mut message = Outgoing::new(entry.value).partitioner(partitioner);
@@ -169,6 +205,9 @@ impl PublishArguments {
         }
         for (name, value) in &self.headers {
             message = message.header(name.clone(), value.clone());
+        }
+        if let Some(id) = entry.id {
+            message = message.id(id);
         }
         message
     }

@@ -5,10 +5,14 @@ use std::time::Duration;
 use liftbridge_client::{Client, ExplainedPartition, ExplainedReplica, PartitionId};
 use serde::Serialize;
 
+use crate::commands::partitions::producers::ids_text;
 use crate::failure::Failure;
 use crate::output::{Output, table};
 use crate::storage_view::StorageView;
 use crate::values;
+
+/// How long the leader may take to tell how long it keeps message ids.
+const IDS_PATIENCE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExplainArguments {
@@ -41,6 +45,9 @@ struct ExplanationView {
     waits_for: Vec<String>,
     /// The state of the files at the server that answered.
     storage: StorageView,
+    /// Set if the leader lacks the memory to keep message ids for the whole window.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    short_window: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -70,7 +77,14 @@ struct ReplicaView {
 
 pub(super) async fn run(arguments: &ExplainArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let explained = client.explain_partition(&arguments.stream, arguments.partition).await?;
-    let view = ExplanationView::of(explained);
+    let mut view = ExplanationView::of(explained);
+    // Only a leader that has just answered is asked, and its second answer may be missing.
+    if view.log_end.is_some() && view.waits_for.is_empty() {
+        let asked =
+            tokio::time::timeout(IDS_PATIENCE, client.describe_producers(&arguments.stream, arguments.partition));
+        let known = asked.await.ok().and_then(Result::ok).filter(|known| known.kept_window < known.duplicate_window);
+        view.short_window = known.as_ref().map(ids_text);
+    }
     output.result(&view, || view.text())
 }
 
@@ -99,6 +113,7 @@ impl ExplanationView {
             storage: StorageView::of(&explained.storage),
             waits_for: unanswered.into_iter().chain(explained.waits_for).collect(),
             leader: explained.leader,
+            short_window: None,
         }
     }
 
@@ -107,7 +122,7 @@ impl ExplanationView {
         let replicas = table(&header, self.replicas.iter().map(ReplicaView::cells));
         format!(
             "partition  {} of {}{}\nleader     {}, leader epoch {}, partition epoch {}\nin sync    {} of {}, `ALL` needs {}\n\
-             log        {}{}{}\n\n{replicas}\n\n{}{}",
+             log        {}{}{}{}\n\n{replicas}\n\n{}{}",
             self.partition,
             self.stream,
             self.state(),
@@ -120,6 +135,7 @@ impl ExplanationView {
             self.log(),
             self.moving(),
             self.storage(),
+            self.short_window.as_ref().map(|ids| format!("\nids        {ids}")).unwrap_or_default(),
             self.conclusion(),
             StorageView::advice(
                 self.replicas.iter().filter_map(|replica| replica.storage.as_ref()).chain([&self.storage])

@@ -1,4 +1,4 @@
-//! Finds the header row, the delimiter and the key column of a CSV file from its first rows.
+//! Finds the header row, the delimiter and the columns with key and id of a CSV file from its first rows.
 //!
 //! The header row is not published, and every other row is. So if the first rows could be read in two ways, the file
 //! is refused, and the user has to say which way is right.
@@ -18,6 +18,7 @@ const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 pub(super) struct Told<'a> {
     pub(super) delimiter: Option<u8>,
     pub(super) key_column: Option<&'a str>,
+    pub(super) id_column: Option<&'a str>,
     /// Whether the first of the rows is the header, whatever it looks like.
     pub(super) is_header_first: bool,
 }
@@ -32,6 +33,8 @@ pub(super) struct Layout {
     pub(super) names: Vec<String>,
     /// The index of the column with the key.
     pub(super) key_column: Option<usize>,
+    /// The index of the column with the message id.
+    pub(super) id_column: Option<usize>,
 }
 
 impl Layout {
@@ -50,33 +53,36 @@ impl Layout {
         let delimiter = told.delimiter.or(declared).unwrap_or_else(|| likely_delimiter(rows));
         let mut fields = Fields::new(delimiter);
         let table: Vec<Vec<String>> = rows.iter().map(|row| fields.names(row)).collect();
-        let (header, key_column) = match told.key_column {
-            Some(name) => {
-                let searched = if told.is_header_first { table.get(..1).unwrap_or_default() } else { &table };
-                let found = find_columns(searched, name).ok_or_else(|| {
-                    let names = table.first().map(|names| names.join(", ")).unwrap_or_default();
-                    (declaration_rows, format!("there is no column `{name}`, only {names}"))
-                })?;
-                match found {
-                    (row, columns) if columns.len() > 1 => {
-                        let reason = format!(
-                            "{} columns are called `{name}`: rename all but the one with the keys",
-                            columns.len()
-                        );
-                        return Err((declaration_rows + row, reason));
-                    }
-                    (row, columns) => (row, columns.first().copied()),
-                }
-            }
-            None => {
-                if !told.is_header_first {
-                    check_first_row(&table).map_err(|reason| (declaration_rows, reason))?;
-                }
-                (0, None)
-            }
+        let at_row = |(row, reason): (usize, String)| (declaration_rows + row, reason);
+        // The header is the first row that has a column with a name that the user gave.
+        let searched = if told.is_header_first { table.get(..1).unwrap_or_default() } else { &table };
+        let header = match told.key_column.or(told.id_column) {
+            Some(name) => only_column(searched, name).map_err(at_row)?.0,
+            None if told.is_header_first => 0,
+            None => check_first_row(&table).map(|()| 0).map_err(|reason| at_row((0, reason)))?,
         };
+        let column = |name| {
+            let found = only_column(table.get(header..=header).unwrap_or_default(), name);
+            found.map(|(_, column)| column).map_err(|(_, reason)| at_row((header, reason)))
+        };
+        let (key_column, id_column) =
+            (told.key_column.map(column).transpose()?, told.id_column.map(column).transpose()?);
         let names = table.into_iter().nth(header).unwrap_or_default();
-        Ok(Self { delimiter, header_rows: declaration_rows + header + 1, names, key_column })
+        Ok(Self { delimiter, header_rows: declaration_rows + header + 1, names, key_column, id_column })
+    }
+}
+
+/// The first row with a column of this name, and the index of that column. The error has a row and its problem.
+fn only_column(table: &[Vec<String>], name: &str) -> Result<(usize, usize), (usize, String)> {
+    match find_columns(table, name).as_ref().map(|(row, columns)| (*row, &columns[..])) {
+        Some((row, &[column])) => Ok((row, column)),
+        Some((row, columns)) => {
+            Err((row, format!("{} columns are called `{name}`: rename all but one", columns.len())))
+        }
+        None => {
+            let names = table.first().map(|names| names.join(", ")).unwrap_or_default();
+            Err((0, format!("there is no column `{name}`, only {names}")))
+        }
     }
 }
 

@@ -1,8 +1,9 @@
-//! Splits a CSV file into records and takes the key from one column. The records themselves stay unchanged.
+//! Splits a CSV file into records and takes the key and the id from their columns. The records stay unchanged.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use liftbridge_types::MESSAGE_ID_BYTES_MAX;
 
 use crate::commands::publish::csv_layout::{Fields, Layout, ROWS_MAX, Told, leaves_open};
 use crate::commands::publish::input::Entry;
@@ -33,15 +34,16 @@ struct Record {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CsvOptions<'a> {
     pub(super) key_column: Option<&'a str>,
+    pub(super) id_column: Option<&'a str>,
     pub(super) delimiter: Option<u8>,
     /// The line with the names of the columns.
     pub(super) header_line: Option<u64>,
 }
 
 impl CsvRecords {
-    /// Reads the rows up to the header and finds the column with the key.
+    /// Reads the rows up to the header and finds the columns with key and id.
     pub(super) fn new(mut lines: Lines, options: CsvOptions<'_>) -> Result<Self, Failure> {
-        let CsvOptions { key_column, delimiter, header_line } = options;
+        let CsvOptions { key_column, id_column, delimiter, header_line } = options;
         while lines.number() + 1 < header_line.unwrap_or(1) && lines.next().transpose()?.is_some() {}
         let mut ahead = VecDeque::new();
         lines.check_text()?;
@@ -54,7 +56,7 @@ impl CsvRecords {
             }
         }
         let rows: Vec<&[u8]> = ahead.iter().map(|record| &*record.text).collect();
-        let told = Told { delimiter, key_column, is_header_first: header_line.is_some() };
+        let told = Told { delimiter, key_column, id_column, is_header_first: header_line.is_some() };
         let layout = Layout::of(&rows, &told).map_err(|(row, reason)| {
             let line = ahead.get(row).map_or(lines.number().max(1), |record| record.line);
             lines.bad_input(line, reason)
@@ -89,15 +91,18 @@ impl CsvRecords {
     }
 
     fn entry(&mut self, record: Record) -> Result<Entry, Failure> {
-        let key = match self.layout.key_column {
-            None => None,
-            Some(column) => {
-                let key = self.fields.of(&record.text).nth(column).map(Bytes::copy_from_slice);
-                let missing = || self.lines.bad_input(record.line, "the key's column is missing".to_owned());
-                Some(key.ok_or_else(missing)?)
-            }
-        };
-        Ok(Entry { key, value: record.text.into(), line: Some(record.line) })
+        let key = self.layout.key_column.map(|column| self.field(&record, column, "key")).transpose()?;
+        let id = self.layout.id_column.map(|column| self.field(&record, column, "id")).transpose()?;
+        // Rows without an id would all count as the same row.
+        if id.as_ref().is_some_and(|id| id.trim_ascii().is_empty() || id.len() > MESSAGE_ID_BYTES_MAX) {
+            return Err(self.lines.bad_input(record.line, format!("the id needs 1 to {MESSAGE_ID_BYTES_MAX} bytes")));
+        }
+        Ok(Entry { key, id, value: record.text.into(), line: Some(record.line) })
+    }
+
+    fn field(&mut self, record: &Record, column: usize, what: &str) -> Result<Bytes, Failure> {
+        let field = self.fields.of(&record.text).nth(column).map(Bytes::copy_from_slice);
+        field.ok_or_else(|| self.lines.bad_input(record.line, format!("the {what}'s column is missing")))
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use indicatif::ProgressBar;
+use indicatif::{HumanCount, ProgressBar};
 use liftbridge_client::{Ack, AckFuture, AckPolicy, Client, Outgoing, Producer, PublishError};
 use serde::Serialize;
 use tokio::sync::mpsc;
@@ -36,6 +36,8 @@ pub(crate) struct Delivery {
     last_line: Option<u64>,
     /// Whether sending stopped before the last message.
     gave_up: bool,
+    /// Whether the result says how many messages were stored before.
+    counts_duplicates: bool,
 }
 
 /// A message whose ack has not arrived yet.
@@ -51,6 +53,7 @@ struct Sent {
 struct Counted {
     unacknowledged: Unacknowledged,
     acknowledged: u64,
+    duplicates: u64,
     failed: u64,
     first_error: Option<PublishError>,
     /// The ack of the first message.
@@ -64,6 +67,9 @@ struct PublishedView {
     place: Option<PlaceView>,
     published: u64,
     acknowledged: u64,
+    /// How many of those were stored before, if the messages have ids.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    duplicates: Option<u64>,
     bytes: u64,
     seconds: f64,
     messages_per_second: f64,
@@ -108,7 +114,13 @@ impl Delivery {
             bytes: 0,
             last_line: None,
             gave_up: false,
+            counts_duplicates: false,
         }
+    }
+
+    /// Makes the result say how many messages were stored before. This is for messages with ids.
+    pub(super) fn count_duplicates(&mut self) {
+        self.counts_duplicates = self.ack != AckPolicy::None;
     }
 
     /// Sends a message whose value has `value_bytes` bytes. Returns `false` if the stream accepts no messages at
@@ -153,16 +165,19 @@ impl Delivery {
             place: only_ack.map(|ack| PlaceView { partition: ack.partition.get(), offset: ack.offset.get() }),
             published: self.messages,
             acknowledged: if self.ack == AckPolicy::None { 0 } else { counted.acknowledged },
+            duplicates: self.counts_duplicates.then_some(counted.duplicates),
             bytes: self.bytes,
             seconds,
             messages_per_second: per_second(counted.acknowledged, seconds),
             ack: values::ack_policy_name(self.ack),
         };
         output.result(&view, || view.text())?;
+        let losses = self.producer.take_losses();
         match counted.first_error {
             Some(first) => {
                 Err(Failure::NotAcknowledged { failed: counted.failed, attempted: self.messages, first, rest_unsent })
             }
+            None if !losses.is_empty() => Err(Failure::AcknowledgedLost { losses }),
             None => stopped,
         }
     }
@@ -180,6 +195,7 @@ async fn count_acks(
         match ack.await {
             Ok(ack) => {
                 counted.acknowledged += 1;
+                counted.duplicates += u64::from(ack.as_ref().is_some_and(|ack| ack.duplicate));
                 counted.first_ack = counted.first_ack.or(ack);
             }
             Err(error) => {
@@ -218,13 +234,17 @@ fn per_second(count: u64, seconds: f64) -> f64 {
 impl PublishedView {
     fn text(&self) -> String {
         if let Some(PlaceView { partition, offset }) = self.place {
-            return format!("stored in partition {partition} at offset {offset}");
+            let before = if self.duplicates == Some(1) { "was there: " } else { "" };
+            return format!("{before}stored in partition {partition} at offset {offset}");
         }
         let Self { published, acknowledged, bytes, seconds, messages_per_second, ack, .. } = self;
-        let acks = if *ack == "none" { String::new() } else { format!(", {acknowledged} acknowledged") };
-        format!(
-            "sent {published} messages{acks} (ack: {ack}), {bytes} bytes in {seconds:.3} s, {messages_per_second:.0} messages/s"
-        )
+        let counts = match self.duplicates {
+            Some(1) => format!("{} stored, 1 was there", HumanCount(acknowledged - 1)),
+            Some(known) => format!("{} stored, {} were there", HumanCount(acknowledged - known), HumanCount(known)),
+            None if *ack == "none" => format!("sent {published} messages"),
+            None => format!("sent {published} messages, {acknowledged} acknowledged"),
+        };
+        format!("{counts} (ack: {ack}), {bytes} bytes in {seconds:.3} s, {messages_per_second:.0} messages/s")
     }
 }
 
@@ -238,6 +258,7 @@ mod tests {
             place,
             published: 1,
             acknowledged: 1,
+            duplicates: None,
             bytes: 5,
             seconds: 0.5,
             messages_per_second: 2.0,
@@ -249,5 +270,7 @@ mod tests {
         assert!(json.starts_with(r#"{"partition":0,"offset":17,"published":1,"#), "{json}");
         let json = serde_json::to_string(&view(None)).unwrap();
         assert!(json.starts_with(r#"{"published":1,"#), "{json}");
+        let repeated = PublishedView { published: 8120, acknowledged: 8120, duplicates: Some(8120), ..view(None) };
+        assert!(repeated.text().starts_with("0 stored, 8,120 were there"), "{}", repeated.text());
     }
 }

@@ -25,6 +25,7 @@ const STANDARD_INPUT: &str = "-";
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) key: Option<Bytes>,
+    pub(super) id: Option<Bytes>,
     pub(super) value: Bytes,
     /// The line in which the message begins. `None` if the message is from the command line.
     pub(super) line: Option<u64>,
@@ -55,6 +56,7 @@ impl Input {
         if arguments.csv {
             let options = CsvOptions {
                 key_column: arguments.key_column.as_deref(),
+                id_column: arguments.id_column.as_deref(),
                 delimiter: arguments.delimiter,
                 header_line: arguments.header_line,
             };
@@ -64,7 +66,7 @@ impl Input {
             Self::from_iterator(records)
         } else {
             lines.check_text()?;
-            let entry = |value: Vec<u8>, number| Entry { key: None, value: value.into(), line: Some(number) };
+            let entry = |value: Vec<u8>, number| Entry { key: None, id: None, value: value.into(), line: Some(number) };
             Self::from_iterator(lines.zip(1..).map(move |(line, number)| line.map(|value| entry(value, number))))
         }
     }
@@ -72,7 +74,7 @@ impl Input {
     fn of_one(message: &str) -> Self {
         let (sender, entries) = mpsc::channel(1);
         // The queue has room for one message.
-        let _ = sender.try_send(Ok(Entry { key: None, value: message.to_owned().into(), line: None }));
+        let _ = sender.try_send(Ok(Entry { key: None, id: None, value: message.to_owned().into(), line: None }));
         Self { entries }
     }
 

@@ -127,3 +127,13 @@ fn a_header_that_comes_again_is_not_published() {
     let values: Vec<_> = records.map(|entry| entry.unwrap().value).collect();
     assert_eq!(values, ["1,a", "2,b"]);
 }
+
+#[test]
+fn the_id_of_a_record_comes_from_its_column_and_must_not_be_empty() {
+    let options = CsvOptions { key_column: Some("city"), id_column: Some("No"), ..CsvOptions::default() };
+    let mut records = CsvRecords::new(lines(b"Orders\nno;city\n\"7\";Oslo\n;Rome"), options).unwrap();
+    let first = records.next().unwrap().unwrap();
+    assert_eq!((first.id.unwrap(), first.key.unwrap()), ("7".into(), "Oslo".into()));
+    let error = records.next().unwrap().unwrap_err().to_string();
+    assert!(error.contains("line 4") && error.contains("the id needs 1 to 256 bytes"), "{error}");
+}

@@ -92,6 +92,7 @@ impl Sequence {
     }
 
     /// The sequence that has the lowest 31 bits of this number.
+    #[expect(clippy::cast_possible_truncation, reason = "the remainder has 31 bits")]
     pub const fn wrapping(number: u64) -> Self {
         Self((number % SEQUENCE_COUNT as u64) as u32)
     }

@@ -6,6 +6,7 @@ mod client;
 mod cluster;
 mod description;
 mod events;
+mod idempotency;
 mod influxdb;
 mod large_bodies;
 mod listener;

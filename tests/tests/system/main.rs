@@ -9,6 +9,7 @@ mod batches;
 mod cluster;
 mod crash;
 mod encryption;
+mod exactly_once;
 mod fixtures;
 mod group_commands;
 mod http;

@@ -60,7 +60,7 @@ impl Broker {
     ///
     /// # Errors
     /// When some server is too old, or this one has not registered yet.
-    pub fn new_producer(&self) -> Result<ProducerId, OpenProducerError> {
+    pub fn new_producer(&self, _request: &Authorized<()>) -> Result<ProducerId, OpenProducerError> {
         let unregistered = OpenProducerError::Metadata(MetadataUnavailable::NoLeader { why: None });
         let incarnation = self.node.member.incarnation().ok_or(unregistered)?;
         self.check_producers_level()?;
@@ -73,11 +73,11 @@ impl Broker {
     /// See [`OpenProducerError`].
     pub async fn open_producer(
         &self,
-        _request: &Authorized<()>,
+        request: &Authorized<()>,
         name: ProducerName,
         owner: String,
     ) -> Result<(ProducerId, ProducerEpoch), OpenProducerError> {
-        let (fresh_id, at) = (self.new_producer()?, self.node.replicas.clock.now());
+        let (fresh_id, at) = (self.new_producer(request)?, self.node.replicas.clock.now());
         let command = Command::OpenProducer(OpenProducer { name: name.clone(), owner, fresh_id, at });
         self.reach(command).await.map_err(|error| {
             error.translate(OpenProducerError::Metadata, |rejection| match rejection {

@@ -1,7 +1,7 @@
 //! Keeps the producers and message ids of a partition in step with its log.
 //!
-//! The log's file `producers` has the state before some committed and durable offset, and the batches behind that offset
-//! have the rest. The state is read when it is first needed, and an idle partition drops it again.
+//! The log's file `producers` has the state before some committed and durable offset, and the batches behind that
+//! offset have the rest. The state is read when it is first needed, and an idle partition drops it again.
 //!
 //! - The file exists before the first batch with a stamp or an id is written. So a log without it is never searched.
 //! - The file is brought up to date before batches are removed or compacted.

@@ -48,8 +48,9 @@ impl ApiService {
     async fn on_open_producer(&self, call: Call<v1::OpenProducerRequest>) -> Result<v1::OpenProducerResponse, Status> {
         let (caller, v1::OpenProducerRequest { name }) = call.into_parts();
         if name.is_empty() {
-            // An id alone takes no memory and allows nothing, so it needs no right.
-            let id = self.broker.new_producer().map_err(|error| status::open_producer(&error))?;
+            // An id alone takes no memory and allows nothing, so every client that has logged in gets one.
+            let admitted = ask(&caller, Need::on_cluster(Action::FetchMetadata))?;
+            let id = self.broker.new_producer(&admitted).map_err(|error| status::open_producer(&error))?;
             return Ok(v1::OpenProducerResponse { id: id.get(), epoch: 0 });
         }
         let name = ProducerName::new(&name).map_err(|error| Status::invalid_argument(format!("producer: {error}")))?;

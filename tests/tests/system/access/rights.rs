@@ -131,12 +131,24 @@ fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
         ("Append", message!(v1::AppendRequest { stream: "orders" }), &["Publish stream:orders"]),
         ("Read", requests::subscribe("orders", 0).encode_to_vec(), &["Subscribe stream:orders"]),
     ];
+    let messages = [v1::BatchedMessage::default()];
+    let of_orders = |producer_id: Option<u64>| {
+        message!(v1::DescribeProducersRequest { stream: "orders", producer_id: producer_id })
+    };
+    let producers: Vec<Case> = vec![
+        ("OpenProducer", Vec::new(), &[]),
+        ("OpenProducer", message!(v1::OpenProducerRequest { name: "n" }), &["Publish stream:orders"]),
+        ("PublishBatch", message!(v1::PublishBatchRequest { stream: "s", messages: messages }), &["Publish stream:s"]),
+        ("DescribeProducers", of_orders(None), &["ExplainPartition stream:orders"]),
+        ("DescribeProducers", of_orders(Some(7)), &["Publish stream:orders"]),
+    ];
     let named = |rpc| vec![(rpc, Vec::new(), &[][..])];
     let services = [
         ("proto.API", [api_cases(), named("FetchMetadata")].concat()),
         ("liftbridge.v1.Admin", [admin_cases(), named("ListGroups")].concat()),
         ("liftbridge.v1.Access", [access_cases(), named("ListPolicy")].concat()),
         ("liftbridge.v1.Batches", batches),
+        ("liftbridge.v1.Producers", producers),
     ];
     let with_paths = |(service, cases): (&'static str, Vec<Case>)| {
         cases.into_iter().map(move |(rpc, message, rights)| (format!("/{service}/{rpc}"), message, rights))
@@ -151,6 +163,7 @@ fn every_call_has_a_case() {
         include_str!("../../../../proto/liftbridge/v1/admin.proto"),
         include_str!("../../../../proto/liftbridge/v1/access.proto"),
         include_str!("../../../../proto/liftbridge/v1/batches.proto"),
+        include_str!("../../../../proto/liftbridge/v1/producers.proto"),
     ];
     let lines = files.iter().flat_map(|file| file.lines());
     let declared: BTreeSet<&str> =
@@ -181,6 +194,17 @@ async fn each_call_passes_with_its_rights_and_is_denied_without_any_of_them() {
             "{path}: {code}"
         );
         root.revoke(&rules).await;
+    }
+}
+
+#[tokio::test]
+async fn the_name_of_a_producer_belongs_to_the_user_who_opened_it_first() {
+    let (server, root, _data) = guarded(enforcing()).await;
+    root.add(&["allow ada write stream:orders"]).await;
+    let (ada, path) = (Client::of(&server, "ada").await, "/liftbridge.v1.Producers/OpenProducer");
+    let billing = message!(v1::OpenProducerRequest { name: "billing" });
+    for (client, expected) in [(&ada, Code::Ok), (&root, Code::PermissionDenied), (&ada, Code::Ok)] {
+        assert_eq!(client.call(path, billing.clone()).await, expected);
     }
 }
 

@@ -44,12 +44,12 @@ async fn stored(cluster: &mut Cluster, killed: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_program_publishes_on_when_the_leader_is_killed_and_no_message_is_lost_or_overtaken() {
+async fn a_program_publishes_on_when_the_leader_is_killed_and_no_message_is_lost_doubled_or_overtaken() {
     let mut cluster = cluster().await;
     let client = Client::builder(addresses(&cluster)).connect().await.expect("the cluster is there");
     let killed = leader(&cluster).await;
     let producer = client.producer();
-    let message = |number: usize| Outgoing::new(number.to_string()).ack(AckPolicy::All).at_least_once();
+    let message = |number: usize| Outgoing::new(number.to_string()).ack(AckPolicy::All);
     let mut acks = Vec::new();
     for number in 0..UNDER_WAY {
         acks.push(producer.publish(STREAM, message(number)).await.expect("it is taken in"));
@@ -66,13 +66,7 @@ async fn a_program_publishes_on_when_the_leader_is_killed_and_no_message_is_lost
     }
     let mut stored = stored(&mut cluster, &killed).await;
     stored.retain(|text| text != "single");
-    // What may have been stored by the killed leader is there twice, in order each time.
-    let mut next = 0;
-    for number in stored.iter().map(|text| text.parse::<usize>().expect("a number")) {
-        assert!(number <= next, "{next} is missing or was overtaken by {number}");
-        next = next.max(number + 1);
-    }
-    assert_eq!(next, 2 * UNDER_WAY);
+    assert_eq!(stored, (0..2 * UNDER_WAY).map(|number| number.to_string()).collect::<Vec<_>>());
 }
 
 #[tokio::test]
@@ -105,16 +99,7 @@ async fn lines_that_are_published_while_the_leader_is_killed_all_arrive_in_order
     let mut cluster = cluster().await;
     let killed = leader(&cluster).await;
     let mut publishing = Command::new(binary("liftbridge-admin"))
-        .args([
-            "--address",
-            &addresses(&cluster).join(","),
-            "publish",
-            STREAM,
-            "--stdin",
-            "--ack",
-            "all",
-            "--at-least-once",
-        ])
+        .args(["--address", &addresses(&cluster).join(","), "publish", STREAM, "--stdin", "--ack", "all"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -134,8 +119,6 @@ async fn lines_that_are_published_while_the_leader_is_killed_all_arrive_in_order
     let ended = within("the end of the command", publishing.wait_with_output()).await.expect("it can be awaited");
     let said = String::from_utf8_lossy(&ended.stderr);
     assert!(ended.status.success(), "{said}");
-    let mut stored = stored(&mut cluster, &killed).await;
-    // The line that was under way may be there twice.
-    stored.dedup();
+    let stored = stored(&mut cluster, &killed).await;
     assert_eq!(stored, (0..LINES).map(|number| format!("line {number}")).collect::<Vec<_>>());
 }

@@ -25,8 +25,8 @@ async fn a_wrong_parameter_is_named() {
     }
     let differing = site.publish("/csv?ack=all", CSV).header("x-liftbridge-ack-policy", "none");
     differing.send().await.refusal(400, "bad_parameter");
-    let with_key = site.publish("/csv", CSV).header("idempotency-key", "\"7\"");
-    assert_says(&with_key.send().await.json(400), "expected_offset");
+    let with_key = site.publish("/csv", CSV).header("idempotency-key", &"7".repeat(236));
+    assert_says(&with_key.send().await.json(400), "Idempotency-Key");
     assert_eq!(site.stored(0).await, []);
 }
 

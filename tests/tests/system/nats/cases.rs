@@ -43,6 +43,8 @@ cases! {
     an_inbox_that_an_api_call_names_gets_an_ack_from_each_stream
     an_invalid_ack_inbox_does_not_affect_other_clients
     a_request_gets_a_durable_ack_when_it_asks_for_one
+    a_message_with_a_known_id_is_not_stored_again
+    a_batch_is_stored_with_its_commit_and_not_at_all_after_a_gap
     who_responds_to_requests_is_not_disturbed
     a_message_reaches_wildcards_and_partitions_on_its_subject_once_each
     of_a_load_balance_group_one_stream_gets_a_message
@@ -178,6 +180,39 @@ async fn a_request_gets_a_durable_ack_when_it_asks_for_one(mut attached: Attache
     let answer: Value = serde_json::from_slice(&ask(header("Liftbridge-Ack", "some"), "refused").await).unwrap();
     assert!(answer["error"].as_str().unwrap().contains("must be `all` or `leader`"), "{answer}");
     assert_eq!(values(&read_committed(&mut attached.api, "durable", 0).await), ["json", "json", "text"]);
+}
+
+/// Asks for an ack, with these further headers. An empty answer is `null`.
+async fn ask_with(attached: &Attached, subject: &'static str, more: &[(&str, &str)], value: &'static str) -> Value {
+    let mut headers = header("Liftbridge-Ack", "all");
+    more.iter().for_each(|(name, value)| headers.insert(*name, *value));
+    let answer = within("an answer", attached.nats.request_with_headers(subject, headers, value.into())).await.unwrap();
+    if answer.payload.is_empty() { Value::Null } else { serde_json::from_slice(&answer.payload).unwrap() }
+}
+
+async fn a_message_with_a_known_id_is_not_stored_again(mut attached: Attached) {
+    attached.stream("ids", "ids", "").await;
+    let first = ask_with(&attached, "ids", &[("Nats-Msg-Id", "7")], "first").await;
+    assert_eq!((&first["offset"], &first["duplicate"]), (&0.into(), &Value::Null));
+    let again = ask_with(&attached, "ids", &[("Liftbridge-Message-Id", "7")], "again").await;
+    assert_eq!((&again["offset"], &again["duplicate"], &again["error"]), (&0.into(), &true.into(), &Value::Null));
+    let refused = ask_with(&attached, "ids", &[("Nats-Msg-Id", "7"), ("Liftbridge-Duplicate", "refuse")], "no").await;
+    assert!(refused["error"].is_string() && refused["offset"] == 0, "{refused}");
+    assert_eq!(values(&read_committed(&mut attached.api, "ids", 0).await), ["first"]);
+}
+
+async fn a_batch_is_stored_with_its_commit_and_not_at_all_after_a_gap(mut attached: Attached) {
+    attached.stream("batch", "batch", "").await;
+    let part = |id, sequence| [("Nats-Batch-Id", id), ("Nats-Batch-Sequence", sequence)];
+    let commit = |id, sequence| [&part(id, sequence)[..], &[("Nats-Batch-Commit", "1")]].concat();
+    assert_eq!(ask_with(&attached, "batch", &part("whole", "1"), "a").await, Value::Null);
+    assert_eq!(ask_with(&attached, "batch", &part("torn", "1"), "x").await, Value::Null);
+    assert_eq!(ask_with(&attached, "batch", &[], "single").await["offset"], 0);
+    let torn = ask_with(&attached, "batch", &commit("torn", "3"), "z").await;
+    assert!(torn["error"].as_str().unwrap().contains("is missing"), "{torn}");
+    let whole = ask_with(&attached, "batch", &commit("whole", "2"), "b").await;
+    assert_eq!((&whole["offset"], &whole["batch"], &whole["count"]), (&1.into(), &"whole".into(), &2.into()));
+    assert_eq!(values(&read_committed(&mut attached.api, "batch", 0).await), ["single", "a", "b"]);
 }
 
 async fn who_responds_to_requests_is_not_disturbed(mut attached: Attached) {

@@ -25,6 +25,7 @@ var all = []step{
 	{"create, refuse a second one, describe", createStreams},
 	{"publish and wait for each ack", publishOneByOne},
 	{"publish pipelined, every message acked once", publishPipelined},
+	{"a message with a known id is stored once", publishWithIDs},
 	{"partition by key and by turns", partition},
 	{"subscribe from every position", subscribeFromEverywhere},
 	{"follow what is published later", follow},

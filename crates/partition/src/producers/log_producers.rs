@@ -128,7 +128,9 @@ impl LogProducers {
         if self.file_end.is_none() {
             return Ok((log.log_end(), Producers::new(salt)));
         }
-        if let Some((end, bytes)) = unless_unreadable(log.read_producers(), None)?
+        // One error need not mean damage, and only the file knows the producers of removed messages.
+        let read = log.read_producers().or_else(|_| log.read_producers());
+        if let Some((end, bytes)) = unless_unreadable(read, None)?
             && let Some(state) = Producers::decode(&bytes, end, salt)
         {
             self.file_bytes = bytes.len() as u64;

@@ -12,7 +12,7 @@ use crate::access_follower::AccessNews;
 use crate::cluster::ClusterMember;
 use crate::config::{GroupTimeouts, KeySource};
 use crate::peers::PartitionExtent;
-use crate::publish::{Audience, ProducerIds};
+use crate::publish::{Audience, LateRelay};
 use crate::read::{Coordinator, Cursors, GroupReaders};
 use crate::streams::{LocalReplicas, Purpose};
 
@@ -36,7 +36,7 @@ pub(crate) struct Node {
     /// Which members of consumer groups read the partitions led here.
     pub(crate) group_readers: Arc<GroupReaders>,
     pub(crate) access: AccessNews,
-    pub(crate) producer_ids: ProducerIds,
+    pub(crate) late_relay: LateRelay,
     /// Whether this run of the server has founded its cluster.
     pub(crate) has_founded: bool,
 }

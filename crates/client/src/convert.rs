@@ -177,6 +177,7 @@ pub(crate) fn acked(ack: wire::Ack) -> Result<Ack, PublishError> {
             received_at: time(ack.reception_timestamp),
             committed_at: time(ack.commit_timestamp),
             duplicate: ack.duplicate,
+            duplicate_id: ack.duplicate_id,
         }),
         Error::IncorrectOffset => Err(PublishError::IncorrectOffset),
         Error::TooLarge => Err(PublishError::BadRequest { message: "message exceeds max replication size".to_owned() }),

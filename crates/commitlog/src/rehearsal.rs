@@ -77,6 +77,10 @@ impl Rehearsal {
         Ok(Self { storage: Arc::new(storage), files, foreign_file, recovered })
     }
 
+    pub(crate) fn storage(&self) -> &dyn Storage {
+        &*self.storage
+    }
+
     /// The log files that would remain, ascending, with the lengths that they would have: without a torn tail.
     pub fn files(&self) -> &[LogFile] {
         &self.files

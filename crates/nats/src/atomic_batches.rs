@@ -121,12 +121,15 @@ impl OpenBatches {
             1 => OpenBatch::on(subject, now),
             next => known.filter(|it| it.messages.len() + 1 == next && it.is_alive(now)).ok_or(BrokenBatch::Gap)?,
         };
+        if subject != batch.subject {
+            return Err(BrokenBatch::Subject);
+        }
         match header(message, COMMIT_HEADER) {
             // This message only marks the end.
             Some(b"eob") if !batch.messages.is_empty() => return Ok(Some(batch.messages)),
-            Some(b"1") => return batch.add(subject, message, now).map(|()| Some(batch.messages)),
+            Some(b"1") => return batch.add(message, now).map(|()| Some(batch.messages)),
             Some(_) => return Err(BrokenBatch::Commit),
-            None => batch.add(subject, message, now)?,
+            None => batch.add(message, now)?,
         }
         if batch.messages.len() == 1 || !self.has_room(&batch) {
             self.forget_abandoned(now);
@@ -160,10 +163,7 @@ impl OpenBatch {
         now.duration_since(self.heard_at) <= PAUSE_MAX
     }
 
-    fn add(&mut self, subject: &str, message: &Message, now: Instant) -> Result<(), BrokenBatch> {
-        if subject != self.subject {
-            return Err(BrokenBatch::Subject);
-        }
+    fn add(&mut self, message: &Message, now: Instant) -> Result<(), BrokenBatch> {
         self.payload_bytes += message.payload_bytes();
         self.held_bytes += message.payload_bytes() + size_of::<Message>() + size_of_val(&*message.headers);
         if self.messages.len() == MESSAGES_MAX || self.payload_bytes > ATOMIC_BYTES_MAX {
@@ -214,7 +214,7 @@ mod tests {
         let (open, now) = (&mut OpenBatches::default(), Instant::now());
         let gap = [part("a", 1, None), part("a", 3, None), part("a", 2, Some("1"))];
         assert_eq!(take_all(open, now, &gap), Err(BrokenBatch::Gap));
-        let commit = part("a", 2, Some("1"));
+        let commit = part("a", 2, Some("eob"));
         for (owner, subject, time, broken) in [
             ((0, 0), "s", now + PAUSE_MAX * 2, BrokenBatch::Gap),
             ((1, 0), "s", now, BrokenBatch::Gap),

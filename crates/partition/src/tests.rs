@@ -3,6 +3,7 @@
 mod compacting;
 mod explain;
 mod lifecycle;
+mod producers;
 mod publishing;
 mod reading;
 mod replicas;

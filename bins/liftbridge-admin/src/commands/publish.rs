@@ -15,11 +15,12 @@ use std::time::{Duration, Instant};
 use clap::ArgGroup;
 use clap::builder::ArgPredicate;
 use liftbridge_client::{
-    AckPolicy, Client, ClientBuilder, Compression, Outgoing, PartitionId, Partitioner, RoundRobin,
+    AckPolicy, Client, ClientBuilder, Compression, Outgoing, PartitionId, Partitioner, RoundRobin, StreamSetting,
 };
 use liftbridge_types::message_id;
 
 use crate::arguments::ConnectionArguments;
+use crate::commands::partitions;
 use crate::commands::publish::delivery::Delivery;
 use crate::commands::publish::input::{Entry, Input};
 use crate::commands::publish::saved_text::NamedEncoding;
@@ -129,6 +130,9 @@ pub(crate) async fn run(
     }
     let stopped = arguments.publish_all(&mut input, &mut delivery).await;
     let delivered = delivery.finish(stopped, output).await;
+    if arguments.id_column.is_some() && delivered.is_ok() {
+        warn_of_short_window(&client, &arguments.stream).await;
+    }
     client.close().await;
     delivered
 }
@@ -152,13 +156,23 @@ async fn connect(builder: ClientBuilder, timeout: Duration) -> Result<Client, Fa
 
 /// Refuses ids that would have no effect. If the question fails, publishing reports the reason or succeeds.
 async fn check_window(client: &Client, stream: &str) -> Result<(), Failure> {
-    let known = client.describe_producers(stream, PartitionId::default()).await;
-    if !known.is_ok_and(|known| known.duplicate_window.is_zero()) {
+    let settings = client.stream_settings(stream).await.unwrap_or_default();
+    if !settings.iter().any(|it| it.setting == StreamSetting::DuplicateWindow && it.value == "0") {
         return Ok(());
     }
-    let reason =
-        "the stream does not compare ids: it needs a `duplicate-window` above 0, and feature level 6 on all servers";
-    Err(Failure::BadInput { place: "--id-column".to_owned(), reason: reason.to_owned() })
+    let reason = "the stream does not compare ids: give it a `--duplicate-window` above 0".to_owned();
+    Err(Failure::BadInput { place: "--id-column".to_owned(), reason })
+}
+
+/// Warns if a second run would store rows again, although it comes within the window.
+async fn warn_of_short_window(client: &Client, stream: &str) {
+    for partition in partitions::of_stream(client, stream).await.unwrap_or_default() {
+        let Ok(known) = client.describe_producers(stream, partition).await else { return };
+        if known.duplicate_window.is_zero() || known.kept_window < known.duplicate_window {
+            let ids = partitions::ids_text(&known);
+            return eprintln!("warning: a second run may store rows again. Ids in partition {partition}: {ids}");
+        }
+    }
 }
 
 /// The usage line of `publish` in a program that has the commands after `program`. The line that clap generates has

@@ -2,33 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::{ClusterState, Command, OpenProducer, PRODUCERS_LEVEL, Rejection};
-use liftbridge_partition::{AgreedProducers, MetadataUnavailable, ProducersQuery, ProducersReport, PublishError};
-use liftbridge_types::{BrokerIncarnation, ProducerEpoch, ProducerId, ProducerName, StreamName};
+use liftbridge_partition::{AgreedProducers, ProducersQuery, ProducersReport, PublishError};
+use liftbridge_types::{ProducerEpoch, ProducerId, ProducerName, StreamName};
 
 use crate::broker::Broker;
 use crate::errors::{DescribeProducersError, OpenProducerError};
 use crate::node::Node;
-
-/// Each run of a server has 2 to the power of this many ids.
-const COUNTER_BITS: u32 = 34;
-
-/// Counts the ids that this run of the server has given out.
-#[derive(Debug, Default)]
-pub(crate) struct ProducerIds(AtomicU64);
-
-impl ProducerIds {
-    /// An id that no other producer of the cluster gets. This needs no write, because no two runs of servers have the
-    /// same incarnation. Each cluster begins at another number, so that copied logs do not have its ids.
-    fn next(&self, cluster_id: &str, incarnation: BrokerIncarnation) -> ProducerId {
-        let fnv = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-        let first = cluster_id.bytes().fold(0xcbf2_9ce4_8422_2325, fnv).wrapping_add(incarnation.get() << COUNTER_BITS);
-        ProducerId::wrapping(first.wrapping_add(self.0.fetch_add(1, Ordering::Relaxed)))
-    }
-}
 
 /// What the leader of a partition knows of its producers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,13 +40,13 @@ impl Node {
 impl Broker {
     /// The id for a producer without a name. Its epoch is 0.
     ///
+    /// It is 62 random bits. So it needs no write, other clusters do not have it, and other publishers cannot guess it.
+    ///
     /// # Errors
-    /// When some server is too old, or this one has not registered yet.
+    /// When some server is too old.
     pub fn new_producer(&self, _request: &Authorized<()>) -> Result<ProducerId, OpenProducerError> {
-        let unregistered = OpenProducerError::Metadata(MetadataUnavailable::NoLeader { why: None });
-        let incarnation = self.node.member.incarnation().ok_or(unregistered)?;
         self.check_producers_level()?;
-        Ok(self.node.producer_ids.next(self.node.member.metadata.state().cluster_id(), incarnation))
+        Ok(ProducerId::wrapping(rand::random()))
     }
 
     /// Gives a name to a process of the user `owner`, and fences the process that had it.
@@ -113,6 +95,10 @@ impl Broker {
             }
             _ => DescribeProducersError::NotLeader,
         })?;
+        // A producer asks for its own last sequence before it publishes, which would resume the partition anyway.
+        if matches!(query, ProducersQuery::One(_)) && target.partition.leading_replica().is_some() {
+            self.resume(&target.stream, target.id).await.map_err(|_| DescribeProducersError::Paused)?;
+        }
         let replica = target.partition.leading_replica().ok_or(DescribeProducersError::NotLeader)?;
         if replica.is_paused() {
             return Err(DescribeProducersError::Paused);
@@ -123,21 +109,5 @@ impl Broker {
         let mut all: BTreeMap<_, _> = state.producers().iter().map(|it| (it.id, &it.opened.name)).collect();
         let names = report.producers.iter().filter_map(|it| Some((it.id, all.remove(&it.id)?.clone()))).collect();
         Ok(DescribedProducers { report, names })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn runs_of_servers_and_clusters_give_out_different_ids() {
-        let mut given = BTreeSet::new();
-        for (cluster, incarnation) in [("a", 2), ("a", 3), ("b", 2), ("b", 3)] {
-            let ids = ProducerIds::default();
-            assert!((0..1000).all(|_| given.insert(ids.next(cluster, BrokerIncarnation::new(incarnation)))));
-        }
     }
 }

@@ -54,10 +54,13 @@ impl Broker {
             Some(acks) => acks.beside(reply, target.partition.route()),
             None => reply,
         };
-        // Other streams recognise the copy of a message with a stamp, so its publisher may send it again.
-        let reply = match self.relay(&target, &request, acks.as_ref()).await && request.stamp.is_none() {
-            true => PublishReply::calling(|outcome| reply.answer(outcome.map_err(PublishError::after_others))),
-            false => reply,
+        let reply = match request.stamp {
+            Some(_) if self.node.others(&target).are_none() => reply,
+            Some(_) => self.relay_with_ack((&target, &request), acks, reply).await,
+            None if self.relay(&target, &request, acks.as_ref()).await => {
+                PublishReply::calling(|outcome| reply.answer(outcome.map_err(PublishError::after_others)))
+            }
+            None => reply,
         };
         Burst::of(request, reply).hand_over(self, &target.partition, None).await;
     }
@@ -257,7 +260,7 @@ impl Broker {
 }
 
 /// The partition that a message goes to, with its stream.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Target {
     pub(crate) stream: Arc<LocalStream>,
     pub(crate) id: PartitionId,

@@ -64,7 +64,7 @@ impl Publisher {
 
     /// Takes in a message. Its outcome goes to `reply`, refusals included.
     #[must_use = "the publisher may have to wait"]
-    pub fn publish(&mut self, request: Authorized<Publish>, reply: PublishReply) -> Option<Waiting> {
+    pub fn publish(&mut self, request: Authorized<Publish>, mut reply: PublishReply) -> Option<Waiting> {
         let goes_on = self.target.as_ref().is_some_and(|target| target.is_of(request.request()));
         if !goes_on && let Some(handed_over) = self.hand_over() {
             return Some(self.publish_after(Some(handed_over), request, reply));
@@ -93,7 +93,9 @@ impl Publisher {
             return Some(self.publish_after(handed_over, request, reply));
         }
         let request = request.into_request();
-        if self.others.audience {
+        if self.others.audience && request.stamp.is_some() {
+            reply = self.broker.announce_with_ack(target, &request, reply);
+        } else if self.others.audience {
             self.broker.node.announce(target.partition.subject(), &request);
         }
         self.burst.push(request, reply);

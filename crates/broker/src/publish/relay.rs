@@ -59,7 +59,7 @@ impl Broker {
         audience.map(|audience| InboxAcks { audience, inbox: Arc::new(inbox) })
     }
 
-    /// Hands a message that is about to be stored in its partition to all other receivers on the subject. With
+    /// Hands a message of this partition to all other receivers on the subject. With
     /// `acks`, the outcomes of the other partitions go to an inbox. Returns whether partitions of other streams got
     /// the message.
     pub(crate) async fn relay(&self, target: &Target, request: &Publish, acks: Option<&InboxAcks>) -> bool {

@@ -41,7 +41,7 @@ use crate::follow::{
     MetadataFollower, carry_out_requests, complete_paused, give_back_leaderships, make_way_when_full, scrub_in_rounds,
 };
 use crate::node::Node;
-use crate::publish::ProducerIds;
+use crate::publish::LateRelay;
 use crate::read::{Coordinator, Cursors, make_cursors_stream, put_out_the_silent, read_ahead, tell_of_the_unread};
 use crate::start::directories;
 use crate::start::feature_level::{allow_journal_when_safe, tell_of_held_level};
@@ -144,7 +144,7 @@ async fn begin_node(config: BrokerConfig, clock: Arc<dyn Clock>) -> Result<(Arc<
         coordinator: Coordinator::new(identity.id.clone(), config.group_timeouts.consumer),
         group_readers: Arc::default(),
         access: AccessNews::default(),
-        producer_ids: ProducerIds::default(),
+        late_relay: LateRelay::default(),
         has_founded: identity.presence == Presence::Nothing && membership.is_none(),
     });
     if identity.presence == Presence::State && !config.cluster.join.is_empty() {

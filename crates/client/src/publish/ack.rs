@@ -21,4 +21,6 @@ pub struct Ack {
     /// Whether the partition had the message already: it knew the [id](crate::Outgoing::id), or the client had to send
     /// the message again. `offset` is then that of the stored message.
     pub duplicate: bool,
+    /// Whether that was because of its id. The stored message may then have another content.
+    pub duplicate_id: bool,
 }

@@ -270,6 +270,7 @@ impl BatchLane {
                 received_at,
                 committed_at,
                 duplicate,
+                duplicate_id: is_duplicate_id,
             }));
         }
     }

@@ -75,8 +75,8 @@ impl Outgoing {
     }
 
     /// Gives the message of a [named producer](crate::Client::named_producer) this sequence, for example its position
-    /// in a source. In each partition the sequences must ascend, in steps of less than 2^30. A message with the
-    /// sequence of a stored one is not stored. See [`Producer::last_sequence`](crate::Producer::last_sequence).
+    /// in a source. In each partition the sequences must ascend, in steps of less than 2^30. Begin behind
+    /// [`Producer::last_sequence`](crate::Producer::last_sequence): without that call, any first sequence is stored.
     pub fn sequence(mut self, sequence: Sequence) -> Self {
         self.sequence = Some(sequence);
         self

@@ -16,6 +16,7 @@ use crate::checksum::crc32c;
 use crate::codec::Cursor;
 use crate::error::{AppendError, LogError};
 use crate::file_names::PRODUCERS;
+use crate::rehearsal::Rehearsal;
 use crate::small_file;
 
 /// Stored on disk: never reuse it.
@@ -68,6 +69,16 @@ impl CommitLog {
         self.check_usable()?;
         small_file::remove(self.storage(), PRODUCERS)?;
         self.sync_directory()
+    }
+}
+
+impl Rehearsal {
+    /// Whether the log has a file `producers` that cannot be read or has a wrong checksum.
+    pub fn has_damaged_producers(&self) -> bool {
+        match small_file::read(self.storage(), PRODUCERS, BYTES_MAX) {
+            Ok(content) => content.is_some_and(|content| decode(content).is_none()),
+            Err(_) => true,
+        }
     }
 }
 

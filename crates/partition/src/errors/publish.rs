@@ -103,7 +103,7 @@ pub enum PublishError {
     #[error("too many producers: publish again later, use fewer producers, or raise `limits.producers.bytes`")]
     TooManyProducers,
     /// Messages that are stored together or not at all are neither all new nor the repetition of a stored batch.
-    #[error("the batch was not stored: some of its messages are duplicates, but it repeats no stored batch")]
+    #[error("nothing was stored now: some messages of the batch are duplicates, and the others are new or have no id")]
     PartlyStored,
     /// The message repeats one that cannot be committed now.
     #[error("too few replicas are in sync to commit the first copy of this message: it may have been stored")]

@@ -138,7 +138,9 @@ impl ProducerMemory {
     fn forget_idle_producers(&self, now: Timestamp) {
         {
             let mut searched_at = self.searched_at.lock();
-            if searched_at.is_some_and(|at| at <= now && now.since(at) < SEARCH_PAUSE) {
+            // Above the limit, the next step would forget producers that are busy.
+            let may_wait = self.used.producers.load(Ordering::Relaxed) <= self.limits.producers_bytes_max;
+            if may_wait && searched_at.is_some_and(|at| at <= now && now.since(at) < SEARCH_PAUSE) {
                 return;
             }
             *searched_at = Some(now);
@@ -224,11 +226,31 @@ mod tests {
             add(&memory, &held, number, false, now);
             assert!(memory.used.producers.load(Ordering::Relaxed) <= memory.limits.producers_bytes_max);
         }
-        assert!((300_000..310_000).contains(&taken_count), "{taken_count}");
+        assert!((130_000..140_000).contains(&taken_count), "{taken_count}");
         assert!(held.with(|state| state.table.knows(ProducerId::wrapping(999_999))));
         assert!(memory.takes_new_producer(now.plus(Duration::from_mins(15))));
         drop(held);
         assert_eq!(memory.census(now).producers_bytes, 0);
+    }
+
+    #[test]
+    fn a_producer_that_was_let_in_is_not_forgotten_while_all_go_on_publishing() {
+        let memory = ProducerMemory::new(ProducerLimits { producers_bytes_max: 100_000, ..ProducerLimits::default() });
+        let (held, now) = (memory.hold(Producers::new(1), LIFETIMES.ids), Timestamp::EPOCH);
+        let mut count = 0;
+        while memory.takes_new_producer(now) {
+            add(&memory, &held, count, false, now);
+            count += 1;
+        }
+        for number in count..100 * count {
+            let stamp =
+                (ProducerId::wrapping(number % count), ProducerEpoch::default(), Sequence::wrapping(number / count));
+            let (offsets, committed) = (Offset::new(number)..Offset::new(number + 1), Offset::new(number));
+            let batch = StoredBatch { offsets, time: now, committed, stamp: Some(stamp), ids: &[] };
+            held.with(|state| state.apply(&batch, LIFETIMES));
+            memory.make_room(now);
+            assert_eq!(held.with(|state| state.table.len()) as u64, count);
+        }
     }
 
     #[test]

@@ -14,6 +14,8 @@ const PRODUCER_BYTES: usize = 176;
 const BUSY_TIME: Duration = Duration::from_mins(15);
 /// How many committed runs a producer keeps when memory is short.
 const RUNS_KEPT_WHEN_SHORT: usize = 8;
+/// Each producer counts with at least this many runs. So producers that were let in never need the room of others.
+const RUNS_RESERVED: usize = 2 * RUNS_KEPT_WHEN_SHORT;
 /// For how many producers a leader remembers a sequence that it has passed over.
 const PASSED_OVER_MAX: usize = 1024;
 
@@ -61,9 +63,10 @@ impl ProducerTable {
         self.producers.is_empty()
     }
 
-    /// The memory that the table takes.
+    /// The memory that the table takes, with room for each producer to go on publishing.
     pub fn bytes(&self) -> usize {
-        self.producers.len() * PRODUCER_BYTES + self.run_capacity * size_of::<Run>()
+        let count = self.producers.len();
+        count * PRODUCER_BYTES + self.run_capacity.max(count * RUNS_RESERVED) * size_of::<Run>()
     }
 
     /// Whether the table has a message of this producer.
@@ -89,7 +92,7 @@ impl ProducerTable {
         let is_idle = |time: Timestamp| now.since(time).max(time.since(now)) >= BUSY_TIME;
         while self.bytes() > bytes && self.forget_oldest_if(is_idle) {}
         // With fewer runs, the walk through all producers would free little.
-        if self.bytes() > bytes && self.run_capacity > 2 * RUNS_KEPT_WHEN_SHORT * self.producers.len() {
+        if self.bytes() > bytes && self.run_capacity > RUNS_RESERVED * self.producers.len() {
             let committed = self.committed;
             self.producers.values_mut().for_each(|producer| producer.runs.thin(committed, RUNS_KEPT_WHEN_SHORT));
             self.run_capacity = self.producers.values().map(|producer| producer.runs.capacity()).sum();

@@ -17,7 +17,7 @@ use super::parameters::header_text;
 use super::refusal::{Code, Refusal, quoted};
 
 /// The request headers that a page may set, besides those that begin with `x-liftbridge-`.
-const ALLOWED_HEADERS: [&str; 9] = [
+const ALLOWED_HEADERS: [&str; 10] = [
     "accept",
     "authorization",
     "client-id",
@@ -25,6 +25,7 @@ const ALLOWED_HEADERS: [&str; 9] = [
     "content-type",
     "idempotency-key",
     "liftbridge-duplicate",
+    "liftbridge-message-id",
     "last-event-id",
     "prefer",
 ];

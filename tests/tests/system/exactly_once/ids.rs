@@ -1,5 +1,7 @@
 //! Message ids in a header, on one server.
 
+use liftbridge_tests::admin::admin_offline;
+use liftbridge_tests::damage;
 use liftbridge_tests::server::{next_check, within};
 
 use super::Outcome::{Duplicate, Refused, Stored};
@@ -65,4 +67,20 @@ async fn the_command_line_refuses_ids_for_a_stream_that_does_not_compare_them() 
         admin(&server, &["publish", STREAM, "--csv", "--id-column", "id", "--file", file.to_str().unwrap()]).await;
     assert!(ran.stderr.contains("does not compare ids"), "{ran:?}");
     assert_eq!(stored(&server).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn an_export_says_which_messages_their_ids_kept_out_and_verify_reads_the_file_of_ids() {
+    let (server, directory) = serving(&Options::default(), "--duplicate-window 0").await;
+    send_all(&server, ["a", "b", "a"].map(with_id)).await;
+    run(&server, "streams create --name copy").await;
+    let data = directory.path().join("data");
+    let line = format!("log export {} --stream orders --publish copy", data.display());
+    let ran = admin(&server, &line.split(' ').collect::<Vec<_>>()).await;
+    assert!(ran.stdout.starts_with("2 stored, 1 was there") && ran.stderr.contains("--duplicate-window 0"), "{ran:?}");
+    server.stop().await;
+    let copy = damage::partition_directories(&data).into_iter().find(|log| log.join("producers").exists()).unwrap();
+    std::fs::write(copy.join("producers"), "this is not what the server wrote").unwrap();
+    let verdict = admin_offline(&["log", "verify", copy.to_str().unwrap()]).await.succeeded();
+    assert!(verdict.contains("`producers` is damaged") && !verdict.contains("every checksum"), "{verdict}");
 }

@@ -1,6 +1,9 @@
 //! The answers to messages with a stamp, and what the table of producers outlasts on one server.
 
+use std::path::Path;
+
 use liftbridge_tests::api::assert_refused;
+use liftbridge_tests::damage;
 use liftbridge_tests::server::{next_check, within};
 use tonic::Code;
 
@@ -49,7 +52,6 @@ async fn a_producer_is_known_after_a_crash_a_pause_and_a_truncation_but_not_in_a
     }
     let server = killed_and_started(server, &directory, &options).await;
     assert_eq!(send(&server, stamped(producer, 9)).await, Duplicate(9, true));
-    assert_ne!(open(&server, "").await, producer, "ids of an earlier run are not given out again");
     run(&server, "streams pause orders").await;
     assert_eq!(send(&server, stamped(producer, 2)).await, Duplicate(2, true));
     run(&server, "streams truncate orders --before 10 --yes").await;
@@ -101,6 +103,10 @@ async fn opening_a_name_fences_the_former_process_on_every_partition() {
     let outcomes = send_all(&server, [stamped(former, 1), elsewhere, stamped(later, 1)]).await;
     assert_eq!(outcomes, [fenced(), fenced(), Stored(1)]);
     assert!(run(&server, "partitions producers orders 0").await.contains("billing"));
+    run(&server, "streams pause orders").await;
+    let own = v1::DescribeProducersRequest { stream: STREAM.into(), partition: 0, producer_id: Some(later.0) };
+    let described = producers(&server).await.describe_producers(own).await.expect("the question resumes it");
+    assert_eq!(described.get_ref().producers[0].last_sequence, 1);
     let too_long = v1::OpenProducerRequest { name: "n".repeat(300) };
     let refusal = producers(&server).await.open_producer(too_long).await.unwrap_err();
     assert_eq!(refusal.code(), Code::InvalidArgument, "{refusal}");
@@ -109,12 +115,24 @@ async fn opening_a_name_fences_the_former_process_on_every_partition() {
 }
 
 #[tokio::test]
-async fn another_stream_on_the_subject_gets_a_repeated_message_once() {
+async fn producers_names_and_ids_of_level_6_can_be_read() {
+    const BILLING: u64 = 433_867_802_706_415_500;
+    let directory = TempDir::new().unwrap();
+    damage::copy_tree(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/producers-v6"), directory.path());
+    let server = Server::start(directory.path()).await;
+    let outcomes = send_all(&server, [0, 2].map(|sequence| stamped((BILLING, 1), sequence))).await;
+    assert_eq!(outcomes, [Duplicate(0, true), Duplicate(2, true)]);
+    assert!(run(&server, "partitions producers orders 0").await.contains("message ids  2,"));
+    assert_eq!(open(&server, "billing").await, (BILLING, 2));
+}
+
+#[tokio::test]
+async fn another_stream_on_the_subject_gets_only_what_is_stored_and_gets_it_once() {
     let options = Options::default().with_config("nats: {embedded: true, listen: \"127.0.0.1:0\"}");
     let (server, _directory) = serving(&options, "").await;
     run(&server, "streams create --name copy --subject orders").await;
     let producer = open(&server, "").await;
-    send_all(&server, [0, 0, 1, 0, 2].map(|sequence| stamped(producer, sequence))).await;
+    send_all(&server, [0, 0, 2, 7, 1, 0, 2].map(|sequence| stamped(producer, sequence))).await;
     let copied = async {
         loop {
             match values(&read_committed(&mut connect(&server).await, "copy", 0).await) {

@@ -35,6 +35,16 @@ async fn a_body_that_is_sent_again_with_a_row_mended_stores_only_that_row() {
 }
 
 #[tokio::test]
+async fn a_message_id_of_the_request_is_that_of_its_first_row() {
+    let site = Site::start(1).await;
+    for name in ["liftbridge-message-id", "nats-msg-id"] {
+        site.publish("/raw", name).header(name, "m1").send().await.json(200);
+    }
+    let ids: Vec<_> = site.stored(0).await.iter().map(|it| it.headers["Liftbridge-Message-Id"].clone()).collect();
+    assert_eq!(ids, ["m1"]);
+}
+
+#[tokio::test]
 async fn a_key_that_would_have_no_effect_is_refused() {
     let site = Site::start(1).await;
     site.streams("alter weather --duplicate-window 0").await;

@@ -65,6 +65,9 @@ struct BatchView<'a> {
     /// The ends of the synced and of the committed records when the batch was written, if the batch contains them.
     stable_end: Option<u64>,
     high_watermark: Option<u64>,
+    /// The stamp of the first record, as in `producer 7, epoch 0, sequence 12`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stamp: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -172,6 +175,9 @@ impl<'a> BatchView<'a> {
             append_time: values::time_text(header.append_time),
             stable_end: header.stable_end.map(|offset| offset.get()),
             high_watermark: header.high_watermark.map(|offset| offset.get()),
+            stamp: header
+                .producer
+                .map(|it| format!("producer {}, epoch {}, sequence {}", it.id, it.epoch, it.base_sequence)),
         }
     }
 
@@ -180,9 +186,10 @@ impl<'a> BatchView<'a> {
             self;
         let locked = if self.locked { " (encrypted: see --key-file)" } else { "" };
         let committed = self.high_watermark.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
+        let stamp = self.stamp.as_ref().map(|stamp| format!(", {stamp}")).unwrap_or_default();
         format!(
             "batch {base_offset}..={last_offset}: {records} records{locked}, {bytes} bytes at {file}:{file_position}, \
-             leader epoch {leader_epoch}, appended {append_time}, committed to {committed} then"
+             leader epoch {leader_epoch}, appended {append_time}, committed to {committed} then{stamp}"
         )
     }
 }

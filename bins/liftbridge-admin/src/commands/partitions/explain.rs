@@ -5,7 +5,7 @@ use std::time::Duration;
 use liftbridge_client::{Client, ExplainedPartition, ExplainedReplica, PartitionId};
 use serde::Serialize;
 
-use crate::commands::partitions::producers::ids_text;
+use crate::commands::partitions::ids_text;
 use crate::failure::Failure;
 use crate::output::{Output, table};
 use crate::storage_view::StorageView;

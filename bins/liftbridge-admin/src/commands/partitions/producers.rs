@@ -62,7 +62,7 @@ pub(super) async fn run(arguments: &ProducersArguments, client: &Client, output:
 }
 
 /// How many message ids a partition knows, and for how long.
-pub(super) fn ids_text(known: &PartitionProducers) -> String {
+pub(crate) fn ids_text(known: &PartitionProducers) -> String {
     let (count, window) = (known.message_id_count, duration_text(known.duplicate_window));
     if known.duplicate_window.is_zero() {
         return "not compared".to_owned();

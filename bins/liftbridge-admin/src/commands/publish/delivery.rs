@@ -36,7 +36,7 @@ pub(crate) struct Delivery {
     last_line: Option<u64>,
     /// Whether sending stopped before the last message.
     gave_up: bool,
-    /// Whether the result says how many messages were stored before.
+    /// Whether a message with a known id counts as a success.
     counts_duplicates: bool,
 }
 
@@ -118,7 +118,7 @@ impl Delivery {
         }
     }
 
-    /// Makes the result say how many messages were stored before. This is for messages with ids.
+    /// Makes a message with a known id count as a success. This is for ids that the user has asked for.
     pub(super) fn count_duplicates(&mut self) {
         self.counts_duplicates = self.ack != AckPolicy::None;
     }
@@ -165,7 +165,7 @@ impl Delivery {
             place: only_ack.map(|ack| PlaceView { partition: ack.partition.get(), offset: ack.offset.get() }),
             published: self.messages,
             acknowledged: if self.ack == AckPolicy::None { 0 } else { counted.acknowledged },
-            duplicates: self.counts_duplicates.then_some(counted.duplicates),
+            duplicates: Some(counted.duplicates).filter(|count| self.counts_duplicates || *count > 0),
             bytes: self.bytes,
             seconds,
             messages_per_second: per_second(counted.acknowledged, seconds),
@@ -178,6 +178,9 @@ impl Delivery {
                 Err(Failure::NotAcknowledged { failed: counted.failed, attempted: self.messages, first, rest_unsent })
             }
             None if !losses.is_empty() => Err(Failure::AcknowledgedLost { losses }),
+            None if counted.duplicates > 0 && !self.counts_duplicates => {
+                stopped.and(Err(Failure::KnownIds { count: counted.duplicates }))
+            }
             None => stopped,
         }
     }
@@ -195,7 +198,7 @@ async fn count_acks(
         match ack.await {
             Ok(ack) => {
                 counted.acknowledged += 1;
-                counted.duplicates += u64::from(ack.as_ref().is_some_and(|ack| ack.duplicate));
+                counted.duplicates += u64::from(ack.as_ref().is_some_and(|ack| ack.duplicate_id));
                 counted.first_ack = counted.first_ack.or(ack);
             }
             Err(error) => {

@@ -30,6 +30,9 @@ pub(super) struct Verdict {
     /// Files that are missing or wrong but can be derived from others, such as indexes. The next start of a
     /// server creates them again.
     made_anew: Vec<String>,
+    /// Whether the file `producers` is damaged. No message is lost by that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    producers_damaged: bool,
     damaged_ranges: usize,
     damage: Vec<DamageView>,
     /// Damage that opening the log finds, and that the check of the bytes has not reached yet.
@@ -64,6 +67,7 @@ impl Verdict {
             end: offsets.end.get(),
             unacknowledged_bytes: report.bytes_cut,
             made_anew: report.rebuilt.clone(),
+            producers_damaged: rehearsal.has_damaged_producers(),
             damaged_ranges: 0,
             damage: Vec::new(),
             unseen: report.damaged.iter().cloned().collect(),
@@ -131,7 +135,9 @@ impl Verdict {
         text += &format!(
             "{files} files, {bytes} bytes, {batches} batches, {records} records, offsets from {start} to before {end}"
         );
-        if self.damaged_ranges == 0 {
+        if self.producers_damaged {
+            text += "\nthe file `producers` is damaged: producers without a message in the log will be forgotten";
+        } else if self.damaged_ranges == 0 {
             text += ": every checksum is right";
         }
         match self.unacknowledged_bytes {

@@ -1,0 +1,48 @@
+//! What a partition knows of its producers after its files were closed, or the file `producers` was harmed.
+
+use std::io::IoSlice;
+use std::sync::Arc;
+
+use liftbridge_commitlog::{MemoryVolume, Volume};
+use liftbridge_types::{AckPolicy, Stamp};
+
+use crate::errors::PublishError;
+use crate::partition::Partition;
+use crate::requests::{Duplicate, Publish};
+use crate::testing::{Node, PartitionTesting, request, spec};
+
+/// Returns the offset of the message, and whether it was stored before.
+async fn publish(partition: &Arc<Partition>, sequence: u32) -> Result<(u64, bool), PublishError> {
+    let stamp = Stamp::from_wire((7, 0, sequence), None, false).ok();
+    let message = Publish { stamp, ack_policy: AckPolicy::All, ..request(b"value") };
+    let acked = partition.post_all(vec![message]).remove(0).await.unwrap()?;
+    Ok((acked.offset.get(), acked.duplicate == Some(Duplicate::Stamp)))
+}
+
+#[tokio::test]
+async fn a_damaged_file_of_producers_is_replaced_by_what_the_log_says() {
+    let volume = Arc::new(MemoryVolume::new());
+    let node = Node::new(Arc::clone(&volume) as Arc<dyn Volume>, |_| {});
+    let partition = node.open(0);
+    assert_eq!(publish(&partition, 0).await, Ok((0, false)));
+    assert_eq!(publish(&partition, 1).await, Ok((1, false)));
+    partition.pause().await;
+    let file = volume.directory(&spec(0).directory).open("producers").unwrap();
+    file.truncate(9).unwrap();
+    file.append(9, &mut [IoSlice::new(b"these bytes are no state")]).unwrap();
+    partition.resume().await;
+    assert_eq!(publish(&partition, 0).await, Ok((0, true)));
+    assert_eq!(publish(&partition, 2).await, Ok((2, false)));
+}
+
+#[tokio::test]
+async fn a_log_without_stamps_and_ids_has_no_file_of_producers() {
+    let volume = Arc::new(MemoryVolume::new());
+    let node = Node::new(Arc::clone(&volume) as Arc<dyn Volume>, |_| {});
+    let partition = node.open(0);
+    partition.publish_and_wait("plain", AckPolicy::All).await.unwrap();
+    assert_eq!(publish(&partition, 5).await, Err(PublishError::UnknownProducer));
+    partition.pause().await;
+    let files = volume.directory(&spec(0).directory).list().unwrap();
+    assert!(files.iter().all(|file| file.name != "producers"), "{files:?}");
+}

@@ -3,6 +3,8 @@
 //! The promised difference is smaller than the drift of most machines. So a round measures each side twice, in the
 //! order ours, reference, reference, ours. A steady drift then affects both alike.
 
+mod memory;
+
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -80,6 +82,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
             None => row,
         });
     }
+    rows.extend(memory::measure(scale, &runtime)?);
     Ok(rows)
 }
 

@@ -24,6 +24,8 @@ pub struct Scale {
     pub nats_messages: u64,
     /// Number of unused streams.
     pub idle_streams: u32,
+    /// How many producers publish one message each to one partition.
+    pub producers: u64,
     /// How long the server with unused streams is observed.
     pub idle_time: Duration,
 }
@@ -41,6 +43,7 @@ impl Scale {
             grpc_messages: 200_000,
             nats_messages: 2_000_000,
             idle_streams: 10_000,
+            producers: 1_000_000,
             idle_time: Duration::from_secs(10),
         }
     }
@@ -57,6 +60,7 @@ impl Scale {
             grpc_messages: 20_000,
             nats_messages: 100_000,
             idle_streams: 500,
+            producers: 10_000,
             idle_time: Duration::from_secs(2),
         }
     }

@@ -26,6 +26,7 @@ fuzz_target!(|data: &[u8]| {
     assert_eq!(read.message.value, generated.value);
     assert_eq!(&read.correlation_id[..], generated.correlation_id.as_bytes());
     assert_eq!((read.ack_policy, read.expected_offset), (generated.ack_policy, generated.expected_offset));
+    assert_eq!(read.stamp, generated.producer);
     assert_eq!(read.message.headers.len(), generated.headers.len());
     for header in &read.message.headers {
         let name = std::str::from_utf8(&header.name).expect("names are text");

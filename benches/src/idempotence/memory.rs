@@ -18,6 +18,9 @@ const IDS_FOR_EACH_PRODUCER: u64 = 3;
 /// The default of `limits.producers.bytes` and of `limits.message.ids.bytes`.
 const LIMIT_MIB: f64 = 64.0;
 
+/// Makes the message with a number.
+type Numbered = fn(u64) -> PublishRequest;
+
 /// Each row says how much more memory the server has than after the same number of plain messages.
 pub(super) fn measure(scale: &Scale, runtime: &Runtime) -> Result<Vec<Row>, Failure> {
     let of_own_producer = |number| {
@@ -28,7 +31,7 @@ pub(super) fn measure(scale: &Scale, runtime: &Runtime) -> Result<Vec<Row>, Fail
         let headers = [(MESSAGE_ID_HEADER.to_owned(), number.to_string().into())].into();
         PublishRequest { headers, ..plain(number) }
     };
-    let cases: [(&str, u64, fn(u64) -> PublishRequest); 2] = [
+    let cases: [(&str, u64, Numbered); 2] = [
         ("producers", scale.producers, of_own_producer),
         ("message ids", scale.producers * IDS_FOR_EACH_PRODUCER, with_id),
     ];
@@ -48,7 +51,7 @@ fn plain(_number: u64) -> PublishRequest {
 }
 
 /// Publishes to a new server. Returns its resident memory in MiB, and how many producers and ids it knows.
-async fn weigh(count: u64, message: fn(u64) -> PublishRequest) -> Result<(f64, u64), Failure> {
+async fn weigh(count: u64, message: Numbered) -> Result<(f64, u64), Failure> {
     let directory = directory::scratch()?;
     let server = ServerProcess::liftbridged(directory.path())?;
     let client = Client::builder([server.address().to_string()]).connect().await?;

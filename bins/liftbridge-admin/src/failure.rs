@@ -102,7 +102,7 @@ pub(crate) enum Failure {
         /// Whether there were more messages, which were not sent at all.
         rest_unsent: bool,
     },
-    #[error("{count} messages were not stored, because the stream has a message with the same id")]
+    #[error("{count} messages were not stored for their ids: a stream with `--duplicate-window 0` stores them all")]
     KnownIds { count: u64 },
     #[error("{}", losses.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     AcknowledgedLost { losses: Vec<liftbridge_client::Lost> },
@@ -223,7 +223,6 @@ impl Failure {
             Self::Trim(TrimError::Refused { .. }) => {
                 Some("`liftbridge-admin streams describe` shows the high watermark")
             }
-            Self::KnownIds { .. } => Some("a stream with `--duplicate-window 0` stores them all"),
             Self::NoActivity => Some("set `activity.stream.enabled: true` on its servers"),
             Self::PausedTimes { .. } => Some("without --dry-run it is woken"),
             Self::NoLeader { partition: _ } => Some("`liftbridge-admin partitions explain` tells why"),

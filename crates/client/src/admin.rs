@@ -2,6 +2,7 @@
 //! This module chooses the server for each request; `convert` translates the answers.
 
 mod cluster_status;
+mod convert;
 mod explain;
 mod explained_partition;
 
@@ -14,7 +15,6 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::client::Client;
 use crate::cluster::{Address, AdminClient};
-use crate::convert;
 use crate::error::{CallError, ElectLeaderError, PartitionName, PreferLeaderError, RemoveMemberError};
 
 pub use cluster_status::{

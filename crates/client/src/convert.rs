@@ -1,6 +1,5 @@
 //! Translates between the wire format and the types of this crate: the meaning of zeros, -1 and wrappers on the wire.
 
-mod admin;
 mod producers;
 
 use std::time::Duration;
@@ -14,7 +13,6 @@ use crate::publish::{Ack, Outgoing};
 use crate::streams::{NewStream, Partitions, ReplicationFactor};
 use crate::subscribe::{ReceivedMessage, Start, Stop, Subscribe};
 
-pub(crate) use admin::{cluster_status, explained_partition};
 pub(crate) use producers::{Answer, objection, partition_producers, publish_answer, stamp};
 
 /// "Every server" in `CreateStreamRequest.replicationFactor`.

@@ -22,7 +22,7 @@ mod window;
 use std::time::Duration;
 
 use liftbridge_proto::api as wire;
-use liftbridge_types::AckPolicy;
+use liftbridge_types::{AckPolicy, PartitionId};
 use tonic::Code;
 
 pub use ack::Ack;
@@ -37,7 +37,7 @@ use crate::client::Client;
 use crate::cluster::ApiClient;
 use crate::convert;
 use crate::error::{CallError, PublishError};
-use crate::idempotence::Lost;
+use crate::idempotence::{Lost, PartitionProducers};
 pub use crate::limits::ProducerWindow;
 use crate::publish::doubt::Doubt;
 use crate::publish::publisher::Company;
@@ -121,6 +121,41 @@ impl Client {
     /// ([`Code::AlreadyExists`]), the cluster is too old, or no broker answers.
     pub async fn named_producer(&self, name: &str) -> Result<Producer, CallError> {
         Ok(Producer::new(self.publisher().open_named(name).await?, self.router().limits().window))
+    }
+
+    /// Stores messages in a row in one partition: all of them or none. Returns their acks in their order.
+    ///
+    /// The first message chooses the partition, the ack policy and the expected offset. [`AckPolicy::None`] counts as
+    /// [`AckPolicy::Leader`]. The other messages must choose the same partition, or none. A batch has at most 10,000
+    /// messages, with 1 MiB of keys, values and headers. It has no order with messages that are still outstanding.
+    ///
+    /// The client repeats a batch within the request timeout if it was certainly not stored. Under [`AckPolicy::All`]
+    /// it also repeats a batch with an unknown outcome, without storing it twice.
+    ///
+    /// # Errors
+    /// As [`Client::publish`]. The error holds for all messages. If the partition knows the [ids](Outgoing::id) of some
+    /// messages but not of all, it is [`PublishError::Refused`] with [`Code::AlreadyExists`].
+    pub async fn publish_atomic(
+        &self,
+        stream: &str,
+        messages: impl IntoIterator<Item = Outgoing>,
+    ) -> Result<Vec<Ack>, PublishError> {
+        let publisher = self.publisher();
+        publisher.check_open()?;
+        let messages = messages.into_iter().collect();
+        publisher.idle_identities().publish(self.router(), publisher.identity().losses(), stream, messages).await
+    }
+
+    /// Asks the leader of a partition which producers and how many message ids it knows.
+    ///
+    /// # Errors
+    /// When there is no such partition, it is paused, or its leader does not answer.
+    pub async fn describe_producers(
+        &self,
+        stream: &str,
+        partition: PartitionId,
+    ) -> Result<PartitionProducers, CallError> {
+        PartitionProducers::fetch(self.router(), (stream, partition), None).await
     }
 
     /// The losses that were found since the last call, among the idempotent messages of [`Client::publish`],

@@ -4,6 +4,7 @@ mod auto_pause;
 mod begin;
 mod failure;
 mod lifecycle;
+mod log_producers;
 mod metadata;
 mod offline;
 mod open_log;
@@ -14,6 +15,7 @@ mod released;
 mod status;
 
 pub(crate) use failure::{LogFailed, Until};
+pub(crate) use log_producers::LogProducers;
 pub(crate) use metadata::{PartitionMetadata, joined};
 pub(crate) use open_log::{OpenLog, refusal_for, stable_end};
 pub(crate) use partition_core::{Core, Schedule, State};

@@ -6,10 +6,10 @@ use liftbridge_proto::v1 as wire;
 use liftbridge_types::PartitionId;
 use tonic::Code;
 
+use crate::admin::convert;
 use crate::admin::{ExplainedPartition, ExplainedReplica, FENCED_PATIENCE};
 use crate::client::Client;
 use crate::cluster::{Address, AdminClient, Read};
-use crate::convert;
 use crate::error::{CallError, ExplainError, PartitionName, RouteError};
 use crate::retry::Patience;
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 use liftbridge_proto::v1;
 use liftbridge_types::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::client::Client;
 use crate::cluster::{ProducersClient, Router};
 use crate::convert;
 use crate::error::CallError;
@@ -43,20 +42,6 @@ pub struct ProducerInfo {
     pub last_time: Timestamp,
     /// Whether that message is committed. Otherwise a change of leader may still remove it.
     pub committed: bool,
-}
-
-impl Client {
-    /// Asks the leader of a partition which producers and how many message ids it knows.
-    ///
-    /// # Errors
-    /// When there is no such partition, it is paused, or its leader does not answer.
-    pub async fn describe_producers(
-        &self,
-        stream: &str,
-        partition: PartitionId,
-    ) -> Result<PartitionProducers, CallError> {
-        PartitionProducers::fetch(self.router(), (stream, partition), None).await
-    }
 }
 
 impl PartitionProducers {

@@ -9,11 +9,10 @@ use parking_lot::Mutex;
 use tonic::Code;
 use tracing::debug;
 
-use crate::client::Client;
 use crate::cluster::{ProducersClient, Router};
 use crate::convert::{self, Answer};
 use crate::error::{CallError, PublishError};
-use crate::idempotence::{Identity, Repair, Sequencer};
+use crate::idempotence::{Identity, Losses, Repair, Sequencer};
 use crate::publish::doubt::Doubt;
 use crate::publish::{Ack, Outgoing, Partitioner, may_be_stored};
 use crate::retry::Patience;
@@ -26,42 +25,28 @@ const IDLE_MAX: usize = 1024;
 #[derive(Debug, Default)]
 pub(super) struct IdleIdentities(Mutex<Vec<Identity>>);
 
-impl Client {
-    /// Stores messages in a row in one partition: all of them or none. Returns their acks in their order.
-    ///
-    /// The first message chooses the partition, the ack policy and the expected offset. [`AckPolicy::None`] counts as
-    /// [`AckPolicy::Leader`]. The other messages must choose the same partition, or none. A batch has at most 10,000
-    /// messages, with 1 MiB of keys, values and headers. It has no order with messages that are still outstanding.
-    ///
-    /// The client repeats a batch within the request timeout if it was certainly not stored. Under [`AckPolicy::All`]
-    /// it also repeats a batch with an unknown outcome, without storing it twice.
-    ///
-    /// # Errors
-    /// As [`Client::publish`]. The error holds for all messages. If the partition knows the [ids](Outgoing::id) of some
-    /// messages and the batch repeats no stored one, it is [`PublishError::Refused`] with [`Code::AlreadyExists`].
-    pub async fn publish_atomic(
+impl IdleIdentities {
+    /// Publishes a batch as one of these producers, or as a new one.
+    pub(super) async fn publish(
         &self,
+        router: &Arc<Router>,
+        losses: &Losses,
         stream: &str,
-        messages: impl IntoIterator<Item = Outgoing>,
+        messages: Vec<Outgoing>,
     ) -> Result<Vec<Ack>, PublishError> {
-        let messages: Vec<Outgoing> = messages.into_iter().collect();
-        let (router, publisher) = (self.router(), self.publisher());
         let Some(first) = messages.first() else { return Ok(Vec::new()) };
-        publisher.check_open()?;
         check_limits(&messages)?;
         let partition = common_partition(router, stream, &messages).await?;
         let (is_stamped, repeats, count) = (first.ack_policy == AckPolicy::All, first.repeats, messages.len());
 
-        let idle = &publisher.idle_identities().0;
-        let identity = idle.lock().pop();
-        let identity =
-            identity.unwrap_or_else(|| Identity::unnamed(Arc::clone(router), publisher.identity().losses().clone()));
+        let identity = self.0.lock().pop();
+        let identity = identity.unwrap_or_else(|| Identity::unnamed(Arc::clone(router), losses.clone()));
         let sequencer = match is_stamped {
             true => identity.sequencer(stream, partition).await.map_err(PublishError::unsent)?,
             false => None,
         };
         let outcome = send(router, partition, request(stream, partition, messages), sequencer, repeats).await;
-        let mut idle = idle.lock();
+        let mut idle = self.0.lock();
         if idle.len() < IDLE_MAX {
             idle.push(identity);
         }

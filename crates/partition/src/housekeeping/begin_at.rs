@@ -3,7 +3,7 @@
 use liftbridge_commitlog::{AppendError, CommitLog, Damage};
 use liftbridge_types::Offset;
 
-use crate::producers::LogProducers;
+use crate::state::LogProducers;
 
 /// Makes the log begin at `start`. Everything before that was committed and is removed. If the log ends before
 /// `start`, it goes on there. Producers stay, and the ids of the removed messages go.

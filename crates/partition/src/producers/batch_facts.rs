@@ -20,7 +20,7 @@ pub(crate) fn hashed_ids(batch: &OpenBatch) -> Vec<(u32, IdHash)> {
 }
 
 /// The facts of the batch with this header and these ids.
-pub(super) fn stored_batch<'a>(header: &BatchHeader, ids: &'a [(u32, IdHash)]) -> StoredBatch<'a> {
+pub(crate) fn stored_batch<'a>(header: &BatchHeader, ids: &'a [(u32, IdHash)]) -> StoredBatch<'a> {
     // No leader stores numbers outside their ranges.
     let numbers = |ProducerStamp { id, epoch, base_sequence }| {
         Some((ProducerId::new(id).ok()?, ProducerEpoch::new(epoch.into()).ok()?, Sequence::new(base_sequence).ok()?))

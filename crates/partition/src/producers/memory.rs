@@ -49,7 +49,7 @@ struct Used {
 #[derive(Debug)]
 pub(crate) struct ProducerMemory {
     pub(crate) limits: ProducerLimits,
-    pub(super) salt: u64,
+    pub(crate) salt: u64,
     used: Arc<Used>,
     states: Mutex<Vec<Weak<HeldProducers>>>,
     searched_at: Mutex<Option<Timestamp>>,
@@ -82,7 +82,7 @@ impl ProducerMemory {
     }
 
     /// Begins to count a state.
-    pub(super) fn hold(&self, state: Producers, window: Duration) -> Arc<HeldProducers> {
+    pub(crate) fn hold(&self, state: Producers, window: Duration) -> Arc<HeldProducers> {
         let (own, of_server) = (Used::default(), Arc::clone(&self.used));
         let held = Arc::new(HeldProducers { state: Mutex::new(state), window_millis: 0.into(), own, of_server });
         held.set_window(window);
@@ -102,7 +102,7 @@ impl ProducerMemory {
     }
 
     /// Shrinks states until both limits hold.
-    pub(super) fn make_room(&self, now: Timestamp) {
+    pub(crate) fn make_room(&self, now: Timestamp) {
         if self.used.producers.load(Ordering::Relaxed) > self.new_producers_bytes_max() {
             self.forget_idle_producers(now);
             let limit = self.limits.producers_bytes_max;
@@ -174,7 +174,7 @@ impl HeldProducers {
     }
 
     /// Notes the stream's window for ids, for the census.
-    pub(super) fn set_window(&self, window: Duration) {
+    pub(crate) fn set_window(&self, window: Duration) {
         self.window_millis.store(u64::try_from(window.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 

@@ -9,8 +9,8 @@ use liftbridge_types::{BrokerId, Offset};
 
 use crate::context::PartitionContext;
 use crate::errors::PublishError;
-use crate::producers::LogProducers;
 use crate::read::TailShare;
+use crate::state::log_producers::LogProducers;
 use crate::write::{BatchWait, CommitTimes, PendingReplies};
 
 /// An open log and the state that belongs to it, whatever role this broker has.

@@ -7,9 +7,9 @@ use liftbridge_replication::Role;
 
 use crate::context::PartitionContext;
 use crate::housekeeping::begin_at;
-use crate::producers::LogProducers;
 use crate::replica::{Replica, RoleHere};
 use crate::requests::PartitionRoute;
+use crate::state::log_producers::LogProducers;
 use crate::state::metadata::PartitionMetadata;
 use crate::state::open_log::OpenLog;
 

@@ -220,7 +220,9 @@ fn the_bytes_of_version_1_stay_as_they_are() {
 }
 
 /// Every sequence and every id with its offset.
-fn contents(state: &Producers) -> (Vec<(u64, u32, u64)>, Vec<(IdHash, Offset)>) {
+type Contents = (Vec<(u64, u32, u64)>, Vec<(IdHash, Offset)>);
+
+fn contents(state: &Producers) -> Contents {
     let mut messages = Vec::new();
     for ProducerSummary { id, runs, .. } in state.table.summaries() {
         for run in runs {

@@ -83,7 +83,7 @@ pub(super) const KEYS: &[Key] = &[
         Kind::Size(MIB, i64::MAX),
         "64MiB",
         "Most memory for idempotent producers, over all partitions. Beyond it, those that have been silent for 15 \
-         minutes are forgotten, and then new ones are refused for now.",
+         minutes are forgotten, and then new ones are refused until there is room.",
     ),
     works(
         "limits.message.ids.bytes",

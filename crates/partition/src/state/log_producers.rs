@@ -16,8 +16,7 @@ use liftbridge_replication::{Lifetimes, Producers, StoredBatch};
 use liftbridge_types::Offset;
 
 use crate::context::PartitionContext;
-use crate::producers::batch_facts::{hashed_ids, stored_batch};
-use crate::producers::memory::HeldProducers;
+use crate::producers::{HeldProducers, hashed_ids, stored_batch};
 
 /// Bytes of batches that are read at once.
 const READ_BYTES: usize = 1024 * 1024;

@@ -10,7 +10,7 @@ use crate::admin::{
     PartitionCounts, ReplicaStorage, StorageTroubles, TroubledPartition, TroubledReplica,
 };
 
-pub(crate) fn cluster_status(response: wire::ClusterStatusResponse) -> ClusterStatus {
+pub(super) fn cluster_status(response: wire::ClusterStatusResponse) -> ClusterStatus {
     ClusterStatus {
         cluster_id: response.cluster_id,
         feature_level: response.feature_level,
@@ -121,7 +121,7 @@ fn troubled(partition: wire::TroubledPartition) -> Option<TroubledPartition> {
 }
 
 /// `None` for a negative partition number.
-pub(crate) fn explained_partition(response: wire::ExplainPartitionResponse) -> Option<ExplainedPartition> {
+pub(super) fn explained_partition(response: wire::ExplainPartitionResponse) -> Option<ExplainedPartition> {
     Some(ExplainedPartition {
         stream: response.stream,
         partition: PartitionId::from_wire(response.partition)?,

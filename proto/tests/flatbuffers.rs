@@ -45,7 +45,7 @@ fn schema_type(field: &FieldDescriptor) -> String {
     match field.kind() {
         _ if field.is_map() => "[Header]".to_owned(),
         Kind::Bytes if field.is_list() => "[Batch]".to_owned(),
-        Kind::Uint64 if field.supports_presence() => "ulong = null".to_owned(),
+        Kind::Uint32 | Kind::Uint64 if field.supports_presence() => "ulong = null".to_owned(),
         Kind::Bytes => "[ubyte]".to_owned(),
         Kind::String => "string".to_owned(),
         Kind::Bool => "bool".to_owned(),
@@ -73,6 +73,7 @@ fn sample(descriptor: &MessageDescriptor, chosen: &dyn Fn(&FieldDescriptor) -> b
             _ if field.is_map() => Value::Map((0..3).map(|n| (MapKey::String("é".repeat(n)), bytes(n))).collect()),
             Kind::Bytes if field.is_list() => Value::List((1..5).map(bytes).collect()),
             // This value differs from an absent one.
+            Kind::Uint32 if field.supports_presence() => Value::U32(0),
             Kind::Uint64 if field.supports_presence() => Value::U64(0),
             Kind::Bytes => bytes(1),
             Kind::String => Value::String(field.name().to_owned()),
@@ -102,9 +103,10 @@ fn build_entry(builder: &mut FlatBufferBuilder<'_>, table: &str, parts: &[(&str,
 fn build(builder: &mut FlatBufferBuilder<'_>, message: &DynamicMessage) -> Built {
     let descriptor = message.descriptor();
     let all = fields(descriptor.name()).map(|(at, (name, _))| (at, twin(&descriptor, &name)));
-    let set = all.filter(|(_, field)| message.has_field(field)).map(|(at, field)| (at, message.get_field(&field)));
+    let set = all.filter(|(_, field)| message.has_field(field));
     let mut slots = Vec::new();
-    for (at, value) in set {
+    for (at, field) in set {
+        let value = message.get_field(&field);
         let offset = match &*value {
             Value::String(text) => Some(builder.create_string(text).as_union_value()),
             Value::Bytes(bytes) => Some(builder.create_vector(&bytes[..]).as_union_value()),
@@ -123,11 +125,16 @@ fn build(builder: &mut FlatBufferBuilder<'_>, message: &DynamicMessage) -> Built
             }
             _ => None,
         };
+        // Every number that can be absent has 64 bits in the schema.
+        let value = match *value {
+            Value::U32(number) if field.supports_presence() => Value::U64(number.into()),
+            _ => value.into_owned(),
+        };
         slots.push((at, value, offset));
     }
     let start = builder.start_table();
     for (at, value, offset) in slots {
-        match *value {
+        match value {
             Value::Bool(flag) => builder.push_slot_always(at, flag),
             Value::I32(number) | Value::EnumNumber(number) => builder.push_slot_always(at, number),
             Value::U32(number) => builder.push_slot_always(at, number),
@@ -156,7 +163,7 @@ fn verify(verifier: &mut Verifier<'_, '_>, table: &str, at: usize) {
             "long" | "ulong" | "ulong = null" => u64::run_verifier(verifier, at).unwrap(),
             "string" => ForwardsUOffset::<&str>::run_verifier(verifier, at).unwrap(),
             "[ubyte]" => ForwardsUOffset::<Vector<'_, u8>>::run_verifier(verifier, at).unwrap(),
-            "Ack" | "PublishAsyncError" | "Consumer" => verify(verifier, &kind, at),
+            "Ack" | "PublishAsyncError" | "Consumer" | "ProducerStamp" => verify(verifier, &kind, at),
             "[Header]" | "[Batch]" => {
                 let list = at + verifier.get_uoffset(at).unwrap() as usize;
                 for entry in 1..=verifier.get_uoffset(list).unwrap() as usize {
@@ -213,6 +220,7 @@ fn the_code_the_schema_and_the_proto_files_agree() {
     let mut compiler = protox::Compiler::new([env!("CARGO_MANIFEST_DIR")]).unwrap();
     let pool = compiler.open_file("liftbridge/v1/batches.proto").unwrap().descriptor_pool();
     check::<api::PublishRequest>(&pool, "proto.PublishRequest");
+    check::<api::ProducerStamp>(&pool, "proto.ProducerStamp");
     check::<api::Ack>(&pool, "proto.Ack");
     check::<api::PublishAsyncError>(&pool, "proto.PublishAsyncError");
     check::<api::PublishResponse>(&pool, "proto.PublishResponse");

@@ -5510,7 +5510,7 @@ pub struct ReplicationAppend {
     pub previous: ::core::option::Option<LogTail>,
     #[prost(uint64, tag = "2")]
     pub high_watermark: u64,
-    /// For a follower whose log is empty: the producers and message ids before `previous`. Empty: there are none.
+    /// For a follower whose log is empty: the producers and message ids before `previous`. Empty otherwise.
     #[prost(bytes = "bytes", tag = "3")]
     pub producers: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", repeated, tag = "15")]

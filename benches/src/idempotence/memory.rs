@@ -15,8 +15,8 @@ use crate::{Failure, Scale, directory};
 
 /// An id takes less memory than a producer, so it needs more of them to reach the limit.
 const IDS_FOR_EACH_PRODUCER: u64 = 3;
-/// The default of `limits.producers.bytes` and of `limits.message.ids.bytes`.
-const LIMIT_MIB: f64 = 64.0;
+/// The default of `limits.producers.bytes`, in MiB.
+const PRODUCERS_BOUND: Bound = Bound::AtMost(64.0);
 
 /// Makes the message with a number.
 type Numbered = fn(u64) -> PublishRequest;
@@ -31,16 +31,18 @@ pub(super) fn measure(scale: &Scale, runtime: &Runtime) -> Result<Vec<Row>, Fail
         let headers = [(MESSAGE_ID_HEADER.to_owned(), number.to_string().into())].into();
         PublishRequest { headers, ..plain(number) }
     };
-    let cases: [(&str, u64, Numbered); 2] = [
-        ("producers", scale.producers, of_own_producer),
-        ("message ids", scale.producers * IDS_FOR_EACH_PRODUCER, with_id),
+    let cases: [(&str, u64, Numbered, Option<Bound>); 2] = [
+        ("producers", scale.producers, of_own_producer, Some(PRODUCERS_BOUND)),
+        // The process takes more for ids than their limit counts: see docs/performance.md.
+        ("message ids", scale.producers * IDS_FOR_EACH_PRODUCER, with_id, None),
     ];
     let mut rows = Vec::new();
-    for (what, count, message) in cases {
+    for (what, count, message, bound) in cases {
         let (usual, _) = runtime.block_on(weigh(count, plain))?;
         let (resident, known) = runtime.block_on(weigh(count, message))?;
         let name = |figure| format!("idempotent: {count} {what}, {figure}");
-        rows.push(Row::new(name("memory"), resident - usual, Unit::Mebibytes).bound(Bound::AtMost(LIMIT_MIB)));
+        let memory = Row::new(name("memory"), resident - usual, Unit::Mebibytes);
+        rows.push(bound.into_iter().fold(memory, Row::bound));
         rows.push(Row::new(name("kept"), to_f64(known), Unit::Count));
     }
     Ok(rows)

@@ -276,8 +276,9 @@ impl World {
         let (volume, path) = (&server.power.volume, &replica.directory);
         let storage = volume.directory(path);
         let flipped = rot::flip_in_log(volume, &*storage, path, replica.high_watermark(), &mut self.dice);
-        if flipped.is_some() {
+        if let Some(offsets) = &flipped {
             self.rotten = Some(number);
+            self.producers.rotted.insert((number, key, offsets.start));
         }
         format!("{flipped:?} of {key} on server {number}")
     }

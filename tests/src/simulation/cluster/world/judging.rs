@@ -62,6 +62,7 @@ impl World {
                 if self.servers[&number].is_short.get() {
                     self.producers.endangered.insert((number, partition));
                 }
+                self.producers.on_let_go(number, partition, offsets.end);
                 self.suspect(number, partition);
                 self.on_let_go(number, partition, offsets, may_be_reset)
             }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use liftbridge_metadata_raft::{Command, OpenProducer};
-use liftbridge_types::{AckPolicy, Compression, ProducerEpoch, ProducerId, ProducerName, Sequence};
+use liftbridge_types::{AckPolicy, Compression, Offset, ProducerEpoch, ProducerId, ProducerName, Sequence};
 
 use super::{Step, World};
 use crate::simulation::cluster::parcel::{Parcel, Receipt};
@@ -42,8 +42,10 @@ pub(super) struct Producers {
     pub(super) suspects: BTreeSet<(u64, PartitionKey)>,
     /// Replicas that have removed messages on a full disk. They do so even if they cannot store their table first.
     pub(super) endangered: BTreeSet<(u64, PartitionKey)>,
-    /// Partitions of which such a replica has then lost its memory. Their tables may have gaps, so nothing is repeated
-    /// there any more.
+    /// The first offset of each batch that has rotted in a replica.
+    pub(super) rotted: BTreeSet<(u64, PartitionKey, Offset)>,
+    /// Partitions in which an endangered replica has lost its memory, or a replica has removed a rotted batch. Their
+    /// tables may have gaps, so nothing is repeated there any more.
     pub(super) gapped: BTreeSet<PartitionKey>,
 }
 
@@ -207,6 +209,13 @@ impl Producers {
     /// A server's process has ended, or it has closed a log after a failure.
     pub(super) fn on_ended(&mut self, number: u64) {
         self.gapped.extend(self.endangered.iter().filter(|(of, _)| *of == number).map(|(_, key)| *key));
+    }
+
+    /// A replica has removed messages. It may never have read the stamps of those that had rotted.
+    pub(super) fn on_let_go(&mut self, number: u64, key: PartitionKey, end: Offset) {
+        if self.rotted.range((number, key, Offset::ZERO)..(number, key, end)).next().is_some() {
+            self.gapped.insert(key);
+        }
     }
 
     fn process(&mut self, at: usize) -> &mut Producer {

@@ -16,7 +16,7 @@ use liftbridge_broker::{
 };
 use liftbridge_gate::{Delay, Need, Pass, Refusal, RefusalKind};
 use liftbridge_proto::v1::{AppendRequest, AppendResponse};
-use liftbridge_types::{AckPolicy, Offset, Stamp};
+use liftbridge_types::{Offset, Stamp};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -252,10 +252,8 @@ async fn begin(
     pass: &mut Pass,
     (stream, partition, ack_policy): (String, i32, i32),
 ) -> Result<BatchPublisher, Status> {
-    let ack_policy = convert::ack_policy(ack_policy);
+    let ack_policy = convert::batch_ack_policy(ack_policy);
     let ack_policy = ack_policy.map_err(|error| status::refused_for_good(status::invalid(&error)))?;
-    // There is an answer to each batch, so it has to wait for something.
-    let ack_policy = if ack_policy == AckPolicy::None { AckPolicy::Leader } else { ack_policy };
     let asked = pass.admit(AppendBatches { stream, partition, ack_policy }).map_err(refused)?;
     service.broker.append_batches(asked).await.map_err(|error| status::append(&error))
 }

@@ -35,8 +35,8 @@ pub(crate) use groups::{
 pub(crate) use metadata::{broker, inclusive, partition, stream, unknown_stream};
 pub(crate) use producers::described_producers;
 pub(crate) use publish::{
-    ReplyTo, ack, ack_policy, atomic_batch, nack, publish, publish_to_subject, stamp, wanted_compression,
-    wire_ack_policy,
+    ReplyTo, ack, ack_policy, atomic_batch, batch_ack_policy, nack, publish, publish_to_subject, stamp,
+    wanted_compression, wire_ack_policy,
 };
 pub(crate) use subscribe::subscribe;
 

@@ -34,11 +34,7 @@ pub(crate) fn publish(wire: PublishRequest) -> Result<(Publish, ReplyTo), (Inval
 
 /// Reads the messages of an atomic batch.
 pub(crate) fn atomic_batch(wire: v1::PublishBatchRequest) -> Result<Publish, InvalidRequest> {
-    // There is always an answer, so it has to wait for something.
-    let ack_policy = match ack_policy(wire.ack_policy)? {
-        AckPolicy::None => AckPolicy::Leader,
-        policy => policy,
-    };
+    let ack_policy = batch_ack_policy(wire.ack_policy)?;
     let count = wire.messages.len();
     let mut messages = wire.messages.into_iter().map(|it| message(it.key, it.value, it.headers));
     let first = messages.next().filter(|_| count <= ATOMIC_MESSAGES_MAX).ok_or(InvalidRequest::BatchCount { count })?;
@@ -81,6 +77,11 @@ pub(crate) fn ack_policy(number: i32) -> Result<AckPolicy, InvalidRequest> {
         Ok(api::AckPolicy::None) => Ok(AckPolicy::None),
         Err(_) => Err(InvalidRequest::AckPolicy { number }),
     }
+}
+
+/// The ack policy of a batch. Each batch gets an answer, so it has to wait for something.
+pub(crate) fn batch_ack_policy(number: i32) -> Result<AckPolicy, InvalidRequest> {
+    ack_policy(number).map(|policy| if policy == AckPolicy::None { AckPolicy::Leader } else { policy })
 }
 
 /// The API does not distinguish a missing key from an empty one. So an empty key becomes a missing one.

@@ -7,6 +7,7 @@ use liftbridge_types::{
     DUPLICATE_HEADER, Header, MESSAGE_ID_HEADER, Message, NATS_MESSAGE_ID_HEADER, message_id, refuses_duplicate,
 };
 
+use super::routing::partition_of;
 use crate::http::parameters::header_text;
 use crate::http::refusal::Refusal;
 
@@ -58,7 +59,7 @@ impl Idempotency {
 
     /// The partition for rows without a key. It follows from the request's key, because ids count per partition.
     pub(super) fn partition(&self, stream: &StreamOutline) -> Option<u32> {
-        Some(crc32fast::hash(self.key.as_ref()?.as_bytes()) % stream.partition_count)
+        self.key.as_ref().map(|key| partition_of(key.as_bytes(), stream))
     }
 
     /// Gives a row its id, unless it has its own. `row` counts good and bad rows from 1.

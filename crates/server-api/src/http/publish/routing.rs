@@ -36,8 +36,13 @@ impl Routing<'_> {
     }
 }
 
-/// The partition of a message with a key: its CRC-32 modulo the number of partitions, as in every client.
+/// The partition of a message with a key.
 pub(in crate::http) fn partition_of_key(message: &Message, stream: &StreamOutline) -> Option<u32> {
+    message.key.as_ref().map(|key| partition_of(key, stream))
+}
+
+/// The partition of a key or an id: its CRC-32 modulo the number of partitions, as in every client.
+pub(super) fn partition_of(key: &[u8], stream: &StreamOutline) -> u32 {
     let count = stream.partition_count;
-    message.key.as_ref().map(|key| if count == 1 { 0 } else { crc32fast::hash(key) % count })
+    if count == 1 { 0 } else { crc32fast::hash(key) % count }
 }

@@ -9,6 +9,7 @@ mod builder;
 pub(crate) mod condenser;
 mod encoded;
 mod header;
+mod kafka_body;
 mod open_batch;
 mod part;
 mod records;
@@ -22,15 +23,17 @@ use thiserror::Error;
 
 pub use builder::BatchBuilder;
 pub(crate) use builder::Standing;
-pub use encoded::{EncodedBatch, EncodedBatchError, EncodedBatchRules};
+pub use encoded::{EncodedBatch, EncodedBatchError, EncodedBatchRules, KafkaRules};
 pub(crate) use header::MAGIC;
 pub use header::{
     BATCH_BYTES_MAX, BatchHeader, FORMAT_VERSION, HEADER_BYTES, LEADER_PART_BYTES, LeaderPart, ProducerStamp,
 };
+pub use kafka_body::{KAFKA_NULL_HEADER, KAFKA_TIME_HEADER, kafka_epoch, kafka_offset, kafka_time};
 pub use open_batch::{OpenBatch, RecordView, RecordViews};
 pub use records::Records;
 
 use crate::compression;
+use crate::kafka::KafkaBatchError;
 use crate::record::RecordFault;
 
 /// Why bytes are not a batch that this version can read.
@@ -125,6 +128,9 @@ pub enum BatchError {
         /// The number of these bytes.
         bytes: usize,
     },
+    /// The Kafka section of the batch is malformed, although the checksums match.
+    #[error(transparent)]
+    Kafka(KafkaBatchError),
 }
 
 /// A verified batch.
@@ -143,7 +149,10 @@ impl Batch {
     /// The first error found.
     pub fn parse(bytes: &Bytes) -> Result<Self, BatchError> {
         let batch = Self::verify(bytes)?;
-        records::check_structure(&batch.header, &batch.plain()?)?;
+        match batch.header.is_kafka {
+            true => batch.kafka_records()?.visit(|_, _| Ok(()))?,
+            false => records::check_structure(&batch.header, &batch.plain()?)?,
+        }
         Ok(batch)
     }
 
@@ -182,9 +191,10 @@ impl Batch {
     }
 
     /// The size of the records before compression, in bytes. Reading the records takes this much memory in addition
-    /// to the batch itself. 0 when they are not compressed.
+    /// to the batch itself. 0 when they are not compressed. An estimate for a Kafka section.
     pub fn unpacked_bytes(&self) -> usize {
         match self.header.codec {
+            _ if self.header.is_kafka => self.converted_bytes(),
             Codec::None => 0,
             _ => self.bytes.get(HEADER_BYTES..).and_then(compression::plain_bytes).unwrap_or_default(),
         }
@@ -195,6 +205,9 @@ impl Batch {
         let codec = self.header.codec;
         if self.header.is_encrypted {
             return Err(BatchError::Encrypted);
+        }
+        if self.header.is_kafka {
+            return self.converted_records().map(Bytes::from);
         }
         if codec == Codec::None {
             return Ok(self.bytes.clone());
@@ -212,6 +225,12 @@ impl Batch {
     /// # Errors
     /// When a record is malformed. The records before it were visited.
     pub fn visit_keys(&self, mut visit: impl FnMut(Offset, Option<&[u8]>)) -> Result<(), BatchError> {
+        if self.header.is_kafka {
+            return Ok(self.kafka_records()?.visit(|_, record| {
+                visit(self.header.base_offset.plus(record.offset_delta.into()), record.key);
+                Ok(())
+            })?);
+        }
         let plain = self.plain()?;
         let mut walk = records::Walk::new(self.header);
         while let Some(parts) = walk.step(&plain)? {

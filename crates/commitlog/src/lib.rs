@@ -48,6 +48,7 @@ mod batch;
 mod batch_scanner;
 mod checkpoint;
 mod checksum;
+mod client_times;
 mod codec;
 mod commit_log;
 mod committed_note;
@@ -55,12 +56,14 @@ mod compaction;
 mod compression;
 mod directory_lock;
 mod encryption;
+mod epoch_lookup;
 mod error;
 mod file_copy;
 mod file_names;
 mod foreign_files;
 mod group_commit;
 mod journal;
+pub mod kafka;
 mod known_damage;
 mod leader_epochs;
 mod log_lock;
@@ -93,9 +96,10 @@ mod time_lookup;
 
 pub use batch::{
     BATCH_BYTES_MAX, Batch, BatchBuilder, BatchError, BatchHeader, EncodedBatch, EncodedBatchError, EncodedBatchRules,
-    FORMAT_VERSION, HEADER_BYTES, LEADER_PART_BYTES, LeaderPart, OpenBatch, ProducerStamp, RecordView, RecordViews,
-    Records,
+    FORMAT_VERSION, HEADER_BYTES, KAFKA_NULL_HEADER, KAFKA_TIME_HEADER, KafkaRules, LEADER_PART_BYTES, LeaderPart,
+    OpenBatch, ProducerStamp, RecordView, RecordViews, Records, kafka_epoch, kafka_offset, kafka_time,
 };
+pub use client_times::{ClientTimes, TimeGoal, TimeSearch, TimedOffset};
 pub use commit_log::{AppendRecordError, Appended, CommitLog, PendingSync, Repair, SetAside};
 pub use compaction::{Compaction, CompactionError, CompactionTotals};
 pub use directory_lock::{DirectoryLock, DirectoryLockError};

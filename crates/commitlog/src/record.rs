@@ -262,7 +262,7 @@ impl<'a> RecordParts<'a> {
     }
 
     /// Names and values of the headers. `decode` has checked their lengths, so none is missing.
-    pub(crate) fn headers(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+    pub(crate) fn headers(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + Clone {
         let mut cursor = self.headers;
         (0..self.header_count).map_while(move |_| cursor.prefixed().ok().zip(cursor.prefixed().ok()))
     }

@@ -226,6 +226,7 @@ impl BatchBuilder {
             is_encrypted: false,
             may_expire: self.marks.may_expire,
             has_message_ids: self.marks.has_message_ids,
+            is_kafka: false,
         };
         header.encode_into(batch);
         (header, batch)

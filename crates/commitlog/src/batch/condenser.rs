@@ -13,6 +13,7 @@ use liftbridge_types::{Codec, Compression, Offset};
 use crate::batch::records::Walk;
 use crate::batch::{Batch, BatchError, BatchHeader, HEADER_BYTES};
 use crate::compression::Packer;
+use crate::kafka::KafkaRecord;
 use crate::record::RecordParts;
 
 /// What happens to a record.
@@ -95,6 +96,27 @@ impl Condenser {
         Ok(changed_count)
     }
 
+    /// Like [`Self::push`], for a batch with a Kafka section. Its records do not expire, so only their keys decide.
+    pub(crate) fn push_kafka(
+        &mut self,
+        batch: &Batch,
+        needs_stamp: bool,
+        is_replaced: impl Fn(&[u8], Offset) -> bool,
+    ) -> Result<u32, BatchError> {
+        let stays = |offset, record: &KafkaRecord<'_>| !record.key.is_some_and(|key| is_replaced(key, offset));
+        let kept = batch.kafka_part(*batch.header(), stays)?;
+        let header = *kept.header();
+        if header.record_count == 0 {
+            self.push(&kept, needs_stamp, |_, _| Fate::Stays)?;
+        } else {
+            let at = self.bytes.len();
+            self.seal_last(at);
+            self.bytes.extend_from_slice(kept.bytes());
+            self.last = Some(Last { at, header, is_changed: false });
+        }
+        Ok(batch.header().record_count - header.record_count)
+    }
+
     /// Compresses the records of the batch at position `at` with the original codec, if that still makes them
     /// smaller. An unchanged batch is not compressed again.
     fn pack_again(&mut self, at: usize, batch: &Batch, is_changed: bool) -> Codec {
@@ -156,6 +178,8 @@ impl Last {
     fn span(&mut self, emptied: &BatchHeader) -> bool {
         let continues = self.header.end_offset() == emptied.base_offset
             && self.header.leader_epoch == emptied.leader_epoch
+            // A Kafka section names its last offset itself, and consumers go by that.
+            && !self.header.is_kafka
             // The offsets that a batch with a stamp covers tell its sequences.
             && self.header.producer.is_none()
             && emptied.producer.is_none();

@@ -2,6 +2,8 @@
 //! fills in the first 44 bytes of the header, which have a checksum of their own. So the client's checksum also covers
 //! the way through the server, the replicas and the readers.
 
+mod of_kafka;
+
 use bytes::Bytes;
 use liftbridge_types::{
     Codec, InvalidMessageId, InvalidTimeToLive, LeaderEpoch, Offset, TIME_TO_LIVE_HEADER, Timestamp, message_id,
@@ -11,10 +13,12 @@ use thiserror::Error;
 
 use crate::batch::builder::{BatchBuilder, Standing};
 use crate::batch::header::{BatchHeader, HEADER_BYTES, LeaderPart, MAGIC, ProducerStamp};
-use crate::batch::{BATCH_BYTES_MAX, BatchError, OpenBatch};
+use crate::batch::{BATCH_BYTES_MAX, Batch, BatchError, OpenBatch};
 use crate::codec::Cursor;
 use crate::compression;
 use crate::record::{RecordFault, RecordParts};
+
+pub use of_kafka::KafkaRules;
 
 /// The most messages in one batch of a client.
 const MESSAGES_MAX: u32 = 65_536;
@@ -149,6 +153,16 @@ impl EncodedBatch {
         self.header.record_count
     }
 
+    /// The number of offsets that it takes. A copy of a Kafka batch can have fewer messages than that.
+    pub fn offset_count(&self) -> u32 {
+        self.header.last_offset_delta + 1
+    }
+
+    /// Whether a log has to store it unchanged, because our own encoding would lose some of it.
+    pub fn is_verbatim(&self) -> bool {
+        self.header.is_kafka || self.record_count() != self.offset_count()
+    }
+
     /// The size of the batch in bytes, header included.
     pub fn bytes(&self) -> usize {
         self.bytes.len()
@@ -195,6 +209,10 @@ impl EncodedBatch {
 
     /// The decompressed records, at the position that they have in a batch. `None` if they are not compressed.
     fn unpacked(&self) -> Option<Vec<u8>> {
+        if self.header.is_kafka {
+            let batch = Batch::from_sealed(self.header, Bytes::copy_from_slice(&self.bytes));
+            return Some(batch.converted_records().expect("`of_kafka` has checked it"));
+        }
         let codec = self.header.codec;
         let unpack = || unpacked(codec, &self.bytes, usize::MAX).expect("`check` has unpacked it");
         (codec != Codec::None).then(unpack)
@@ -240,6 +258,9 @@ fn header_of(bytes: &[u8]) -> Result<BatchHeader, EncodedBatchError> {
     let header = BatchHeader::decode_rest(leader, bytes)?;
     if header.is_encrypted {
         return Err(BatchError::Unsupported { feature: "encryption by clients" }.into());
+    }
+    if header.is_kafka {
+        return Err(BatchError::Unsupported { feature: "a Kafka section outside of Kafka's protocol" }.into());
     }
     if header.record_count == 0 || header.last_offset_delta != header.record_count - 1 {
         return Err(BatchError::Field { field: "record count", value: u64::from(header.record_count) }.into());

@@ -27,13 +27,13 @@
 //! | 68 | base sequence | 4 | |
 //!
 //! Flags: bits 0-2 are the codec of the records (0 = none). Bit 3 = encrypted, 4 = transactional, 5 = control, 6 = a
-//! record may expire, 8 = a record may have a message id. The other bits are zero.
+//! record may expire, 7 = the body is a Kafka section, 8 = a record may have a message id. The other bits are zero.
 //!
 //! Numbers are little-endian. The leader writes bytes 0..44.
 
 use std::ops::{Range, RangeInclusive};
 
-use liftbridge_types::{Codec, LeaderEpoch, Offset, Stamp, Timestamp};
+use liftbridge_types::{Codec, InvalidStamp, LeaderEpoch, Offset, Stamp, Timestamp};
 
 use crate::batch::BatchError;
 use crate::checksum::crc32c;
@@ -74,9 +74,10 @@ const FLAG_ENCRYPTED: u16 = 1 << 3;
 const FLAG_TRANSACTIONAL: u16 = 1 << 4;
 const FLAG_CONTROL: u16 = 1 << 5;
 const FLAG_MAY_EXPIRE: u16 = 1 << 6;
+const FLAG_KAFKA: u16 = 1 << 7;
 const FLAG_MESSAGE_IDS: u16 = 1 << 8;
-/// The flags for compression and encryption.
-pub(super) const FLAGS_OF_PACKING: u16 = FLAG_CODEC_MASK | FLAG_ENCRYPTED;
+/// The flags with which the body is not a row of our own records.
+pub(super) const FLAGS_OF_PACKING: u16 = FLAG_CODEC_MASK | FLAG_ENCRYPTED | FLAG_KAFKA;
 
 /// The codecs with their numbers. Stored on disk: never reuse a number.
 const CODECS: [(u16, Codec); 5] =
@@ -173,6 +174,16 @@ pub struct ProducerStamp {
     pub base_sequence: u32,
 }
 
+impl ProducerStamp {
+    /// The stamp of the first record. `after` and `is_first` are as in [`Stamp::from_wire`].
+    ///
+    /// # Errors
+    /// When a number is outside its range.
+    pub fn to_stamp(self, after: Option<u32>, is_first: bool) -> Result<Stamp, InvalidStamp> {
+        Stamp::from_wire((self.id, self.epoch.into(), self.base_sequence), after, is_first)
+    }
+}
+
 impl From<Stamp> for ProducerStamp {
     fn from(first: Stamp) -> Self {
         Self { id: first.producer.get(), epoch: first.epoch.get(), base_sequence: first.sequence.get() }
@@ -209,6 +220,8 @@ pub struct BatchHeader {
     pub may_expire: bool,
     /// Whether a record has a message id that a server remembers, or had one before the batch was compacted.
     pub has_message_ids: bool,
+    /// Whether the body is the section of a Kafka batch. The section then names its codec itself.
+    pub is_kafka: bool,
 }
 
 impl BatchHeader {
@@ -265,8 +278,7 @@ impl BatchHeader {
     /// Decodes the fields from the flags on.
     fn decode_fields(leader: LeaderPart, mut cursor: Cursor<'_>) -> Result<Self, BatchError> {
         let flags = read(cursor.u16())?;
-        let (codec, is_encrypted) =
-            (codec_of(flags & !(FLAG_ENCRYPTED | FLAG_MAY_EXPIRE | FLAG_MESSAGE_IDS))?, flags & FLAG_ENCRYPTED != 0);
+        let codec = codec_of(flags & !(FLAG_ENCRYPTED | FLAG_MAY_EXPIRE | FLAG_KAFKA | FLAG_MESSAGE_IDS))?;
         let producer_epoch = read(cursor.u16())?;
         let last_offset_delta = read(cursor.u32())?;
         let producer_id = read(cursor.u64())?;
@@ -288,7 +300,8 @@ impl BatchHeader {
             record_count,
             producer,
             codec,
-            is_encrypted,
+            is_encrypted: flags & FLAG_ENCRYPTED != 0,
+            is_kafka: flags & FLAG_KAFKA != 0,
             may_expire: flags & FLAG_MAY_EXPIRE != 0,
             has_message_ids: flags & FLAG_MESSAGE_IDS != 0,
         };
@@ -348,7 +361,7 @@ impl BatchHeader {
         let codec = CODECS.iter().find(|(_, known)| *known == self.codec).map_or(0, |(number, _)| *number);
         let when = |is_set: bool, flag: u16| if is_set { flag } else { 0 };
         let contents = when(self.may_expire, FLAG_MAY_EXPIRE) | when(self.has_message_ids, FLAG_MESSAGE_IDS);
-        codec | when(self.is_encrypted, FLAG_ENCRYPTED) | contents
+        codec | when(self.is_encrypted, FLAG_ENCRYPTED) | when(self.is_kafka, FLAG_KAFKA) | contents
     }
 
     fn leader_part(&self) -> LeaderPart {

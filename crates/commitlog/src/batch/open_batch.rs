@@ -109,7 +109,7 @@ impl<'a> RecordView<'a> {
     }
 
     /// Names and values of the headers, in stored order.
-    pub fn headers(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + use<'a> {
+    pub fn headers(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + Clone + use<'a> {
         self.parts.headers()
     }
 

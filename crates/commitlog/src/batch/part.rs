@@ -40,10 +40,24 @@ impl Batch {
         })
     }
 
-    /// An uncompressed batch that covers `part` of the offsets of this one, with the records that stay.
+    /// A batch that covers `part` of the offsets of this one, with the records that stay. Our own records are not
+    /// compressed again.
     fn rewritten(&self, part: &Range<Offset>, stays: impl Fn(Offset) -> bool) -> Result<Self, BatchError> {
         let start = self.header.base_offset;
         let later = delta(start, part.start);
+        let header = BatchHeader {
+            base_offset: part.start,
+            append_time: Timestamp::from_nanos(self.header.append_time.as_nanos().saturating_add(i64::from(later))),
+            last_offset_delta: delta(part.start.next(), part.end),
+            producer: self.header.producer.map(|stamp| {
+                let base_sequence = Sequence::wrapping(stamp.base_sequence.into()).plus(later).get();
+                ProducerStamp { base_sequence, ..stamp }
+            }),
+            ..self.header
+        };
+        if header.is_kafka {
+            return self.kafka_part(header, |offset, _| stays(offset));
+        }
         let mut bytes = vec![0; HEADER_BYTES];
         let mut record_count = 0;
         let plain = self.plain()?;
@@ -55,19 +69,9 @@ impl Batch {
                 record_count += 1;
             }
         }
-        let header = BatchHeader {
-            base_offset: part.start,
-            append_time: Timestamp::from_nanos(self.header.append_time.as_nanos().saturating_add(i64::from(later))),
-            bytes: u32::try_from(bytes.len()).expect("no record grows by moving nearer to the beginning of its batch"),
-            last_offset_delta: delta(part.start.next(), part.end),
-            record_count,
-            codec: Codec::None,
-            producer: self.header.producer.map(|stamp| {
-                let base_sequence = Sequence::wrapping(stamp.base_sequence.into()).plus(later).get();
-                ProducerStamp { base_sequence, ..stamp }
-            }),
-            ..self.header
-        };
+        let length =
+            u32::try_from(bytes.len()).expect("no record grows by moving nearer to the beginning of its batch");
+        let header = BatchHeader { bytes: length, record_count, codec: Codec::None, ..header };
         header.encode_into(&mut bytes);
         Ok(Self { header, bytes: Bytes::from(bytes) })
     }

@@ -112,6 +112,7 @@ fn golden_bytes_are_read() {
         codec: Codec::None,
         is_encrypted: false,
         may_expire: false,
+        is_kafka: false,
         has_message_ids: false,
     };
     assert_eq!(batch.header(), &expected);

@@ -80,7 +80,7 @@ impl CommitLog {
         let base = self.log_end();
         let time = next_time(self.newest_time, now);
         self.check_usable()?;
-        let end = base.plus(u64::from(batch.record_count()));
+        let end = base.plus(u64::from(batch.offset_count()));
         self.prepare_active((time, time), (batch.bytes() + ENCRYPTION_BYTES) as u64, end)?;
         let (header, bytes) = batch.seal(base, epoch, time, self.standing());
         let stored = self.active_segment().stored(&header, &bytes).map_err(AppendError::Key)?;

@@ -153,9 +153,13 @@ impl<'a> Rewrite<'a> {
             watch.advance(batch.bytes().len() as u64)?;
             let header = batch.header();
             let fate = |offset, record: &RecordParts<'_>| rule.fate(header, offset, record);
-            let Ok(dropped) = self.condenser.push(&batch, rule.needs_stamp(header), fate) else {
-                return self.undo(begin);
+            let pushed = match header.is_kafka {
+                true => self
+                    .condenser
+                    .push_kafka(&batch, rule.needs_stamp(header), |key, at| rule.keys.is_replaced(key, at)),
+                false => self.condenser.push(&batch, rule.needs_stamp(header), fate),
             };
+            let Ok(dropped) = pushed else { return self.undo(begin) };
             dropped_count += u64::from(dropped);
             if self.output.is_none() && dropped == 0 {
                 self.condenser.clear();

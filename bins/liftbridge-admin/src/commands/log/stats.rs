@@ -165,7 +165,7 @@ impl Count {
         let (header, stats) = (batch.header(), &mut self.stats);
         stats.batches += 1;
         stats.messages += u64::from(header.record_count);
-        *stats.codecs.entry(header.codec.to_string()).or_default() += 1;
+        *stats.codecs.entry(batch.codec().to_string()).or_default() += 1;
         let first = self.times.map_or(header.append_time, |(first, _)| first);
         self.times = Some((first, header.latest_time()));
         self.bar.inc(u64::from(header.bytes));

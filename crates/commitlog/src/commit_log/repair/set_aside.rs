@@ -159,6 +159,7 @@ impl CommitLog {
             codec: Codec::None,
             is_encrypted: false,
             may_expire: false,
+            is_kafka: false,
             has_message_ids: false,
         };
         let mut bytes = vec![0; HEADER_BYTES];

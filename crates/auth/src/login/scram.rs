@@ -74,12 +74,10 @@ impl ScramStart {
 
     /// The server's first message. `nonce` must be random, printable and without a comma.
     pub fn challenge(self, verifier: Verifier, nonce: &str) -> (ScramServer, String) {
-        let nonce = self.nonce + nonce;
+        let (client_nonce, nonce) = (self.nonce.clone(), self.nonce + nonce);
         let message = format!("r={nonce},s={},i={}", STANDARD.encode(&verifier.salt), verifier.iterations);
-        (
-            ScramServer { verifier, header: self.header, nonce, auth_message: format!("{},{message}", self.bare) },
-            message,
-        )
+        let auth_message = format!("{},{message}", self.bare);
+        (ScramServer { verifier, header: self.header, client_nonce, nonce, auth_message }, message)
     }
 }
 
@@ -88,6 +86,8 @@ impl ScramStart {
 pub struct ScramServer {
     verifier: Verifier,
     header: String,
+    client_nonce: String,
+    /// The client's nonce and the server's.
     nonce: String,
     /// The first two messages.
     auth_message: String,
@@ -101,7 +101,9 @@ impl ScramServer {
     pub fn finish(self, message: &[u8]) -> Result<String, ScramError> {
         let (signed, proof) = text_of(message)?.rsplit_once(",p=").ok_or(ScramError::Malformed)?;
         let [header, nonce] = attributes(signed, ["c=", "r="]).ok_or(ScramError::Malformed)?;
-        if nonce != self.nonce || header != STANDARD.encode(&self.header) {
+        // librdkafka before 2.6.1 puts its own nonce in front once more. The proof still covers the server's nonce.
+        let is_ours = nonce.strip_suffix(&self.nonce).is_some_and(|rest| rest.is_empty() || rest == self.client_nonce);
+        if !is_ours || header != STANDARD.encode(&self.header) {
             return Err(ScramError::OtherExchange);
         }
         let Verifier { hash, stored_key, server_key, .. } = &self.verifier;
@@ -223,6 +225,9 @@ mod tests {
         assert_eq!(served(FIRST, "another", LAST), Err(ScramError::OtherExchange));
         assert_eq!(served(&FIRST.replacen('n', "y", 1), SERVER_NONCE, LAST), Err(ScramError::OtherExchange));
         assert_eq!(served(FIRST, SERVER_NONCE, &LAST.replace("p=d", "p=e")), Err(ScramError::WrongProof));
+        let with_prefix = |prefix| served(FIRST, SERVER_NONCE, &LAST.replace(",r=", &format!(",r={prefix}")));
+        assert_eq!(with_prefix("rOprNGfwEbeRWgbNEkqO"), Err(ScramError::WrongProof), "librdkafka's nonce passes");
+        assert_eq!(with_prefix("r"), Err(ScramError::OtherExchange));
         assert!((0..LAST.len()).all(|end| served(FIRST, SERVER_NONCE, &LAST[..end]).is_err()));
         let decoy = DecoyKey([1; 32]).verifier("user", ScramHash::Sha256, 4096);
         assert_eq!(serve(decoy, FIRST, SERVER_NONCE, LAST), Err(ScramError::WrongProof));

@@ -99,6 +99,8 @@ pub struct Server {
     pub peer: Option<SocketAddr>,
     /// The address of its listener for NATS clients, if it has one.
     pub nats: Option<SocketAddr>,
+    /// The address of its first listener for Kafka's clients, if it has one.
+    pub kafka: Option<SocketAddr>,
     /// The data directory that it reports.
     pub data: PathBuf,
     stdout: Output,
@@ -148,7 +150,8 @@ impl Server {
         let (grpc, http, data) = (address("grpc="), address("http="), PathBuf::from(part("data=")));
         let peer = ready_part(&ready, "peer=").map(|text| text.parse().expect("`peer=` is an address"));
         let nats = ready_part(&ready, "nats=").map(|text| text.parse().expect("`nats=` is an address"));
-        Ok(Self { process, grpc, http, peer, nats, data, stdout, stderr })
+        let kafka = ready_part(&ready, "kafka=").map(|text| text.parse().expect("`kafka=` is an address"));
+        Ok(Self { process, grpc, http, peer, nats, kafka, data, stdout, stderr })
     }
 
     /// Kills the server, as `kill -9` does, and waits until it has ended.

@@ -36,6 +36,13 @@ pub struct GroupCalls<'a> {
     pub(crate) node: &'a Arc<Node>,
 }
 
+/// What only the Kafka listener asks of a broker. See [`Broker::kafka`].
+#[derive(Clone, Copy, Debug)]
+pub struct KafkaCalls<'a> {
+    pub(crate) broker: &'a Broker,
+    pub(crate) node: &'a Arc<Node>,
+}
+
 impl Broker {
     /// The handle on a node.
     pub(crate) fn of(node: Arc<Node>) -> Self {
@@ -55,6 +62,11 @@ impl Broker {
     /// The calls of the room `read/groups`.
     pub fn groups(&self) -> GroupCalls<'_> {
         GroupCalls { broker: self, node: &self.node }
+    }
+
+    /// The calls of the room `kafka`.
+    pub fn kafka(&self) -> KafkaCalls<'_> {
+        KafkaCalls { broker: self, node: &self.node }
     }
 
     /// This broker's id. The id stored on the volume wins over an id that was configured later.

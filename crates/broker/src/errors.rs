@@ -10,7 +10,8 @@ mod producers;
 mod start;
 
 pub use administration::{
-    ElectLeaderError, ExplainError, MoveReplicasError, PreferLeaderError, RemoveMemberError, TrimError,
+    AddPartitionsError, ElectLeaderError, ExplainError, MoveReplicasError, PreferLeaderError, RemoveMemberError,
+    TrimError,
 };
 pub(crate) use not_agreed::NotAgreed;
 pub use producers::{DescribeProducersError, OpenProducerError};

@@ -12,6 +12,7 @@
 //! | `streams` | which streams exist, and where their partitions are |
 //! | `publish` | from a publish request to the partitions that store it |
 //! | `read` | subscriptions, consumer groups, cursors |
+//! | `kafka` | what only the Kafka listener asks for: addresses, reads by offset, the log of its groups |
 //! | `access` | commits changes of rules, users and quotas, and tells the gate about them |
 //! | `admin` | descriptions, troubles, metrics, moves of replicas and leaders |
 //! | `simulation` | the same partitions without threads, for tests that control time |
@@ -25,6 +26,7 @@ mod cluster_config;
 mod config;
 mod errors;
 mod follow;
+mod kafka;
 mod node;
 mod peers;
 mod publish;
@@ -43,22 +45,26 @@ pub use admin::{
     PartitionTrouble, RemoveMember, ReplicaMove, ReplicaStorage, StorageTroubles, TroubledPage, TroubledPartition,
     TroubledReplica,
 };
-pub use broker::{AdminCalls, Broker, CursorCalls, GroupCalls};
+pub use broker::{AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls};
 pub use cluster::{FrameInbox, PeerFrames};
 pub use cluster_config::{ClusterConfig, Discovery, Found};
 pub use config::{ActivityConfig, BrokerConfig, CursorsConfig, GroupTimeouts, KeySource, ScrubConfig};
 pub use errors::{
-    ChangeStreamError, CreateStreamError, DescribeError, DescribeProducersError, ElectLeaderError, ExplainError,
-    LevelNotReached, MinimumAboveReplicas, MoveReplicasError, OpenProducerError, PreferLeaderError, RemoveMemberError,
-    StartError, TrimError,
+    AddPartitionsError, ChangeStreamError, CreateStreamError, DescribeError, DescribeProducersError, ElectLeaderError,
+    ExplainError, LevelNotReached, MinimumAboveReplicas, MoveReplicasError, OpenProducerError, PreferLeaderError,
+    RemoveMemberError, StartError, TrimError,
 };
 pub use follow::RequestedChange;
+pub use kafka::{
+    AdvertiseError, GroupLog, GroupLogError, KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError,
+    KafkaGroupsFuture, KafkaMember, KafkaNode, LedPartition, NotLed,
+};
 pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, ChangeKeys, Copies, Delivery, Duplicate, EventTimes, GoOn, LeaseChange,
-    MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, ProducerLimits, ProducersQuery,
-    ProducersReport, Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, Refusals, ReplyQueue,
-    ServerShortage, StartPosition, StopPosition, StreamMetrics, SubscribeError, SubscriptionEnd, SyncRules,
-    record_bytes, record_copy, record_memory_bytes,
+    MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, ProducerLimits,
+    ProducersQuery, ProducersReport, Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, ReadBatches,
+    ReadFailure, Refusals, ReplyQueue, ServerShortage, StartPosition, StopPosition, StreamMetrics, SubscribeError,
+    SubscriptionEnd, SyncRules, record_bytes, record_copy, record_memory_bytes,
 };
 pub use peers::{
     Join, JoinAnswer, NoPeers, PartitionExtent, PeerAnswer, PeerCall, PeerError, PeerInbox, Peers, PositionCorrection,
@@ -75,8 +81,8 @@ pub use read::{
     ReaderPlace, ReportCoordinator, ReportCoordinatorError, SetCursor, StreamOutline, Subscription,
 };
 pub use requests::{
-    AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, ElectLeader, GroupReader, MoveReplicas,
-    PartitionDescription, PauseStream, PreferLeader, PublishToSubject, ReplicaChange, ReplicationFactor,
+    AddPartitions, AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, ElectLeader, GroupReader,
+    MoveReplicas, PartitionDescription, PauseStream, PreferLeader, PublishToSubject, ReplicaChange, ReplicationFactor,
     SetStreamReadonly, Shutdown, StreamDescription, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
 };
 pub use rules::{
@@ -93,6 +99,8 @@ pub use liftbridge_metadata_raft::{
     BrokerLife, Command, DecodeError, Heartbeat, HeartbeatAnswer, LogIndex, PARTITIONS_PER_STREAM_MAX, Rejection,
     RemoveBroker, SESSION_TIMEOUT_MAX,
 };
+// Streams as the cluster has agreed on them.
+pub use liftbridge_metadata_raft::{Partition as AgreedPartition, Stream as AgreedStream};
 // The cluster's activity events, for crates that translate them for clients.
 pub use liftbridge_metadata_raft::{Activity, ActivityEvent, BrokerChange, ReassignedPartition};
 pub use liftbridge_replication::{Body as ReplicaMessageBody, LogTail, Message as ReplicaMessage, ProducerSummary};

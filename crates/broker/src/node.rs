@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use crate::access_follower::AccessNews;
 use crate::cluster::ClusterMember;
 use crate::config::{GroupTimeouts, KeySource};
+use crate::kafka::KafkaGroups;
 use crate::peers::PartitionExtent;
 use crate::publish::{Audience, LateRelay};
 use crate::read::{Coordinator, Cursors, GroupReaders};
@@ -35,6 +36,8 @@ pub(crate) struct Node {
     pub(crate) coordinator: Coordinator,
     /// Which members of consumer groups read the partitions led here.
     pub(crate) group_readers: Arc<GroupReaders>,
+    /// The coordinator of Kafka's groups; unset without a Kafka listener.
+    pub(crate) kafka_groups: OnceLock<Arc<dyn KafkaGroups>>,
     pub(crate) access: AccessNews,
     pub(crate) late_relay: LateRelay,
     /// Whether this run of the server has founded its cluster.

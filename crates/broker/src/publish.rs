@@ -33,6 +33,7 @@ pub use listeners::{Listener, ListenerPublisher, Listeners};
 pub use producers::DescribedProducers;
 pub(crate) use producers::agreed_producers;
 pub(crate) use publish_one::CATCHING_UP_PATIENCE;
+pub(crate) use publish_one::Target;
 pub use publisher::{Publisher, Waiting};
 pub use subject_publisher::SubjectPublisher;
 pub use subject_reply::{SubjectOutcome, SubjectRefusal, SubjectReply};

@@ -66,6 +66,17 @@ pub struct AlterStream {
     pub unset: Vec<StreamSetting>,
 }
 
+/// Give a stream more partitions. See [`Broker::request_partitions`](crate::Broker::request_partitions).
+#[derive(Clone, Debug)]
+pub struct AddPartitions {
+    /// The stream's name.
+    pub name: String,
+    /// The number of partitions afterwards.
+    pub partitions: u32,
+    /// The subject that the stream listens on, and the number of partitions that it has now.
+    pub listening: Option<(Subject, u32)>,
+}
+
 /// Remove the beginning of a partition, on every replica.
 #[derive(Clone, Debug)]
 pub struct TrimPartition {

@@ -1,6 +1,7 @@
 //! The streams of the cluster as this broker knows them, and the location of their partitions.
 
 mod activity;
+mod add_partitions;
 mod audit;
 mod change_streams;
 mod local_replicas;

@@ -38,6 +38,8 @@ pub(crate) fn create_stream_request(stream: NewStream) -> wire::CreateStreamRequ
         compression,
         sync,
         duplicate_window,
+        // Only Kafka's protocol sets these.
+        topic_configs: _,
     } = stream.settings;
     let number = |n: Option<u64>| n.map(|n| wire::NullableInt64 { value: saturated_i64(u128::from(n)) });
     let milliseconds = |d: Option<Duration>| d.map(whole_milliseconds);

@@ -121,19 +121,26 @@ impl Client {
         &self,
         request: wire::ListGroupPositionsRequest,
     ) -> Result<wire::ListGroupPositionsResponse, CursorError> {
-        let partition = PartitionId::new(request.cursors_partition).unwrap_or_default();
+        let place = (CURSORS, request.cursors_partition);
+        let call = |mut admin: AdminClient, request| async move { admin.list_group_positions(request).await };
+        self.ask_keeper(place, request, call).await
+    }
+
+    /// Asks the leader of a partition of a stream that belongs to the servers.
+    pub(crate) async fn ask_keeper<Q: Clone, A, F: Future<Output = Result<tonic::Response<A>, tonic::Status>>>(
+        &self,
+        (stream, partition): (&str, u32),
+        request: Q,
+        call: impl Fn(AdminClient, tonic::Request<Q>) -> F,
+    ) -> Result<A, CursorError> {
+        let partition = PartitionId::new(partition).unwrap_or_default();
         let mut tries = self.router().limits().tries(Patience::Full);
         loop {
-            let request = request.clone();
             let asked = async {
-                let leader = self.router().read_address(CURSORS, partition, Read::Leader).await?;
-                let call = self.router().call_within(
-                    tries.time_left(),
-                    &leader,
-                    request,
-                    |mut admin: AdminClient, request| async move { admin.list_group_positions(request).await },
-                );
-                Ok::<_, CursorError>(call.await?)
+                let leader = self.router().read_address(stream, partition, Read::Leader).await?;
+                Ok::<_, CursorError>(
+                    self.router().call_within(tries.time_left(), &leader, request.clone(), &call).await?,
+                )
             };
             match asked.await {
                 Err(error) if error.retryable() && tries.go_on() => {}
@@ -141,7 +148,7 @@ impl Client {
             }
             tries.pause().await;
             // If this fails, the next attempt reports the error.
-            let _ = self.router().refresh(CURSORS).await;
+            let _ = self.router().refresh(stream).await;
         }
     }
 
@@ -252,7 +259,7 @@ fn group_info(group: wire::GroupSummary) -> GroupInfo {
     GroupInfo { id, epoch, coordinator: Some(coordinator).filter(|id| !id.is_empty()), member_count }
 }
 
-fn member_info(member: wire::GroupMember) -> GroupMemberInfo {
+pub(crate) fn member_info(member: wire::GroupMember) -> GroupMemberInfo {
     let of_stream = |read: wire::ReadPartitions| {
         let numbers = read.partitions.into_iter().filter_map(PartitionId::from_wire);
         numbers.map(|partition| PartitionName::new(&read.stream, partition)).collect::<Vec<_>>()

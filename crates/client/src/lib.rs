@@ -47,6 +47,7 @@ mod cursors;
 mod error;
 mod groups;
 mod idempotence;
+mod kafka_groups;
 mod limits;
 mod master_keys;
 mod produce;
@@ -82,6 +83,7 @@ pub use error::{
 };
 pub use groups::{GroupInfo, GroupMemberInfo};
 pub use idempotence::{Lost, PartitionProducers, ProducerInfo};
+pub use kafka_groups::KafkaGroupInfo;
 pub use liftbridge_auth::{
     AccessMode, Action, ActionSet, Holder as QuotaHolder, InvalidHolder, InvalidPassword, InvalidRule, InvalidVerifier,
     Kind as ResourceKind, Limit as QuotaLimit, Member as RoleMember, Named, Network, Password, Quota, Resource, Rule,

@@ -60,6 +60,22 @@ impl Client {
         call.await.map(|_| ()).map_err(|error| change_error(name, &Partitions::All, error))
     }
 
+    /// Gives a stream more partitions, so that it has `partitions` of them. Messages stay where they are, so later
+    /// messages with the same key may go to another partition.
+    ///
+    /// # Errors
+    /// When there is no such stream, it has that many partitions already, or no broker answers.
+    pub async fn add_partitions(&self, name: &str, partitions: u32) -> Result<(), ChangeStreamError> {
+        let request = liftbridge_proto::v1::AddPartitionsRequest { name: name.to_owned(), partitions };
+        let call = self
+            .router()
+            .call_any(request, |mut admin: AdminClient, request| async move { admin.add_partitions(request).await });
+        call.await.map_err(|error| change_error(name, &Partitions::All, error))?;
+        // If this fails, the client learns of the partitions with its next refresh.
+        let _ = self.router().refresh(name).await;
+        Ok(())
+    }
+
     /// The settings that apply to a stream, according to the configuration of the server that answers. Leaves out
     /// settings that this client does not know.
     ///

@@ -11,6 +11,8 @@ pub enum Door {
     Http,
     /// The NATS endpoint.
     Nats,
+    /// Kafka's protocol.
+    Kafka,
 }
 
 /// How a client is connected.

@@ -3,6 +3,7 @@
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use liftbridge_audit::{Actor, Class, Counter, Event};
@@ -16,7 +17,7 @@ use crate::logins::Login;
 use crate::metrics::DENIED;
 use crate::needs::{Governed, Need, shortened};
 use crate::refusal::Refusal;
-use crate::standing::{Standing, forges_audit};
+use crate::standing::{Standing, forges_records};
 
 /// A client with its identity. Cheap to clone. It follows changes of the rules for as long as it is kept.
 #[derive(Clone, Debug)]
@@ -131,6 +132,11 @@ impl Caller {
         self.check_login(&self.standing()).is_ok()
     }
 
+    /// For how long the login's token is still valid. `None` if the login has no end.
+    pub fn login_time_left(&self) -> Option<Duration> {
+        self.0.login.expires_at.map(|end| end.since(now()))
+    }
+
     /// Whether the client may learn that a resource exists.
     pub fn sees(&self, resource: Resource<'_>) -> bool {
         self.standing().sees(resource)
@@ -211,7 +217,7 @@ impl Caller {
     pub(crate) fn decide(&self, standing: &Standing, request: &impl Governed) -> Result<Tally, Refusal> {
         self.check_login(standing)?;
         let need = request.need();
-        if forges_audit(self.gate(), need) {
+        if forges_records(self.gate(), need) {
             return Err(self.refuse(standing, need));
         }
         let observed = if self.is_checked(standing) { self.check_rights(standing, request)? } else { None };

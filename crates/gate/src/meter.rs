@@ -32,7 +32,10 @@ pub struct Meter {
 
 /// The time that a client has to wait. It gets shorter when the quota is raised.
 #[must_use = "the client is not slowed down unless the call waits"]
-pub struct Delay(Pin<Box<dyn Future<Output = ()> + Send + Sync>>);
+pub struct Delay {
+    until_over: Pin<Box<dyn Future<Output = ()> + Send + Sync>>,
+    expected: Duration,
+}
 
 impl Caller {
     /// The limits that apply to the client, and their use on this server.
@@ -98,7 +101,8 @@ impl Caller {
     }
 
     fn delay(self, account: Arc<Account>, ticket: Ticket) -> Delay {
-        Delay(Box::pin(async move {
+        let expected = account.usage.lock().bucket.delay(ticket, self.gate().uptime());
+        let until_over = Box::pin(async move {
             let _counted = Counted { caller: &self, account: &account, began: self.gate().uptime() };
             let mut changes = self.gate().changes.subscribe();
             // Asking for the account gives it the newest rate. If another quota applies now, the old debt is over.
@@ -109,7 +113,8 @@ impl Caller {
                 }
                 let _ = tokio::time::timeout(wait, changes.changed()).await;
             }
-        }))
+        });
+        Delay { until_over, expected }
     }
 }
 
@@ -188,10 +193,18 @@ impl Drop for Meter {
 }
 
 impl Delay {
+    /// How long it lasts, unless the quota changes.
+    pub fn expected(&self) -> Duration {
+        self.expected
+    }
+
     #[inline]
     pub(crate) fn both(one: Option<Self>, other: Option<Self>) -> Option<Self> {
         match (one, other) {
-            (Some(one), Some(other)) => Some(Self(Box::pin(async move { _ = tokio::join!(one, other) }))),
+            (Some(one), Some(other)) => {
+                let expected = one.expected.max(other.expected);
+                Some(Self { until_over: Box::pin(async move { _ = tokio::join!(one, other) }), expected })
+            }
             (one, other) => one.or(other),
         }
     }
@@ -201,7 +214,7 @@ impl Future for Delay {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        self.0.as_mut().poll(context)
+        self.until_over.as_mut().poll(context)
     }
 }
 

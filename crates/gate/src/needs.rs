@@ -1,13 +1,15 @@
 //! The table of requests: the rights that each one needs, and what the audit log says about a change.
 
+use std::ops::Range;
+
 use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
-    AlterStream, AppendBatches, ChangeKeys, CreateStream, CursorName, DeleteStream, ElectLeader, Fetch,
+    AddPartitions, AlterStream, AppendBatches, ChangeKeys, CreateStream, CursorName, DeleteStream, ElectLeader, Fetch,
     FetchAssignments, FetchCursor, JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish,
     PublishToSubject, RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, SetCursor, SetStreamReadonly,
     SubjectMessage, Subscribe, TrimPartition, TrimPoint,
 };
-use liftbridge_types::{SettingOverrides, StreamSettings, TimeText, group_of_cursor};
+use liftbridge_types::{SettingOverrides, StreamSettings, Subject, TimeText, group_of_cursor};
 
 /// A right that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,13 +99,28 @@ impl Governed for CreateStream {
 
     // The stream gets a copy of everything that is published on its subject.
     fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
-        [self.need(), Need::on(Action::AttachSubject, self.subject.as_str())].into_iter()
+        let attach = Need::on(Action::AttachSubject, self.subject.as_str());
+        std::iter::once(self.need()).chain(self.overrides.topic_configs.listens().then_some(attach))
     }
 
     fn further_subjects(&self) -> impl Iterator<Item = String> {
-        (1..self.partitions.min(liftbridge_broker::PARTITIONS_PER_STREAM_MAX))
-            .map(|it| format!("{}.{it}", self.subject))
+        partition_subjects(&self.subject, 1..if self.overrides.topic_configs.listens() { self.partitions } else { 0 })
     }
+}
+
+impl Governed for AddPartitions {
+    fn need(&self) -> Need<'_> {
+        Need::on(Action::AlterStream, &self.name)
+    }
+
+    fn further_subjects(&self) -> impl Iterator<Item = String> {
+        self.listening.iter().flat_map(|(subject, present)| partition_subjects(subject, *present..self.partitions))
+    }
+}
+
+fn partition_subjects(subject: &Subject, partitions: Range<u32>) -> impl Iterator<Item = String> {
+    (partitions.start..partitions.end.min(liftbridge_broker::PARTITIONS_PER_STREAM_MAX))
+        .map(move |it| format!("{subject}.{it}"))
 }
 
 impl Governed for Subscribe {
@@ -189,6 +206,7 @@ changes! {
         let unset = it.unset.iter().map(|setting| format!(" {}=default", setting.name()));
         format!("{}{}", settings(&it.changes), unset.collect::<String>()).trim_start().to_owned()
     };
+    AddPartitions: |it| format!("partitions={}", it.partitions);
     DeleteStream: |_it| String::new();
     PauseStream: |it| format!("partitions={:?} resume_all={}", it.partitions, it.resume_all);
     SetStreamReadonly: |it| format!("partitions={:?} readonly={}", it.partitions, it.readonly);
@@ -216,7 +234,8 @@ changes! {
 
 fn settings(overrides: &SettingOverrides) -> String {
     let own = StreamSettings::default().applied_to(overrides).into_iter().filter(|it| it.is_own);
-    own.map(|it| format!(" {}={}", it.setting.name(), it.value)).collect()
+    let configs = overrides.topic_configs.iter().map(|(name, value)| format!(" {name}={value}"));
+    own.map(|it| format!(" {}={}", it.setting.name(), it.value)).chain(configs).collect()
 }
 
 /// A name from a request may have megabytes. No resource has a name that is longer than a subject.

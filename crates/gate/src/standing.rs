@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use liftbridge_auth::{AccessMode, Action, Explanation, Identity, Kind, Resource, Rights, Rule};
 use liftbridge_policy_file::PolicyFile;
+use liftbridge_types::KAFKA_GROUPS;
 
 use crate::accounts::Allowances;
 use crate::gate::{Shared, View};
@@ -98,12 +99,14 @@ impl Standing {
     /// Whether the client may learn that the resource exists.
     pub(crate) fn sees(&self, resource: Resource<'_>) -> bool {
         let sees_all = self.view.mode != AccessMode::Enforce || self.is_superuser || self.view.file.is_some();
-        // Clients count the partitions of the cursors before they set one.
-        sees_all || resource == Resource::stream(CURSORS) || self.rights.sees(resource)
+        // Clients count the partitions of the cursors before they set one, and those of Kafka's groups to list them.
+        sees_all || [CURSORS, KAFKA_GROUPS].map(Resource::stream).contains(&resource) || self.rights.sees(resource)
     }
 }
 
-/// Whether the request would forge audit records. That is refused in every mode.
-pub(crate) fn forges_audit(gate: &Shared, need: Need<'_>) -> bool {
-    need == Need::on(Action::Publish, AUDIT) && gate.broker().is_ok_and(|broker| broker.is_servers_stream(AUDIT))
+/// Whether the request would forge audit records, or those of Kafka's groups. That is refused in every mode.
+pub(crate) fn forges_records(gate: &Shared, need: Need<'_>) -> bool {
+    [AUDIT, KAFKA_GROUPS].into_iter().any(|stream| {
+        need == Need::on(Action::Publish, stream) && gate.broker().is_ok_and(|broker| broker.is_servers_stream(stream))
+    })
 }

@@ -58,6 +58,7 @@ impl Gate {
             Door::Grpc => "grpc",
             Door::Http => "http",
             Door::Nats => "nats",
+            Door::Kafka => "kafka",
         };
         let (actor, (slots, callers)) = (Actor { identity, from, door: name, tls }, Default::default());
         let place =
@@ -126,6 +127,15 @@ impl Visitor {
         let client_id = client_id.filter(|id| is_name(id)).map(Arc::from);
         let actor = Actor { identity: login.identity.clone(), ..self.0.actor.clone() };
         Caller::new(self.0.gate.clone(), self.0.door, actor, login, client_id)
+    }
+
+    /// Like [`Self::caller_for`], for a connection that stays with this login.
+    ///
+    /// # Errors
+    /// When the client has too many connections.
+    pub fn counted_caller_for(&self, login: Login, client_id: Option<&str>) -> Result<Caller, Refusal> {
+        let caller = self.caller_for(login, client_id);
+        self.count_connection(&caller).map(|()| caller)
     }
 
     pub(crate) fn gate(&self) -> &Shared {

@@ -31,6 +31,8 @@ pub enum ClusterEvent {
     },
     /// A stream was created. It is shown as it was at that time, without later changes.
     StreamCreated(Arc<Stream>),
+    /// A stream got more partitions. It is shown as it was right after that.
+    PartitionsAdded(Arc<Stream>),
     /// A stream and its data were deleted.
     StreamDeleted(DeletedStream),
     /// Partitions were paused. Partitions that were already paused are not listed.

@@ -5,6 +5,7 @@
 //! a type.
 
 mod command;
+mod kafka;
 mod membership;
 mod overrides;
 mod producers;

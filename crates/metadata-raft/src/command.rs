@@ -4,6 +4,7 @@
 //! all servers must reach the same state.
 
 mod groups;
+mod kafka;
 mod producers;
 mod replicas;
 
@@ -21,6 +22,7 @@ use crate::log_index::LogIndex;
 use crate::node_id::{DirectoryId, RaftId};
 
 pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
+pub use kafka::{AddPartitions, AdvertiseKafka, KAFKA_LEVEL};
 pub use producers::{OpenProducer, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL};
 pub use replicas::{AssignReplicas, DrainBroker, SetReplicaCount};
 
@@ -89,6 +91,10 @@ pub enum Command {
     ChangeAccess(Box<AccessChange>),
     /// A process begins to publish under a producer's name.
     OpenProducer(OpenProducer),
+    /// Give a stream more partitions.
+    AddPartitions(AddPartitions),
+    /// A broker serves Kafka's clients.
+    AdvertiseKafka(AdvertiseKafka),
 }
 
 impl Command {
@@ -97,6 +103,13 @@ impl Command {
         match self {
             // This command raises the level. It is proposed only when every server understands the new one.
             Self::SetFeatureLevel(_) => 1,
+            Self::AddPartitions(_) | Self::AdvertiseKafka(_) => KAFKA_LEVEL,
+            Self::CreateStream(CreateStream { overrides, .. })
+            | Self::AlterStream(AlterStream { changes: overrides, .. })
+                if !overrides.topic_configs.is_empty() =>
+            {
+                KAFKA_LEVEL
+            }
             Self::OpenProducer(_) => PRODUCERS_LEVEL,
             Self::CreateStream(create) if create.overrides.duplicate_window.is_some() => PRODUCERS_LEVEL,
             Self::AlterStream(AlterStream { changes, unset, .. })

@@ -183,6 +183,7 @@ mod tests {
             session_timeout: None,
             raft_id: None,
             drained: false,
+            kafka_addresses: Vec::new(),
             load: Load { hosted, led },
         };
         (BrokerId::new(id).unwrap(), broker)

@@ -18,6 +18,12 @@ pub enum Rejection {
         /// The limit.
         limit: u32,
     },
+    /// Partitions can only be added.
+    #[error("stream has {present} partitions, and the new number must be larger")]
+    NotMorePartitions {
+        /// How many the stream has.
+        present: u32,
+    },
     /// A partition needs at least one replica.
     #[error("replication factor is {factor}")]
     NoReplicas {

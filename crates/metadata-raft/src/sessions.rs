@@ -172,6 +172,7 @@ mod tests {
                 session_timeout: None,
                 raft_id: None,
                 drained: false,
+                kafka_addresses: Vec::new(),
                 load: Load::default(),
             };
             brokers.insert(broker(id), entry);

@@ -14,10 +14,10 @@ use proptest::prelude::*;
 use crate::apply::MembershipChange;
 use crate::cluster_state::FEATURE_LEVEL;
 use crate::command::{
-    AlterStream, AssignReplicas, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream, DrainBroker,
-    ElectUnclean, GiveWay, JoinGroup, LeaveGroup, Member, MoveLeader, OpenProducer, PartitionName, PauseStream,
-    PreferLeader, RegisterBroker, RemoveBroker, ReplicaCount, ReportCoordinator, ResumeStream, SetReadonly,
-    SetReplicaCount, TrimPartition,
+    AddPartitions, AdvertiseKafka, AlterStream, AssignReplicas, BrokerLife, ChangeInSync, Command, CreateStream,
+    DeleteStream, DrainBroker, ElectUnclean, GiveWay, JoinGroup, LeaveGroup, Member, MoveLeader, OpenProducer,
+    PartitionName, PauseStream, PreferLeader, RegisterBroker, RemoveBroker, ReplicaCount, ReportCoordinator,
+    ResumeStream, SetReadonly, SetReplicaCount, TrimPartition,
 };
 use crate::log_index::LogIndex;
 use crate::node_id::{DirectoryId, RaftId};
@@ -121,6 +121,14 @@ pub(crate) fn create(stream: &str, partitions: u32, replicas: ReplicaCount) -> C
     })
 }
 
+pub(crate) fn grow(stream: &str, partitions: u32) -> Command {
+    Command::AddPartitions(AddPartitions { name: name(stream), partitions })
+}
+
+pub(crate) fn advertise(broker: BrokerLife, address: &str) -> Command {
+    Command::AdvertiseKafka(AdvertiseKafka { broker, addresses: vec![address.parse().unwrap()] })
+}
+
 pub(crate) fn delete(stream: &str) -> Command {
     Command::DeleteStream(DeleteStream { name: name(stream) })
 }
@@ -217,6 +225,8 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
             let (name, fresh_id) = (ProducerName::new(&name).unwrap(), ProducerId::wrapping(id));
             Command::OpenProducer(OpenProducer { name, owner, fresh_id, at })
         }),
+        2 => (stream(), 0..7u32).prop_map(|(name, partitions)| grow(name.as_str(), partitions)),
+        1 => ("[xyz]", 0..6u64).prop_map(|(id, incarnation)| advertise(life(&id, incarnation), "kafka.example:9092")),
         2 => (0..4u8).prop_map(|dice| Command::RecordActivity(dice > 0)),
         1 => (0..40u64).prop_map(|index| Command::PassActivity(LogIndex::new(index))),
     ]
@@ -343,5 +353,6 @@ fn any_overrides() -> impl Strategy<Value = SettingOverrides> {
         compression: flags.4.map(|text| text.parse().unwrap()),
         sync: counts.4.map(|millis| SyncPolicy::Interval(Duration::from_millis(u64::from(millis) + 1))),
         duplicate_window: spans.0.filter(|_| flags.0 == Some(true)),
+        topic_configs: counts.2.iter().map(|bytes| ("max.message.bytes".to_owned(), bytes.to_string())).collect(),
     })
 }

@@ -14,6 +14,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::context::PartitionContext;
 use crate::host::PartitionHost;
+use crate::read::TimeNotes;
 use crate::state::Core;
 use crate::turn::{Activity, Duty, Event, Lingering, Mailbox, OnDuty, Wake};
 
@@ -31,6 +32,7 @@ pub struct Partition {
     /// it too, for a moment.
     pub(crate) core: Mutex<Core>,
     pub(crate) activity: Activity,
+    pub(crate) time_notes: Mutex<TimeNotes>,
 }
 
 impl Partition {

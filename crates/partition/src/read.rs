@@ -1,5 +1,6 @@
 //! From the log to a subscriber.
 
+mod batch_reads;
 mod delivery;
 mod position;
 mod read_budget;
@@ -7,6 +8,8 @@ mod subscribing;
 mod subscription;
 mod tail_budget;
 
+pub(crate) use batch_reads::TimeNotes;
+pub use batch_reads::{ReadBatches, ReadFailure};
 #[cfg(test)]
 pub(crate) use delivery::READ_BYTES_MODEST;
 pub use delivery::{record_bytes, record_copy, record_memory_bytes};

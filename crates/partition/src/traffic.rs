@@ -142,7 +142,7 @@ impl PartitionTraffic {
     }
 
     /// Counts messages that were handed to a subscriber.
-    pub(crate) fn went_out(&self, messages: u64, bytes: u64) {
+    pub fn went_out(&self, messages: u64, bytes: u64) {
         self.counters.messages_out.fetch_add(messages, Ordering::Relaxed);
         self.counters.bytes_out.fetch_add(bytes, Ordering::Relaxed);
     }

@@ -17,6 +17,7 @@ mod deadline;
 mod delivery_guard;
 mod flatbuffers;
 mod groups;
+mod kafka_groups;
 mod metadata;
 mod producers;
 mod publish;

@@ -24,6 +24,7 @@ mod sync_policy;
 mod time;
 mod time_text;
 mod time_to_live;
+mod topic_configs;
 
 pub use ack_policy::AckPolicy;
 pub use compression::{Codec, Compression, InvalidCompression, InvalidStreamCompression, StreamCompression};
@@ -42,8 +43,8 @@ pub use message_id::{
     refuses_duplicate,
 };
 pub use names::{
-    BrokerId, ConsumerId, GroupId, InvalidName, NAME_BYTES_MAX, PartitionId, ProducerName, StreamId, StreamName,
-    cursor_of_group, group_of_cursor,
+    BrokerId, ConsumerId, GroupId, InvalidName, KAFKA_GROUPS, NAME_BYTES_MAX, PartitionId, ProducerName, StreamId,
+    StreamName, cursor_of_group, group_of_cursor,
 };
 pub use position::{BrokerIncarnation, GroupEpoch, LeaderEpoch, Offset, PartitionEpoch};
 pub use producer::{InvalidStamp, ProducerEpoch, ProducerId, Sequence, Stamp};
@@ -58,3 +59,4 @@ pub use sync_policy::{InvalidSyncPolicy, SyncPolicy};
 pub use time::Timestamp;
 pub use time_text::{InvalidTime, WrittenTime, parse as parse_time};
 pub use time_to_live::{InvalidTimeToLive, TIME_TO_LIVE_HEADER, time_to_live};
+pub use topic_configs::TopicConfigs;

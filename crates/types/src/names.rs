@@ -8,6 +8,9 @@ use thiserror::Error;
 /// The longest name of a stream, broker, group or cursor, in bytes. It has to fit into a file name.
 pub const NAME_BYTES_MAX: usize = 200;
 
+/// The stream in which the servers keep the groups of Kafka's clients.
+pub const KAFKA_GROUPS: &str = "__kafka_groups";
+
 /// The prefix of the cursors in which consumer groups store their positions. It is the same for all clients.
 const GROUP_CURSOR_PREFIX: &str = "__group:";
 

@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use crate::compression::StreamCompression;
 use crate::sync_policy::SyncPolicy;
+use crate::topic_configs::TopicConfigs;
 
 /// The value of a setting is outside its range.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -57,6 +58,8 @@ pub struct SettingOverrides {
     pub sync: Option<SyncPolicy>,
     /// For how long a message with the id of a stored one is not stored again; zero = ids are not compared.
     pub duplicate_window: Option<Duration>,
+    /// The settings that only Kafka's protocol can set. The Liftbridge API leaves them as they are.
+    pub topic_configs: TopicConfigs,
 }
 
 impl SettingOverrides {
@@ -84,6 +87,7 @@ impl SettingOverrides {
             compression: changes.compression.or(self.compression),
             sync: changes.sync.or(self.sync),
             duplicate_window: changes.duplicate_window.or(self.duplicate_window),
+            topic_configs: self.topic_configs.changed_by(&changes.topic_configs),
         }
     }
 
@@ -239,6 +243,8 @@ pub struct StreamSettings {
     pub sync: SyncPolicy,
     /// For how long a message with the id of a stored one is not stored again; zero = ids are not compared.
     pub duplicate_window: Duration,
+    /// The settings that only Kafka's protocol can set.
+    pub topic_configs: TopicConfigs,
 }
 
 impl Default for StreamSettings {
@@ -261,6 +267,7 @@ impl Default for StreamSettings {
             encryption: false,
             sync: SyncPolicy::Commit,
             duplicate_window: Duration::from_mins(2),
+            topic_configs: TopicConfigs::default(),
         }
     }
 }
@@ -291,6 +298,7 @@ impl StreamSettings {
     /// These settings, with the stream's own overrides applied.
     #[must_use]
     pub fn with_overrides(&self, overrides: &SettingOverrides) -> Self {
+        let configs = &overrides.topic_configs;
         let limit = |own: Option<u64>, server: Option<u64>| own.map_or(server, |n| (n > 0).then_some(n));
         let age = |own: Option<Duration>, server: Option<Duration>| own.map_or(server, |d| (!d.is_zero()).then_some(d));
         Self {
@@ -304,8 +312,9 @@ impl StreamSettings {
             segment_max_bytes: overrides.segment_max_bytes.filter(|n| *n > 0).unwrap_or(self.segment_max_bytes),
             segment_max_age: age(overrides.segment_max_age, self.segment_max_age).map(|d| d.max(Self::INTERVAL_MIN)),
             compact_enabled: overrides.compact_enabled.unwrap_or(self.compact_enabled),
-            compact_lag_min: self.compact_lag_min,
-            compact_lag_max: self.compact_lag_max,
+            compact_lag_min: configs.duration(TopicConfigs::COMPACTION_LAG_MIN).unwrap_or(self.compact_lag_min),
+            compact_lag_max: age(configs.duration(TopicConfigs::COMPACTION_LAG_MAX), self.compact_lag_max)
+                .map(|d| d.max(Self::INTERVAL_MIN)),
             min_isr: overrides.min_isr.or(self.min_isr),
             optimistic_concurrency_control: overrides
                 .optimistic_concurrency_control
@@ -318,6 +327,7 @@ impl StreamSettings {
             encryption: overrides.encryption.unwrap_or(self.encryption),
             sync: overrides.sync.unwrap_or(self.sync),
             duplicate_window: overrides.duplicate_window.unwrap_or(self.duplicate_window),
+            topic_configs: configs.clone(),
         }
     }
 }

@@ -13,6 +13,16 @@ pub struct AlterStreamRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterStreamResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddPartitionsRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of partitions afterwards.
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddPartitionsResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StreamSettingsRequest {
     #[prost(string, tag = "1")]
     pub stream: ::prost::alloc::string::String,
@@ -202,6 +212,52 @@ pub struct ListGroupPositionsResponse {
     /// too long for one answer.
     #[prost(message, repeated, tag = "2")]
     pub places: ::prost::alloc::vec::Vec<GroupPlace>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListKafkaGroupsRequest {
+    #[prost(uint32, tag = "1")]
+    pub groups_partition: u32,
+    /// Only groups after this one; empty: from the first.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// If present, the answer has only this group, with its members and offsets.
+    #[prost(string, optional, tag = "3")]
+    pub group: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListKafkaGroupsResponse {
+    /// Sorted by id. Empty: there are no more groups.
+    #[prost(message, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<KafkaGroup>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KafkaGroup {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// As Kafka names it: `Empty`, `PreparingRebalance`, `CompletingRebalance` or `Stable`.
+    #[prost(string, tag = "2")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(int32, tag = "3")]
+    pub generation: i32,
+    /// The id of the server that answers.
+    #[prost(string, tag = "4")]
+    pub coordinator: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "5")]
+    pub member_count: u32,
+    #[prost(message, repeated, tag = "6")]
+    pub members: ::prost::alloc::vec::Vec<GroupMember>,
+    #[prost(message, repeated, tag = "7")]
+    pub offsets: ::prost::alloc::vec::Vec<KafkaOffset>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KafkaOffset {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The offset of the next message to read.
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupPlace {
@@ -886,6 +942,58 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "DescribeGroup"));
             self.inner.unary(req, path, codec).await
         }
+        /// The groups of Kafka's clients in one partition of the stream `__kafka_groups`, some at a time. The partition's leader
+        /// answers. FAILED_PRECONDITION: another server leads it. UNAVAILABLE: the leader is still reading the partition.
+        pub async fn list_kafka_groups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListKafkaGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListKafkaGroupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/ListKafkaGroups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "ListKafkaGroups"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Give a stream more partitions. Any server answers. NOT_FOUND: there is no such stream. INVALID_ARGUMENT: the stream
+        /// has that many or more, or no stream may have that many.
+        pub async fn add_partitions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddPartitionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddPartitionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/AddPartitions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "AddPartitions"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Change settings of a stream, at once on every server that keeps it. Any server answers. NOT_FOUND: there is no such
         /// stream.
         pub async fn alter_stream(
@@ -1137,6 +1245,24 @@ pub mod admin_server {
             request: tonic::Request<super::DescribeGroupRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DescribeGroupResponse>,
+            tonic::Status,
+        >;
+        /// The groups of Kafka's clients in one partition of the stream `__kafka_groups`, some at a time. The partition's leader
+        /// answers. FAILED_PRECONDITION: another server leads it. UNAVAILABLE: the leader is still reading the partition.
+        async fn list_kafka_groups(
+            &self,
+            request: tonic::Request<super::ListKafkaGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListKafkaGroupsResponse>,
+            tonic::Status,
+        >;
+        /// Give a stream more partitions. Any server answers. NOT_FOUND: there is no such stream. INVALID_ARGUMENT: the stream
+        /// has that many or more, or no stream may have that many.
+        async fn add_partitions(
+            &self,
+            request: tonic::Request<super::AddPartitionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddPartitionsResponse>,
             tonic::Status,
         >;
         /// Change settings of a stream, at once on every server that keeps it. Any server answers. NOT_FOUND: there is no such
@@ -1536,6 +1662,96 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeGroupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Admin/ListKafkaGroups" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListKafkaGroupsSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ListKafkaGroupsRequest>
+                    for ListKafkaGroupsSvc<T> {
+                        type Response = super::ListKafkaGroupsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListKafkaGroupsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::list_kafka_groups(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListKafkaGroupsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Admin/AddPartitions" => {
+                    #[allow(non_camel_case_types)]
+                    struct AddPartitionsSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::AddPartitionsRequest>
+                    for AddPartitionsSvc<T> {
+                        type Response = super::AddPartitionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddPartitionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::add_partitions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddPartitionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4317,7 +4533,7 @@ pub struct MetadataCommand {
     pub version: u32,
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -4387,7 +4603,46 @@ pub mod metadata_command {
         /// Needs feature level 6.
         #[prost(message, tag = "30")]
         OpenProducer(super::OpenProducerCommand),
+        /// This field and the following one need feature level 7.
+        #[prost(message, tag = "31")]
+        AddPartitions(super::AddPartitionsCommand),
+        #[prost(message, tag = "32")]
+        AdvertiseKafka(super::AdvertiseKafkaCommand),
     }
+}
+/// Gives a stream more partitions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddPartitionsCommand {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of partitions afterwards.
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+}
+/// Tells where Kafka's clients reach one incarnation of a broker.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AdvertiseKafkaCommand {
+    #[prost(message, optional, tag = "1")]
+    pub broker: ::core::option::Option<BrokerLife>,
+    #[prost(message, repeated, tag = "2")]
+    pub addresses: ::prost::alloc::vec::Vec<KafkaAddress>,
+}
+/// The address of one Kafka listener.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KafkaAddress {
+    #[prost(string, tag = "1")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub port: u32,
+}
+/// A setting of a stream under its name in Kafka.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicConfig {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// In a change, an empty value removes the config.
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
 }
 /// A process begins to publish under a producer's name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4621,7 +4876,7 @@ pub struct ReportCoordinatorCommand {
     pub lifetime_ms: u32,
 }
 /// Make a stream and place its partitions.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateStreamCommand {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -4691,7 +4946,7 @@ pub struct TrimPartitionCommand {
     #[prost(uint64, tag = "2")]
     pub start: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AlterStreamCommand {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -4703,7 +4958,7 @@ pub struct AlterStreamCommand {
     pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A stream's own settings. Absent fields fall back to the server's configuration.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamOverrides {
     #[prost(uint64, optional, tag = "1")]
     pub retention_max_bytes: ::core::option::Option<u64>,
@@ -4740,6 +4995,9 @@ pub struct StreamOverrides {
     /// Needs feature level 6.
     #[prost(message, optional, tag = "16")]
     pub duplicate_window: ::core::option::Option<Span>,
+    /// Needs feature level 7. By name, ascending.
+    #[prost(message, repeated, tag = "17")]
+    pub topic_configs: ::prost::alloc::vec::Vec<TopicConfig>,
 }
 /// A length of time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4970,7 +5228,7 @@ pub struct NodeState {
     #[prost(bool, tag = "6")]
     pub leaving: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BrokerState {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
@@ -4999,6 +5257,9 @@ pub struct BrokerState {
     /// The broker's replicas are moved to other brokers.
     #[prost(bool, tag = "11")]
     pub drained: bool,
+    /// Needs feature level 7. One for each Kafka listener, in the order of the configuration.
+    #[prost(message, repeated, tag = "12")]
+    pub kafka_addresses: ::prost::alloc::vec::Vec<KafkaAddress>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamState {
@@ -5227,7 +5488,7 @@ pub struct RaftSnapshot {
 pub struct MetadataRejection {
     #[prost(
         oneof = "metadata_rejection::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28"
     )]
     pub reason: ::core::option::Option<metadata_rejection::Reason>,
 }
@@ -5289,6 +5550,9 @@ pub mod metadata_rejection {
         ProducerOfAnother(::prost::alloc::string::String),
         #[prost(uint32, tag = "27")]
         TooManyProducerNames(u32),
+        /// The number of partitions that the stream has.
+        #[prost(uint32, tag = "28")]
+        NotMorePartitions(u32),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

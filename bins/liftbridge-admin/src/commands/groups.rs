@@ -8,14 +8,14 @@ mod seek;
 use std::collections::BTreeSet;
 
 use clap::Subcommand;
-use liftbridge_client::{Client, ExplainedLog, PartitionName};
+use liftbridge_client::{Client, ExplainedLog, KafkaGroupInfo, PartitionName};
 
 use crate::failure::Failure;
 use crate::output::Output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupsCommand {
-    /// List the groups that have members, and those that have only positions left.
+    /// List the groups that have members or positions, those of Kafka's clients included.
     List,
     /// Show the members of a group and the partitions that each reads.
     Describe(describe::DescribeArguments),
@@ -34,6 +34,32 @@ pub(crate) async fn run(command: &GroupsCommand, client: &Client, output: &mut O
         GroupsCommand::Lag(arguments) => lag::run(arguments, client, output).await,
         GroupsCommand::Seek(arguments) => seek::run(arguments, client, output).await,
         GroupsCommand::Delete(arguments) => seek::delete(arguments, client, output).await,
+    }
+}
+
+/// Names a group of either protocol.
+#[derive(Debug, clap::Args)]
+struct GroupArguments {
+    /// The group.
+    group: String,
+    /// Show the group of Kafka's clients, even if another group has the same name.
+    #[arg(long)]
+    kafka: bool,
+}
+
+impl GroupArguments {
+    /// The Kafka group, if that is the one that is meant.
+    async fn kafka_group(&self, client: &Client) -> Result<Option<KafkaGroupInfo>, Failure> {
+        let Self { group, kafka } = self;
+        if !kafka
+            && (client.describe_group(group).await?.is_some() || !client.list_group_positions(group).await?.is_empty())
+        {
+            return Ok(None);
+        }
+        match client.describe_kafka_group(group).await? {
+            None if *kafka => Err(Failure::NoSuchGroup { group: group.clone() }),
+            found => Ok(found),
+        }
     }
 }
 

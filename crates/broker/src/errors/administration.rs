@@ -6,7 +6,33 @@ use liftbridge_partition::{MetadataUnavailable, SubscribeError};
 use liftbridge_types::{BrokerId, Offset};
 use thiserror::Error;
 
-use crate::errors::MinimumAboveReplicas;
+use crate::errors::{LevelNotReached, MinimumAboveReplicas};
+
+/// Why a stream did not get more partitions.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum AddPartitionsError {
+    /// The stream belongs to the servers. The number of its partitions decides where each record is.
+    #[error("stream is reserved")]
+    Reserved,
+    /// There is no such stream.
+    #[error("stream not found")]
+    NotFound,
+    /// The number is too small or too large.
+    #[error(transparent)]
+    Count(Rejection),
+    /// Some server is too old.
+    #[error(transparent)]
+    Level(#[from] LevelNotReached),
+    /// This server has no room for new logs.
+    #[error("the disk with {place} is full: make room before you add partitions")]
+    DiskFull {
+        /// The data directory.
+        place: String,
+    },
+    /// The cluster cannot decide at the moment.
+    #[error(transparent)]
+    Metadata(MetadataUnavailable),
+}
 
 /// A member was not removed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

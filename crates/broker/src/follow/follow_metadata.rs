@@ -160,8 +160,11 @@ impl MetadataFollower {
                     self.changes.keep_unremoved([stream]);
                 }
             }
-            Work::Create(stream) => create(node, stream).await,
-            Work::Renew(stream) => reassign::renew(node, &stream).await,
+            Work::Create(stream) => open(node, stream).await,
+            Work::Renew(stream) => {
+                reassign::renew(node, &stream).await;
+                open(node, stream).await;
+            }
             Work::Alter(stream) => alter::alter(&node.replicas, &stream.name, stream.id, &stream.overrides).await,
             Work::Reassign(reassigned) => reassign::reassign(node, reassigned).await,
             Work::Trim(trimmed) => reassign::trim(node, trimmed).await,
@@ -212,9 +215,13 @@ fn log_event(event: &ClusterEvent) {
     }
 }
 
-async fn create(node: &Arc<Node>, stream: Arc<Stream>) {
-    let opener = Arc::clone(node);
-    let opened = tokio::task::spawn_blocking(move || opener.replicas.open_stream(&stream)).await;
+/// Opens the partitions of a stream that are not known here yet.
+async fn open(node: &Arc<Node>, stream: Arc<Stream>) {
+    let (opener, before) = (Arc::clone(node), node.replicas.streams.get_by_id(stream.id));
+    if before.as_ref().is_some_and(|before| before.partitions.len() >= stream.partitions.len()) {
+        return;
+    }
+    let opened = tokio::task::spawn_blocking(move || opener.replicas.open_stream(&stream, before.as_deref())).await;
     match opened {
         Ok(stream) => node.replicas.adopt(stream),
         Err(error) => tracing::error!(%error, "a stream was not opened"),

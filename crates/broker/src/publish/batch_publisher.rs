@@ -8,7 +8,7 @@ use std::sync::Arc;
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::{EncodedBatch, EncodedBatchError};
 use liftbridge_partition::{BatchOrder, Handover, Publish, PublishBatch, PublishError, PublishOutcome};
-use liftbridge_types::{AckPolicy, Header, Message, Offset, Stamp};
+use liftbridge_types::{AckPolicy, Header, Message, Offset, Stamp, StreamId, StreamSettings};
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
@@ -24,6 +24,7 @@ pub struct BatchPublisher {
     target: Target,
     ack_policy: AckPolicy,
     order: BatchOrder,
+    tells_others: bool,
 }
 
 /// A batch that its partition has.
@@ -44,7 +45,13 @@ impl Broker {
     pub async fn append_batches(&self, request: Authorized<AppendBatches>) -> Result<BatchPublisher, PublishError> {
         let AppendBatches { stream, partition, ack_policy } = request.into_request();
         let target = self.awaited_target(&stream, partition).await?;
-        Ok(BatchPublisher { broker: self.clone(), target, ack_policy, order: BatchOrder::default() })
+        Ok(BatchPublisher {
+            broker: self.clone(),
+            target,
+            ack_policy,
+            order: BatchOrder::default(),
+            tells_others: true,
+        })
     }
 }
 
@@ -55,6 +62,27 @@ impl BatchPublisher {
     /// See [`EncodedBatchError`].
     pub fn check(&self, batch: Vec<u8>) -> Result<EncodedBatch, EncodedBatchError> {
         EncodedBatch::check(batch, &self.broker.node.replicas.host.batch_rules())
+    }
+
+    /// The settings of the stream.
+    pub fn settings(&self) -> &StreamSettings {
+        &self.target.stream.settings
+    }
+
+    /// The id of the stream.
+    pub fn stream_id(&self) -> StreamId {
+        self.target.stream.id
+    }
+
+    /// The first offset that the partition keeps on this server.
+    pub fn log_start(&self) -> Option<Offset> {
+        self.target.partition.replica().map(|replica| replica.status().log_start)
+    }
+
+    /// The same publisher for batches that go to no other receiver on the subject.
+    #[must_use]
+    pub fn without_others(self) -> Self {
+        Self { tells_others: false, ..self }
     }
 
     /// Hands a batch to the partition. Waits while the server has no room for it, or while the partition is being
@@ -68,14 +96,14 @@ impl BatchPublisher {
         expected_offset: Option<Offset>,
         stamp: Option<Stamp>,
     ) -> Result<PublishedBatch, PublishError> {
-        let Self { broker, target, ack_policy, order } = self;
+        let Self { broker, target, ack_policy, order, tells_others } = self;
         if broker.node.replicas.streams.get_by_id(target.stream.id).is_none() {
             // The stream was deleted since the last batch. The client looks up its name again: there may be a new one.
             return Err(PublishError::NotLeader);
         }
         target.admits(*ack_policy)?;
         broker.resume_all(&target.stream).await;
-        let for_others = (!broker.node.others(target).are_none()).then(|| batch.clone());
+        let for_others = (*tells_others && !broker.node.others(target).are_none()).then(|| batch.clone());
         let permit = broker.node.replicas.host.admission().acquire(batch.bytes()).await;
         let (sender, outcome) = oneshot::channel();
         // The client may be gone when the outcome is known.

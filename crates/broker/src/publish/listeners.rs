@@ -70,7 +70,7 @@ impl Listeners {
     pub fn of(&self, stream: StreamId) -> Vec<Listener> {
         let Some(node) = self.node.upgrade() else { return Vec::new() };
         let here = node.replicas.streams.get_by_id(stream);
-        let Some(here) = here.filter(|here| !node.member.owns(here.name.as_str())) else { return Vec::new() };
+        let Some(here) = here.filter(|here| node.replicas.listens(here)) else { return Vec::new() };
         let group: Option<Arc<str>> = here.group.as_deref().map(Arc::from);
         let listener = |partition: &Arc<LocalPartition>| {
             let under = partition.leadership_here()?;

@@ -105,7 +105,7 @@ impl Broker {
 impl Node {
     /// Which other receivers get a message for this partition.
     pub(crate) fn others(&self, target: &Target) -> Others {
-        let Some(audience) = self.audience.get().filter(|_| !self.member.owns(target.stream.name.as_str())) else {
+        let Some(audience) = self.audience.get().filter(|_| self.replicas.listens(&target.stream)) else {
             return Others::default();
         };
         let subject = target.partition.subject();

@@ -106,6 +106,7 @@ impl CommittedChanges {
             ClusterEvent::BrokerRegistered { id, .. } if id == self.me => return Vec::new(),
             ClusterEvent::BrokerRegistered { id, .. } => Work::RenewLife(id),
             ClusterEvent::StreamCreated(stream) => Work::Create(stream),
+            ClusterEvent::PartitionsAdded(stream) => Work::Renew(stream),
             ClusterEvent::StreamAltered(stream) => Work::Alter(stream),
             ClusterEvent::PartitionsReassigned(reassigned) => Work::Reassign(reassigned),
             ClusterEvent::PartitionTrimmed(trimmed) => Work::Trim(trimmed),

@@ -22,7 +22,7 @@ use liftbridge_partition::{
     ProducersReport, Publish, PublishBatch, PublishOutcome, PublishReply, RunState, SharedFiles, clean_stop,
 };
 use liftbridge_types::{
-    AckPolicy, BrokerId, BrokerIncarnation, Offset, PartitionId, SettingOverrides, Stamp, StreamId, StreamName,
+    AckPolicy, BrokerId, BrokerIncarnation, Offset, PartitionId, SettingOverrides, StreamId, StreamName,
     StreamSettings, Timestamp,
 };
 use parking_lot::Mutex;
@@ -320,8 +320,7 @@ impl SteppedPartitions {
         else {
             return false;
         };
-        let stamp =
-            batch.producer().map(|it| Stamp::from_wire((it.id, it.epoch.into(), it.base_sequence), None, false));
+        let stamp = batch.producer().map(|it| it.to_stamp(None, false));
         let Ok(stamp) = stamp.transpose() else { return false };
         let order = BatchOrder::default();
         let reply = order.reply(take);

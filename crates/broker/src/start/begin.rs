@@ -139,6 +139,7 @@ async fn begin_node(config: BrokerConfig, clock: Arc<dyn Clock>) -> Result<(Arc<
         key_source: config.key_source.clone(),
         runtime: Handle::current(),
         audience: OnceLock::new(),
+        kafka_groups: OnceLock::new(),
         cursors: Cursors::default(),
         group_timeouts: config.group_timeouts,
         coordinator: Coordinator::new(identity.id.clone(), config.group_timeouts.consumer),
@@ -365,7 +366,7 @@ async fn open_streams(node: &Arc<Node>, threads_max: usize) -> Result<LogIndex, 
     for some in streams.chunks(share) {
         let (node, some) = (Arc::clone(node), some.to_vec());
         opening.spawn_blocking(move || {
-            some.iter().for_each(|stream| node.replicas.adopt(node.replicas.open_stream(stream)))
+            some.iter().for_each(|stream| node.replicas.adopt(node.replicas.open_stream(stream, None)))
         });
     }
     while let Some(opened) = opening.join_next().await {

@@ -17,7 +17,7 @@ use crate::broker::Broker;
 use crate::cluster::ClusterMember;
 use crate::publish::Publisher;
 use crate::streams::own_streams::make_own_stream;
-use crate::streams::reserved::{AUDIT, is_reserved};
+use crate::streams::reserved::{AUDIT, is_reserved, was_free};
 
 /// How many replicas the stream has. In a smaller cluster, every broker has one.
 const REPLICAS: u32 = 3;
@@ -47,19 +47,19 @@ pub enum AuditStreamError {
 impl ClusterMember {
     /// See [`Broker::is_servers_stream`].
     pub(crate) fn owns(&self, name: &str) -> bool {
-        is_reserved(name) && (name != AUDIT || self.is_audit_stream_own() != Some(false))
+        is_reserved(name) && (!was_free(name) || self.is_stream_own(name) != Some(false))
     }
 
     /// `None` if there is no such stream.
-    fn is_audit_stream_own(&self) -> Option<bool> {
-        self.metadata.state().streams().get(AUDIT).map(|stream| matches!(stream.replicas, ReplicaCount::UpTo(_)))
+    fn is_stream_own(&self, name: &str) -> Option<bool> {
+        self.metadata.state().streams().get(name).map(|stream| matches!(stream.replicas, ReplicaCount::UpTo(_)))
     }
 }
 
 impl Broker {
     /// Whether the servers' own `__audit` exists. A user's stream of that name does not count.
     pub fn has_audit_stream(&self) -> bool {
-        self.node.member.is_audit_stream_own() == Some(true)
+        self.node.member.is_stream_own(AUDIT) == Some(true)
     }
 
     /// Whether a stream belongs to the servers, or will when they create it.
@@ -75,7 +75,7 @@ impl Broker {
         let publishing = async {
             let made = make_own_stream(&self.node, self.audit_stream()).await;
             made.map_err(|error| AuditStreamError::NotCreated(error.to_string()))?;
-            match self.node.member.is_audit_stream_own() {
+            match self.node.member.is_stream_own(AUDIT) {
                 Some(true) => Ok(self.publish_lines(lines).await?),
                 Some(false) => Err(AuditStreamError::Taken),
                 None => Err(AuditStreamError::NotCreated("this server has not heard of it".to_owned())),

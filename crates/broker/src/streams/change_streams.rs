@@ -14,7 +14,7 @@ use crate::broker::Broker;
 use crate::errors::{ChangeStreamError, CreateStreamError, MinimumAboveReplicas, NotAgreed};
 use crate::requests::{AlterStream, CreateStream, DeleteStream, PauseStream, ReplicationFactor, SetStreamReadonly};
 use crate::streams::local_streams::LocalStream;
-use crate::streams::reserved::{AUDIT, is_reserved};
+use crate::streams::reserved::{is_reserved, was_free};
 
 impl Broker {
     /// Creates a stream. Returns when its partitions take publishes, including those that come through an attached
@@ -103,7 +103,7 @@ impl Broker {
     /// See [`ChangeStreamError`].
     pub async fn pause_stream(&self, request: Authorized<PauseStream>) -> Result<(), ChangeStreamError> {
         let PauseStream { name, partitions, resume_all } = request.into_request();
-        if name == AUDIT && self.has_audit_stream() {
+        if was_free(&name) && self.agreed(&name).is_some() && self.is_servers_stream(&name) {
             return Err(ChangeStreamError::Reserved);
         }
         let (name, partitions) = self.meant(&name, &partitions)?;

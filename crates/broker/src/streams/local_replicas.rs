@@ -58,9 +58,11 @@ impl LocalReplicas {
         }
     }
 
-    /// Opens the partitions of a stream that this broker keeps, and returns the stream's entry. Blocks on file I/O.
-    pub(crate) fn open_stream(&self, stream: &Stream) -> Arc<LocalStream> {
+    /// Opens the partitions of a stream that this broker keeps, and returns the stream's entry. The entry shares the
+    /// partitions of `before`, an earlier entry of the same stream. Blocks on file I/O.
+    pub(crate) fn open_stream(&self, stream: &Stream, before: Option<&LocalStream>) -> Arc<LocalStream> {
         let settings = self.stream_defaults.with_overrides(&stream.overrides);
+        let known = before.map_or(&[][..], |before| &before.partitions);
         let open = |(id, agreed): (PartitionId, &AgreedPartition)| {
             let (route, pauses_itself) = (route(stream, id), settings.auto_pause_time.is_some());
             LocalPartition::new(
@@ -77,12 +79,12 @@ impl LocalReplicas {
             name: stream.name.clone(),
             group: stream.group.clone(),
             expects_offsets: settings.optimistic_concurrency_control,
-            partitions: stream.numbered_partitions().map(open).collect(),
+            partitions: known.iter().cloned().chain(stream.numbered_partitions().skip(known.len()).map(open)).collect(),
             settings,
             resuming: tokio::sync::Mutex::new(()),
-            resume_all: ResumeAll::of(stream),
+            resume_all: before.map_or_else(|| ResumeAll::of(stream), |before| before.resume_all.clone()),
         };
-        for (partition, agreed) in opened.partitions.iter().zip(&stream.partitions) {
+        for (partition, agreed) in opened.partitions.iter().zip(&stream.partitions).skip(known.len()) {
             if agreed.replicas.contains(&self.member.id) {
                 partition.keep(self.open_replica(&opened, partition.route(), agreed));
             }
@@ -90,10 +92,16 @@ impl LocalReplicas {
         Arc::new(opened)
     }
 
-    /// Makes an opened stream known: from now on clients can publish to it and read it. The server's own streams do
-    /// not listen on subjects. Otherwise any client that may publish on such a subject could write to them.
+    /// Whether a stream takes messages from its subject. The server's own streams do not. Otherwise any client that may
+    /// publish on such a subject could write to them.
+    pub(crate) fn listens(&self, stream: &LocalStream) -> bool {
+        stream.settings.topic_configs.listens() && !self.member.owns(stream.name.as_str())
+    }
+
+    /// Makes an opened stream known, or its new partitions: from now on clients can publish to them and read them.
     pub(crate) fn adopt(&self, stream: Arc<LocalStream>) {
-        for partition in stream.partitions.iter().filter(|_| !self.member.owns(stream.name.as_str())) {
+        let known_count = self.streams.get_by_id(stream.id).map_or(0, |known| known.partitions.len());
+        for partition in stream.partitions.iter().skip(known_count).filter(|_| self.listens(&stream)) {
             self.subjects.attach(attachment(&stream, partition.subject()), Arc::clone(partition));
         }
         let id = stream.id;

@@ -70,6 +70,7 @@ async fn a_new_stream_is_sent_as_asked_for() {
         encryption: Some(false),
         compression: Some("zstd:1".parse().unwrap()),
         sync: Some(SyncPolicy::Never),
+        ..SettingOverrides::default()
     };
     let stream = NewStream::new("foo")
         .subject("bar.*")

@@ -78,6 +78,20 @@ impl Admin for MockBroker {
         Err(Status::unimplemented("no groups"))
     }
 
+    async fn list_kafka_groups(
+        &self,
+        _: Request<wire::ListKafkaGroupsRequest>,
+    ) -> Result<Response<wire::ListKafkaGroupsResponse>, Status> {
+        Err(Status::unimplemented("no groups"))
+    }
+
+    async fn add_partitions(
+        &self,
+        _: Request<wire::AddPartitionsRequest>,
+    ) -> Result<Response<wire::AddPartitionsResponse>, Status> {
+        Err(Status::unimplemented("no more partitions"))
+    }
+
     async fn alter_stream(
         &self,
         request: Request<wire::AlterStreamRequest>,

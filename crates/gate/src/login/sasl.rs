@@ -1,4 +1,4 @@
-//! The rounds of a SASL login: PLAIN (RFC 4616) or SCRAM.
+//! The rounds of a SASL login: PLAIN (RFC 4616), OAUTHBEARER (RFC 7628) or SCRAM.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -60,6 +60,15 @@ impl Visitor {
         Ok(SaslStep::Challenge(Box::new(round), challenge.into_bytes()))
     }
 
+    /// Takes the message of OAUTHBEARER. It is no part of [`Self::begin_sasl`], whose logins may get a new token.
+    ///
+    /// # Errors
+    /// When the login has failed.
+    pub async fn log_in_by_bearer(&self, message: &[u8]) -> Result<Login, Refusal> {
+        self.gate().broker()?;
+        self.log_in(&bearer(message)).await
+    }
+
     fn break_off(&self, name: Option<&str>, error: ScramError) -> Refusal {
         self.fail(name, "failed", &error.to_string(), Refusal::Scram(error))
     }
@@ -92,4 +101,10 @@ fn plain(message: &[u8]) -> Credentials {
         [acts_as, name, password] if acts_as.is_empty() || acts_as == name => Credentials::password(name, password),
         _ => Credentials::Malformed("PLAIN takes a zero byte, the name, a zero byte and the password"),
     }
+}
+
+/// The message has a header, and then pairs of a key and a value that each end with the byte 1.
+fn bearer(message: &[u8]) -> Credentials {
+    let value = message.split(|byte| *byte == 1).skip(1).find_map(|pair| pair.strip_prefix(b"auth="));
+    value.and_then(Credentials::of_header).unwrap_or(Credentials::Malformed("OAUTHBEARER takes `auth=Bearer TOKEN`"))
 }

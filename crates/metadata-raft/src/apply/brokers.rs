@@ -6,7 +6,7 @@ use liftbridge_types::{BrokerId, BrokerIncarnation};
 
 use crate::cluster_event::ClusterEvent;
 use crate::cluster_state::{ClusterState, FEATURE_LEVEL};
-use crate::command::{BrokerLife, RegisterBroker, RemoveBroker};
+use crate::command::{AdvertiseKafka, BrokerLife, RegisterBroker, RemoveBroker};
 use crate::failover::{
     ReplicaRoles, all_but, led_uncleanly, unclean_leader, with_serving_leader, without, without_log_of,
 };
@@ -51,6 +51,7 @@ impl ClusterState {
             session_timeout: None,
             raft_id: None,
             drained,
+            kafka_addresses: Vec::new(),
             load,
         };
         let mut lost = BTreeSet::new();
@@ -150,6 +151,12 @@ impl ClusterState {
         std::sync::Arc::make_mut(&mut self.access).forget_server(index.get(), id.as_str());
         events.extend(self.mark_leaving(&id));
         Ok(events)
+    }
+
+    pub(crate) fn advertise_kafka(&mut self, command: AdvertiseKafka) -> Result<(), Rejection> {
+        let BrokerLife { id, .. } = self.of_present_life(command.broker)?;
+        self.brokers.get_mut(&id).ok_or(Rejection::Stale)?.kafka_addresses = command.addresses;
+        Ok(())
     }
 
     /// Raises the feature level, if every broker understands the new one.

@@ -9,8 +9,8 @@ use liftbridge_types::{
 use crate::cluster_event::{AlteredStream, ChangedPartitions, ClusterEvent, DeletedStream};
 use crate::cluster_state::ClusterState;
 use crate::command::{
-    AlterStream, CreateStream, DeleteStream, PARTITIONS_PER_STREAM_MAX, PauseStream, ReplicaCount, ResumeStream,
-    SetReadonly,
+    AddPartitions, AlterStream, CreateStream, DeleteStream, PARTITIONS_PER_STREAM_MAX, PauseStream, ReplicaCount,
+    ResumeStream, SetReadonly,
 };
 use crate::failover::ReplicaRoles;
 use crate::log_index::LogIndex;
@@ -78,6 +78,35 @@ impl ClusterState {
             return Err(Rejection::StreamExists);
         }
         Ok(factor)
+    }
+
+    /// The new partitions get as many replicas as the stream should have, as far as there are brokers.
+    pub(crate) fn add_partitions(
+        &mut self,
+        index: LogIndex,
+        command: &AddPartitions,
+    ) -> Result<Vec<ClusterEvent>, Rejection> {
+        let AddPartitions { name, partitions } = command;
+        let stream = self.streams.get_shared_mut(name).ok_or(Rejection::StreamNotFound)?;
+        let present = u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX);
+        if *partitions <= present {
+            return Err(Rejection::NotMorePartitions { present });
+        }
+        if *partitions > PARTITIONS_PER_STREAM_MAX {
+            return Err(Rejection::TooManyPartitions { partitions: *partitions, limit: PARTITIONS_PER_STREAM_MAX });
+        }
+        let factor = stream.replica_count.min(self.brokers.count());
+        if factor == 0 {
+            return Err(Rejection::NoReplicas { factor });
+        }
+        let grown = Arc::make_mut(stream);
+        for place in place(&self.brokers, usize::try_from(factor).unwrap_or(usize::MAX), partitions - present) {
+            let partition = new_partition(index, place, &grown.overrides, &self.brokers);
+            self.brokers.count_open(&partition);
+            grown.partitions.push(partition);
+        }
+        let added = ClusterEvent::PartitionsAdded(Arc::clone(stream));
+        Ok([added].into_iter().chain(self.rebalance_readers(index, name)).collect())
     }
 
     pub(crate) fn delete_stream(

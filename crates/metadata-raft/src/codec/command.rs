@@ -16,11 +16,13 @@ use liftbridge_types::{
 };
 use prost::Message;
 
-use super::{DecodeError, broker_id, check_version, directory_id, overrides, partition_id, port, producers, raft_id};
+use super::{
+    DecodeError, broker_id, check_version, directory_id, kafka, overrides, partition_id, port, producers, raft_id,
+};
 use crate::command::{
-    AlterStream, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream, ElectUnclean, GiveWay, Member,
-    MoveLeader, PartitionName, PauseStream, PreferLeader, RegisterBroker, RemoveBroker, ReplicaCount, ResumeStream,
-    SetReadonly, TrimPartition,
+    AddPartitions, AdvertiseKafka, AlterStream, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream,
+    ElectUnclean, GiveWay, Member, MoveLeader, PartitionName, PauseStream, PreferLeader, RegisterBroker, RemoveBroker,
+    ReplicaCount, ResumeStream, SetReadonly, TrimPartition,
 };
 use crate::log_index::LogIndex;
 
@@ -93,6 +95,8 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
         Command::DrainBroker(command) => Wire::DrainBroker(replicas::encode_drain(&command)),
         Command::RebalanceReplicas => Wire::RebalanceReplicas(true),
         Command::OpenProducer(command) => Wire::OpenProducer(producers::encode_open(&command)),
+        Command::AddPartitions(command) => Wire::AddPartitions(encode_growth(&command)),
+        Command::AdvertiseKafka(command) => Wire::AdvertiseKafka(encode_advertisement(&command)),
         Command::ChangeAccess(change) => Wire::ChangeAccess(v1::AccessCommand { change: Some(change.to_wire()) }),
     };
     v1::MetadataCommand { version: VERSION, command: Some(command) }.encode_to_vec()
@@ -165,8 +169,27 @@ pub(crate) fn decode_command(data: &[u8]) -> Result<Command, DecodeError> {
         Wire::DrainBroker(wire) => Command::DrainBroker(replicas::decode_drain(&wire)?),
         Wire::RebalanceReplicas(_) => Command::RebalanceReplicas,
         Wire::OpenProducer(wire) => Command::OpenProducer(producers::decode_open(wire)?),
+        Wire::AddPartitions(wire) => Command::AddPartitions(decode_growth(&wire)?),
+        Wire::AdvertiseKafka(wire) => Command::AdvertiseKafka(decode_advertisement(wire)?),
         Wire::ChangeAccess(wire) => Command::ChangeAccess(Box::new(decode_access(wire)?)),
     })
+}
+
+fn encode_growth(AddPartitions { name, partitions }: &AddPartitions) -> v1::AddPartitionsCommand {
+    v1::AddPartitionsCommand { name: name.as_str().to_owned(), partitions: *partitions }
+}
+
+fn decode_growth(wire: &v1::AddPartitionsCommand) -> Result<AddPartitions, DecodeError> {
+    Ok(AddPartitions { name: stream_name(&wire.name)?, partitions: wire.partitions })
+}
+
+fn encode_advertisement(AdvertiseKafka { broker, addresses }: &AdvertiseKafka) -> v1::AdvertiseKafkaCommand {
+    v1::AdvertiseKafkaCommand { broker: Some(encode_life(broker)), addresses: kafka::encode_addresses(addresses) }
+}
+
+fn decode_advertisement(wire: v1::AdvertiseKafkaCommand) -> Result<AdvertiseKafka, DecodeError> {
+    let broker = decode_life(&wire.broker.ok_or(DecodeError::Missing { field: "broker" })?)?;
+    Ok(AdvertiseKafka { broker, addresses: kafka::decode_addresses(wire.addresses)? })
 }
 
 fn decode_access(wire: v1::AccessCommand) -> Result<AccessChange, DecodeError> {

@@ -17,6 +17,7 @@ pub(crate) fn encode_rejection(rejection: Rejection) -> Vec<u8> {
     let reason = match rejection {
         Rejection::NoPartitions => Wire::NoPartitions(NOTHING),
         Rejection::TooManyPartitions { partitions, limit } => Wire::TooManyPartitions(number(partitions, limit)),
+        Rejection::NotMorePartitions { present } => Wire::NotMorePartitions(present),
         Rejection::NoReplicas { factor } => Wire::NoReplicas(factor),
         Rejection::TooManyReplicas { factor, brokers } => Wire::TooManyReplicas(number(factor, brokers)),
         Rejection::ReplicaCount { wanted } => Wire::ReplicaCount(wanted),
@@ -57,6 +58,7 @@ pub(crate) fn decode_rejection(bytes: &[u8]) -> Result<Rejection, DecodeError> {
     Ok(match message.reason.ok_or(DecodeError::UnknownKind { message: "rejection" })? {
         Wire::NoPartitions(_) => Rejection::NoPartitions,
         Wire::TooManyPartitions(wire) => Rejection::TooManyPartitions { partitions: wire.asked, limit: wire.given },
+        Wire::NotMorePartitions(present) => Rejection::NotMorePartitions { present },
         Wire::NoReplicas(factor) => Rejection::NoReplicas { factor },
         Wire::TooManyReplicas(wire) => Rejection::TooManyReplicas { factor: wire.asked, brokers: wire.given },
         Wire::ReplicaCount(wanted) => Rejection::ReplicaCount { wanted },

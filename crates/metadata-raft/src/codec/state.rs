@@ -21,7 +21,7 @@ use prost::Message;
 use super::command::{
     decode_join, decode_replicas, decode_timeout, encode_join, encode_replicas, encode_timeout, stream_name,
 };
-use super::{DecodeError, broker_id, check_version, directory_id, overrides, port, producers, raft_id};
+use super::{DecodeError, broker_id, check_version, directory_id, kafka, overrides, port, producers, raft_id};
 use crate::cluster_state::{ClusterState, FEATURE_LEVEL};
 use crate::command::{PARTITIONS_PER_STREAM_MAX, ReplicaCount};
 use crate::digest::Digest;
@@ -63,6 +63,7 @@ pub(crate) fn encode_snapshot(
         port: broker.port.into(),
         incarnation: broker.incarnation.get(),
         drained: broker.drained,
+        kafka_addresses: kafka::encode_addresses(&broker.kafka_addresses),
         fenced: broker.fenced,
         rack: broker.rack.clone(),
         feature_level: broker.feature_level,
@@ -165,6 +166,7 @@ fn decode_brokers(wire: Vec<v1::BrokerState>) -> Result<(Brokers, Vec<BrokerId>)
             in_sync_min: NonZero::new(broker.in_sync_min),
             session_timeout: decode_timeout(broker.session_timeout_ms),
             drained: broker.drained,
+            kafka_addresses: kafka::decode_addresses(broker.kafka_addresses)?,
             load: Load::default(),
         };
         brokers.insert(id.clone(), broker);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::time::Duration;
 
-use liftbridge_types::{BrokerId, BrokerIncarnation};
+use liftbridge_types::{BrokerId, BrokerIncarnation, HostPort};
 
 use crate::command::BrokerLife;
 use crate::node_id::RaftId;
@@ -39,6 +39,8 @@ pub struct Broker {
     /// Whether it should keep no partitions. Other brokers have taken over its replicas as far as they could, and it
     /// gets no new ones.
     pub drained: bool,
+    /// The addresses at which Kafka's clients reach this incarnation, one for each listener.
+    pub kafka_addresses: Vec<HostPort>,
     /// How many partitions it keeps and leads, without paused ones.
     pub load: Load,
 }

@@ -1,7 +1,7 @@
 //! The options of a partition's log, as the settings of its stream define them.
 
 use liftbridge_commitlog::{CompactionOptions, LogOptions, RetentionLimits};
-use liftbridge_types::StreamSettings;
+use liftbridge_types::{StreamSettings, TopicConfigs};
 
 use crate::server_resources::ServerResources;
 
@@ -14,6 +14,7 @@ impl ServerResources {
             // Retention by age removes a file only when its newest message is too old. So a merged file must not
             // span a long time.
             merged_age_max: settings.retention_max_age.map(|age| settings.segment_max_age.unwrap_or(age)),
+            dirty_percent_min: dirty_percent_min(settings),
             ..CompactionOptions::default()
         });
         // Messages must be in a sealed segment by the time at which they have to be compacted.
@@ -33,4 +34,10 @@ impl ServerResources {
             ..self.log_options
         }
     }
+}
+
+fn dirty_percent_min(settings: &StreamSettings) -> u8 {
+    let ratio: Option<f64> = settings.topic_configs.get(TopicConfigs::DIRTY_RATIO_MIN);
+    let percent = ratio.and_then(|ratio| (0..=100_u8).rfind(|percent| f64::from(*percent) <= ratio * 100.0));
+    percent.unwrap_or(CompactionOptions::default().dirty_percent_min)
 }

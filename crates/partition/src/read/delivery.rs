@@ -115,7 +115,7 @@ impl Hidden<'_> {
     }
 
     /// The batch without the records that are hidden.
-    fn taken_out_of(self, batch: Batch) -> Result<Batch, BatchError> {
+    pub(super) fn taken_out_of(self, batch: Batch) -> Result<Batch, BatchError> {
         if !batch.header().may_expire {
             return Ok(batch);
         }
@@ -264,7 +264,7 @@ impl Chunk {
             && let Some(batch) = self.batches.pop_front()
         {
             let offsets = batch.header().base_offset..batch.header().end_offset();
-            if let Some(part) = batch.part(&self.span)? {
+            if let Some(part) = batch.into_native()?.part(&self.span)? {
                 let part = hidden.taken_out_of(part)?;
                 if part.header().record_count > 0 {
                     // A batch that lost records is larger now if it was compressed.
@@ -304,6 +304,7 @@ impl Chunk {
 
 /// The beginning of a batch from `span` on, in memory of its own: as much as a subscriber may hold without a share.
 fn copied_part(span: &Range<Offset>, batch: &Batch) -> Result<Batch, BatchError> {
+    let batch = &batch.clone().into_native()?;
     let open = batch.open()?;
     let (mut bytes, mut end) = (0, batch.header().end_offset());
     for record in open.records().filter(|record| span.contains(&record.offset)) {

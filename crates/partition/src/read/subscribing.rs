@@ -80,7 +80,7 @@ impl Partition {
     }
 
     /// The state of its log and a view for reading it, or why it cannot be read.
-    fn readable(&self) -> Result<(StateSnapshot, LogView), SubscribeError> {
+    pub(super) fn readable(&self) -> Result<(StateSnapshot, LogView), SubscribeError> {
         let (seen, view) = self.context.published_state.view();
         match (&seen.state, view) {
             (RunState::Paused, _) => Err(SubscribeError::Paused),

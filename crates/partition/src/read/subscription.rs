@@ -15,11 +15,11 @@ use tokio::task::JoinHandle;
 
 use crate::errors::SubscriptionEnd;
 use crate::partition::Partition;
+use crate::read::batch_reads::ReadFailure;
 use crate::read::delivery::{Chunk, Form, Hidden, READ_BYTES_MODEST, Step, record_bytes};
 use crate::read::position::ReadRange;
 use crate::read::read_budget::ReadShare;
 use crate::requests::{BatchDelivery, Delivery, PartitionRoute};
-use crate::turn::PeerEvent;
 
 /// A running subscription. Dropping it leaves nothing behind.
 #[derive(Debug)]
@@ -358,28 +358,17 @@ impl Subscription {
 
     fn why_unreadable(&self, error: ReadError) -> SubscriptionEnd {
         let PartitionRoute { stream, partition, .. } = self.route().as_ref();
-        match error {
-            ReadError::Deleted => SubscriptionEnd::Deleted,
-            ReadError::Storage(error) => {
-                tracing::error!(%stream, %partition, %error, "could not read a log");
-                SubscriptionEnd::Storage { reason: error.to_string() }
-            }
-            ReadError::Damaged { offsets, file, file_position } => {
-                self.partition.context.server.metrics.damaged_reads.increment(1);
-                self.partition.hear(PeerEvent::Damage { offsets: offsets.clone() });
-                tracing::error!(%stream, %partition, start = %offsets.start, end = %offsets.end, file, file_position,
-                    "stored messages are damaged");
-                if self.partition.is_healing() {
-                    return SubscriptionEnd::LeadershipMoved;
-                }
-                SubscriptionEnd::DataLoss {
-                    stream: stream.to_string(),
-                    partition: *partition,
-                    start: offsets.start,
-                    last: offsets.end.previous().unwrap_or(offsets.start),
-                    go_on: self.range.behind(&offsets, self.view.log_start()),
-                }
-            }
+        match self.partition.on_read_error(error) {
+            ReadFailure::Closed(_) => SubscriptionEnd::Deleted,
+            ReadFailure::Storage(reason) => SubscriptionEnd::Storage { reason },
+            ReadFailure::Healing => SubscriptionEnd::LeadershipMoved,
+            ReadFailure::Damaged(offsets) => SubscriptionEnd::DataLoss {
+                stream: stream.to_string(),
+                partition: *partition,
+                start: offsets.start,
+                last: offsets.end.previous().unwrap_or(offsets.start),
+                go_on: self.range.behind(&offsets, self.view.log_start()),
+            },
         }
     }
 }

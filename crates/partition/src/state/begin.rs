@@ -47,6 +47,7 @@ impl PartitionHost {
             context,
             expects_offsets,
             mailbox: Mutex::new(Mailbox::new(spec.paused)),
+            time_notes: Mutex::default(),
             more_came: Condvar::new(),
             core: Mutex::new(core),
             activity: Activity::new(),

@@ -164,7 +164,7 @@ impl<'a> Cycle<'a> {
         match records {
             Records::Encoded(batch, _)
                 if matches!(of_stream, StreamCompression::Always(own)
-                    if own != Compression::NONE && own.codec() != batch.codec()) =>
+                    if own != Compression::NONE && own.codec() != batch.codec() && !batch.is_verbatim()) =>
             {
                 Records::Gathered(batch.into_builder())
             }
@@ -239,7 +239,7 @@ impl<'a> Cycle<'a> {
                 context.traffic.came_in(message_count.into(), self.batch_payload_bytes as u64);
                 let metrics = &context.server.metrics;
                 metrics.append_batch_messages.record(f64::from(message_count));
-                let last = record_time(appended.time, u64::from(message_count) - 1);
+                let last = record_time(appended.time, appended.offsets.end.since(appended.offsets.start) - 1);
                 context.published_state.show_appended(appended.offsets.end, appended.time, last);
                 let event = Event::Appended { offsets: appended.offsets, time: appended.time };
                 leader.step(now, event, &mut self.buffers.effects);

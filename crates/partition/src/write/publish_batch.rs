@@ -59,11 +59,11 @@ pub(crate) enum Records {
 }
 
 impl Records {
-    /// The number of messages.
+    /// The number of offsets that they take.
     pub(crate) fn count(&self) -> u32 {
         match self {
             Self::Gathered(builder) => builder.record_count(),
-            Self::Encoded(batch, _) => batch.record_count(),
+            Self::Encoded(batch, _) => batch.offset_count(),
         }
     }
 

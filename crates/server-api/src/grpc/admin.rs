@@ -13,7 +13,7 @@ use super::service::unary;
 use super::{ApiService, convert, status};
 
 /// How many consumer groups one answer lists at most.
-const GROUPS_MAX: usize = 1000;
+pub(super) const GROUPS_MAX: usize = 1000;
 /// How many positions of one group an answer lists at most.
 const PLACES_MAX: usize = 10_000;
 
@@ -59,6 +59,20 @@ impl Admin for ApiService {
         request: Request<v1::DescribeGroupRequest>,
     ) -> Result<Response<v1::DescribeGroupResponse>, Status> {
         unary!(self.on_describe_group(request) as "DescribeGroup")
+    }
+
+    async fn list_kafka_groups(
+        &self,
+        request: Request<v1::ListKafkaGroupsRequest>,
+    ) -> Result<Response<v1::ListKafkaGroupsResponse>, Status> {
+        unary!(self.on_list_kafka_groups(request) as "ListKafkaGroups")
+    }
+
+    async fn add_partitions(
+        &self,
+        request: Request<v1::AddPartitionsRequest>,
+    ) -> Result<Response<v1::AddPartitionsResponse>, Status> {
+        unary!(self.on_add_partitions(request) as "AddPartitions")
     }
 
     async fn alter_stream(
@@ -192,6 +206,17 @@ impl ApiService {
         Ok(v1::AlterStreamResponse {})
     }
 
+    async fn on_add_partitions(
+        &self,
+        Call { caller, request }: Call<v1::AddPartitionsRequest>,
+    ) -> Result<v1::AddPartitionsResponse, Status> {
+        let v1::AddPartitionsRequest { name, partitions } = request.into_inner();
+        let add = self.broker.request_partitions(name, partitions);
+        let changed = caller.change(add, |it| self.broker.add_partitions(it)).await.map_err(status::refused)?;
+        changed.map_err(|error| status::add_partitions(&error))?;
+        Ok(v1::AddPartitionsResponse {})
+    }
+
     async fn on_stream_settings(
         &self,
         Call { caller, request }: Call<v1::StreamSettingsRequest>,
@@ -275,6 +300,6 @@ impl ApiService {
 }
 
 /// Lists of groups leave out the others.
-fn may_describe(caller: &Caller, group: &str) -> bool {
+pub(super) fn may_describe(caller: &Caller, group: &str) -> bool {
     caller.may(Need::on(Action::DescribeConsumerGroups, group))
 }

@@ -238,8 +238,7 @@ impl Appending {
         };
         let invalid = |error: &dyn Display| status::refused_for_good(Status::invalid_argument(error.to_string()));
         let batch = publisher.check(batch.into()).map_err(|error| invalid(&error))?;
-        let stamp =
-            batch.producer().map(|it| Stamp::from_wire((it.id, it.epoch.into(), it.base_sequence), after, first));
+        let stamp = batch.producer().map(|it| it.to_stamp(after, first));
         let stamp = stamp.transpose().map_err(|error| invalid(&error))?;
         self.delay = self.pass.spend(batch.payload_bytes());
         Ok(Checked { publisher, batch, expected_offset: expected_offset.map(Offset::new), stamp })

@@ -8,9 +8,9 @@ mod groups;
 mod producers;
 
 use liftbridge_broker::{
-    AckRefusal, ChangeStreamError, CreateStreamError, DescribeError, ElectLeaderError, ExplainError, GoOn,
-    MetadataUnavailable, MoveReplicasError, PreferLeaderError, PublishError, RemoveMemberError, SubscribeError,
-    SubscriptionEnd, TrimError,
+    AckRefusal, AddPartitionsError, ChangeStreamError, CreateStreamError, DescribeError, ElectLeaderError,
+    ExplainError, GoOn, KafkaGroupsError, MetadataUnavailable, MoveReplicasError, PreferLeaderError, PublishError,
+    RemoveMemberError, SubscribeError, SubscriptionEnd, TrimError,
 };
 use liftbridge_gate::Refusal;
 use liftbridge_proto::api::{PublishAsyncError, ack, publish_async_error};
@@ -59,6 +59,28 @@ pub(crate) fn delete_stream(error: &ChangeStreamError) -> Status {
 /// The status of a stream whose settings were not changed.
 pub(crate) fn alter_stream(error: &ChangeStreamError) -> Status {
     change_stream("Failed to alter stream", error)
+}
+
+/// The status of partitions that were not added.
+pub(crate) fn add_partitions(error: &AddPartitionsError) -> Status {
+    let code = match error {
+        AddPartitionsError::Reserved | AddPartitionsError::Count(_) => Code::InvalidArgument,
+        AddPartitionsError::NotFound => Code::NotFound,
+        AddPartitionsError::Level(_) => Code::FailedPrecondition,
+        AddPartitionsError::DiskFull { .. } => Code::ResourceExhausted,
+        AddPartitionsError::Metadata(reason) => return metadata("Failed to add partitions", reason),
+    };
+    Status::new(code, error.to_string())
+}
+
+/// The status of Kafka groups that were not listed.
+pub(crate) fn kafka_groups(error: KafkaGroupsError) -> Status {
+    let code = match error {
+        KafkaGroupsError::NotLeader => Code::FailedPrecondition,
+        KafkaGroupsError::Loading => Code::Unavailable,
+        KafkaGroupsError::NoListener => Code::Unimplemented,
+    };
+    Status::new(code, error.to_string())
 }
 
 /// The status of partitions that were not paused.

@@ -73,6 +73,7 @@ fn admin_cases() -> Vec<Case> {
     let before = Some(v1::trim_partition_request::Before::Offset(0));
     let of_stream = Some(Change::ReplicationFactor(v1::ReplicationFactor { stream: "s".into(), factor: 1 }));
     let (unset, of_all) = (["compression".to_owned()], Some(Change::Rebalance(true)));
+    let kafka_group = Some("g".to_owned());
     let describe = &["DescribeConsumerGroups group:g"];
     vec![
         ("ClusterStatus", Vec::new(), &["ClusterStatus cluster"]),
@@ -80,6 +81,8 @@ fn admin_cases() -> Vec<Case> {
         ("MasterKeys", Vec::new(), &["MasterKeys cluster"]),
         ("ExplainPartition", message!(v1::ExplainPartitionRequest { stream: "s" }), &["ExplainPartition stream:s"]),
         ("AlterStream", message!(v1::AlterStreamRequest { name: "s", unset: unset }), &["AlterStream stream:s"]),
+        ("AddPartitions", message!(v1::AddPartitionsRequest { name: "s" }), &["AlterStream stream:s"]),
+        ("ListKafkaGroups", message!(v1::ListKafkaGroupsRequest { group: kafka_group }), describe),
         ("StreamSettings", message!(v1::StreamSettingsRequest { stream: "s" }), &["FetchMetadata stream:s"]),
         (
             "TrimPartition",

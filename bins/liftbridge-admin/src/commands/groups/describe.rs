@@ -3,14 +3,15 @@
 use liftbridge_client::{Client, GroupMemberInfo};
 use serde::Serialize;
 
+use super::GroupArguments;
 use super::list::GroupRow;
 use crate::failure::Failure;
 use crate::output::{Output, table};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct DescribeArguments {
-    /// The group.
-    group: String,
+    #[command(flatten)]
+    named: GroupArguments,
 }
 
 #[derive(Debug, Serialize)]
@@ -34,13 +35,14 @@ struct PartitionView {
 }
 
 pub(super) async fn run(arguments: &DescribeArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let DescribeArguments { group } = arguments;
-    let (row, members) = match client.describe_group(group).await? {
-        Some((group, members)) => (GroupRow::of(group), members),
-        None if client.list_group_positions(group).await?.is_empty() => {
+    let group = &arguments.named.group;
+    let (row, members) = match (arguments.named.kafka_group(client).await?, client.describe_group(group).await?) {
+        (Some(group), _) => (GroupRow::of_kafka(&group), group.members),
+        (None, Some((group, members))) => (GroupRow::of(group), members),
+        (None, None) if client.list_group_positions(group).await?.is_empty() => {
             return Err(Failure::NoSuchGroup { group: group.clone() });
         }
-        None => (GroupRow::without_members(group.clone()), Vec::new()),
+        (None, None) => (GroupRow::without_members(group.clone()), Vec::new()),
     };
     let view = GroupView { group: row, consumers: members.into_iter().map(MemberView::of).collect() };
     output.result(&view, || match view.consumers.is_empty() {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use liftbridge_client::{Client, ExplainedLog, Offset};
 use serde::Serialize;
 
-use super::{log_of, streams_with_positions};
+use super::{GroupArguments, log_of, streams_with_positions};
 use crate::commands::partitions::of_streams;
 use crate::failure::Failure;
 use crate::output::{Output, table};
@@ -18,8 +18,8 @@ const BEYOND_END: &str = "beyond-end";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LagArguments {
-    /// The group.
-    group: String,
+    #[command(flatten)]
+    named: GroupArguments,
     /// Only this stream; repeat it, or separate several by commas. Default: those its members read, and those where
     /// it has positions.
     #[arg(long = "stream", value_name = "STREAM", value_delimiter = ',')]
@@ -44,12 +44,19 @@ struct LagRow {
 }
 
 pub(super) async fn run(arguments: &LagArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let LagArguments { group, streams } = arguments;
-    let members = client.describe_group(group).await?.map(|(_, members)| members).unwrap_or_default();
+    let LagArguments { named: named @ GroupArguments { group, .. }, streams } = arguments;
+    let (members, kafka_offsets) = match named.kafka_group(client).await? {
+        Some(group) => (group.members, Some(group.offsets)),
+        None => (client.describe_group(group).await?.map(|(_, members)| members).unwrap_or_default(), None),
+    };
     let streams: BTreeSet<String> = match streams.is_empty() {
         true => {
             let read = members.iter().flat_map(|member| member.partitions.iter().map(|read| read.stream.clone()));
-            read.chain(streams_with_positions(client, group).await?).collect()
+            let with_positions = match &kafka_offsets {
+                Some(offsets) => offsets.iter().map(|(name, _)| name.stream.clone()).collect(),
+                None => streams_with_positions(client, group).await?,
+            };
+            read.chain(with_positions).collect()
         }
         false => streams.iter().cloned().collect(),
     };
@@ -58,7 +65,10 @@ pub(super) async fn run(arguments: &LagArguments, client: &Client, output: &mut 
     }
     let mut rows = Vec::new();
     for name in of_streams(client, &Vec::from_iter(streams)).await? {
-        let found = client.fetch_group_position(group, &name.stream, name.partition).await.map_err(Failure::from);
+        let found = match &kafka_offsets {
+            Some(offsets) => Ok(offsets.iter().find(|(of, _)| *of == name).map(|(_, offset)| *offset)),
+            None => client.fetch_group_position(group, &name.stream, name.partition).await.map_err(Failure::from),
+        };
         let log = log_of(client, &name).await;
         let consumer = members.iter().find(|member| member.partitions.contains(&name)).map(|member| member.id.clone());
         // An error in one partition must not hide the others.

@@ -24,6 +24,10 @@ pub(crate) struct AlterArguments {
     /// Set the number of replicas of each partition. Surplus replicas are removed once the others have caught up.
     #[arg(long, value_name = "NUMBER")]
     replication_factor: Option<u32>,
+    /// Add partitions, so that the stream has this many. Later messages with a key may go to another partition than
+    /// earlier ones with the same key.
+    #[arg(long, value_name = "NUMBER")]
+    partitions: Option<u32>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -73,12 +77,15 @@ struct ChangedView<'a> {
 pub(super) async fn alter(arguments: AlterArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let changes = SettingOverrides::from(arguments.settings);
     let are_changed = changes != SettingOverrides::default() || !arguments.unset.is_empty();
-    if !are_changed && arguments.replication_factor.is_none() {
+    if !are_changed && arguments.replication_factor.is_none() && arguments.partitions.is_none() {
         return Err(Failure::Usage("name a setting to change, see `streams alter --help`".to_owned()));
     }
     if let Some(factor) = arguments.replication_factor {
         let change = ReplicaChange::ReplicationFactor { stream: arguments.name.get().to_owned(), factor };
         client.move_replicas(change, false).await?;
+    }
+    if let Some(partitions) = arguments.partitions {
+        client.add_partitions(arguments.name.get(), partitions).await?;
     }
     if are_changed {
         client.alter_stream(arguments.name.get(), changes, &arguments.unset).await?;

@@ -135,6 +135,7 @@ impl From<SettingArguments> for SettingOverrides {
             compression: given.compression,
             sync: given.sync,
             duplicate_window: given.duplicate_window,
+            topic_configs: Default::default(),
         }
     }
 }

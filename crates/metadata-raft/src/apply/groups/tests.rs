@@ -53,6 +53,18 @@ fn a_group_lives_from_its_first_member_to_its_last() {
 }
 
 #[test]
+fn added_partitions_are_given_to_members() {
+    let mut cluster = cluster();
+    cluster.done(join("g", "b", &["s"]));
+    cluster.done(grow("s", 4));
+    let members = &cluster.state.groups.get("g").unwrap();
+    let counts = members.members.keys().flat_map(|id| members.assignment.of(id).map(|(_, it)| it.into_iter().count()));
+    assert_eq!(Vec::from_iter(counts), [2, 2]);
+    check_rejected(&mut cluster, grow("s", 4), Rejection::NotMorePartitions { present: 4 });
+    check_rejected(&mut cluster, grow("t", 4), Rejection::StreamNotFound);
+}
+
+#[test]
 fn a_consumer_that_cannot_join_or_leave_hears_why() {
     let mut cluster = cluster();
     check_rejected(&mut cluster, join("g", "a", &["s"]), Rejection::AlreadyInGroup);

@@ -74,6 +74,7 @@ fn overrides(wire: &CreateStreamRequest) -> Result<SettingOverrides, InvalidRequ
         compression: word(&wire.compression)?,
         sync: word(&wire.sync)?,
         duplicate_window: wire.duplicate_window.map(duplicate_window).transpose()?,
+        topic_configs: Default::default(),
     })
 }
 

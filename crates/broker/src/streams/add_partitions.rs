@@ -1,0 +1,48 @@
+//! Gives a stream more partitions.
+
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft as metadata;
+use liftbridge_metadata_raft::{Command, KAFKA_LEVEL, Rejection};
+use liftbridge_types::StreamName;
+
+use crate::broker::Broker;
+use crate::errors::AddPartitionsError;
+use crate::requests::AddPartitions;
+
+impl Broker {
+    /// The request to give a stream this many partitions, with the subjects that the new ones will listen on.
+    pub fn request_partitions(&self, name: String, partitions: u32) -> AddPartitions {
+        let stream = self.agreed(&name).filter(|stream| stream.overrides.topic_configs.listens());
+        let listening = stream.map(|it| (it.subject.clone(), u32::try_from(it.partitions.len()).unwrap_or(u32::MAX)));
+        AddPartitions { name, partitions, listening }
+    }
+
+    /// Adds partitions. Returns when they take publishes.
+    ///
+    /// # Errors
+    /// See [`AddPartitionsError`].
+    pub async fn add_partitions(&self, request: Authorized<AddPartitions>) -> Result<(), AddPartitionsError> {
+        let AddPartitions { name, partitions, .. } = request.into_request();
+        if self.is_servers_stream(&name) {
+            return Err(AddPartitionsError::Reserved);
+        }
+        let name = StreamName::new(&name).map_err(|_| AddPartitionsError::NotFound)?;
+        self.check_level(KAFKA_LEVEL)?;
+        if let Some(place) = self.node.replicas.host.full_disk() {
+            return Err(AddPartitionsError::DiskFull { place });
+        }
+        let command = Command::AddPartitions(metadata::AddPartitions { name: name.clone(), partitions });
+        self.reach(command).await.map_err(|error| {
+            error.translate(AddPartitionsError::Metadata, |rejection| match rejection {
+                Rejection::StreamNotFound => Some(AddPartitionsError::NotFound),
+                Rejection::NotMorePartitions { .. } | Rejection::TooManyPartitions { .. } => {
+                    Some(AddPartitionsError::Count(rejection.clone()))
+                }
+                _ => None,
+            })
+        })?;
+        self.await_in_sync(&name).await;
+        self.await_audience(&name).await;
+        Ok(())
+    }
+}

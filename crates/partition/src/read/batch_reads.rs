@@ -1,0 +1,142 @@
+//! Reads for clients that keep no subscription, and name an offset with every request.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use liftbridge_commitlog::{Batch, ClientTimes, LogView, ReadError, TimeGoal, TimeSearch, TimedOffset};
+use liftbridge_types::{LeaderEpoch, Offset};
+use parking_lot::Mutex;
+
+use crate::errors::SubscribeError;
+use crate::partition::Partition;
+use crate::read::delivery::{Hidden, READ_BYTES_MODEST};
+use crate::read::read_budget::ReadShare;
+use crate::turn::PeerEvent;
+
+/// Committed batches. They count against the server's memory for reads until this is dropped.
+#[derive(Debug, Default)]
+pub struct ReadBatches {
+    /// Whole batches as they are stored, without expired records. The first may begin before the requested offset.
+    pub batches: Vec<Batch>,
+    share: Option<ReadShare>,
+}
+
+impl ReadBatches {
+    /// Whether the memory for reads had room for them. If not, the caller should read no more for the same answer.
+    pub fn had_room(&self) -> bool {
+        self.share.is_some()
+    }
+}
+
+/// Why a read has no result.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReadFailure {
+    /// The log is not open here.
+    #[error(transparent)]
+    Closed(#[from] SubscribeError),
+    /// The batches are damaged here, and another replica is about to lead.
+    #[error("the stored messages are being repaired")]
+    Healing,
+    /// The batches are damaged, and no replica has them.
+    #[error("offsets {0:?} are damaged on disk")]
+    Damaged(Range<Offset>),
+    /// The storage has failed.
+    #[error("{0}")]
+    Storage(String),
+}
+
+/// The notes for lookups by time, with the log and the leadership that they are about.
+pub(crate) type TimeNotes = Option<((u64, u64), Arc<Mutex<ClientTimes>>)>;
+
+impl Partition {
+    /// Committed batches from the one that has `start` on: at least one if there is any, and up to about `bytes_max`
+    /// bytes. Never waits for new ones.
+    pub async fn read_batches(self: &Arc<Self>, start: Offset, bytes_max: usize) -> Result<ReadBatches, ReadFailure> {
+        let (seen, view) = self.readable()?;
+        let (end, server) = (seen.high_watermark, &self.context.server);
+        let (batches, share) = if let Some(batches) = view.read_tail(start, end, bytes_max) {
+            let share = server.read_budget.share(batches.iter().map(|batch| batch.bytes().len()).sum());
+            let count = if share.is_some() { batches.len() } else { 1 };
+            (batches.into_iter().take(count).collect(), share)
+        } else {
+            let share = server.read_budget.share(bytes_max);
+            let bytes = if share.is_some() { bytes_max } else { READ_BYTES_MODEST };
+            (self.read_files(&view, move |view| view.reader(start).read(end, bytes)).await?, share)
+        };
+        let compared_end = self.published_state().is_compacted().then(|| view.compared_end());
+        let hidden = Hidden { view: &view, now: server.now(), compared_end };
+        let visible =
+            |batch: Batch| batch.part(&(Offset::ZERO..end))?.map(|part| hidden.taken_out_of(part)).transpose();
+        let batches: Result<Vec<_>, _> = batches.into_iter().map(visible).filter_map(Result::transpose).collect();
+        Ok(ReadBatches { batches: batches.map_err(|error| ReadFailure::Storage(error.to_string()))?, share })
+    }
+
+    /// Finds a committed record by the time that Kafka's consumers see. Cancel safe: the next lookup goes on from there.
+    pub async fn find_by_client_time(self: &Arc<Self>, goal: TimeGoal) -> Result<Option<TimedOffset>, ReadFailure> {
+        let (seen, view) = self.readable()?;
+        // Only another leader can replace committed records.
+        let about = (seen.generation, seen.leadership);
+        let notes = {
+            let mut noted = self.time_notes.lock();
+            noted.take_if(|(known, _)| *known != about);
+            Arc::clone(&noted.get_or_insert_with(|| (about, Arc::default())).1)
+        };
+        loop {
+            let notes = Arc::clone(&notes);
+            let step = self.read_files(&view, move |view| notes.lock().search(view, goal, seen.high_watermark));
+            if let TimeSearch::Done(found) = step.await? {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// See [`LogView::end_of_epoch`]. Looks at the whole log, committed or not.
+    pub async fn end_of_epoch(
+        self: &Arc<Self>,
+        epoch: LeaderEpoch,
+    ) -> Result<(Option<LeaderEpoch>, Offset), ReadFailure> {
+        let (seen, view) = self.readable()?;
+        self.read_files(&view, move |view| view.end_of_epoch(epoch, seen.log_end)).await
+    }
+
+    /// The bytes of its log. 0 while the log is closed.
+    pub fn stored_bytes(&self) -> u64 {
+        self.readable().map_or(0, |(_, view)| view.size_bytes())
+    }
+
+    async fn read_files<T: Send + 'static>(
+        self: &Arc<Self>,
+        view: &LogView,
+        read: impl FnOnce(&LogView) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, ReadFailure> {
+        self.touch();
+        let (permit, view) = (self.context.server.admit_read().await, view.clone());
+        let read = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            read(&view)
+        });
+        match read.await.map_err(|error| ReadFailure::Storage(error.to_string()))? {
+            Ok(found) => Ok(found),
+            Err(error) => Err(self.on_read_error(error)),
+        }
+    }
+
+    /// Logs the error, and starts a repair if it is damage.
+    pub(crate) fn on_read_error(self: &Arc<Self>, error: ReadError) -> ReadFailure {
+        let (stream, partition) = (&self.route().stream, self.route().partition);
+        match error {
+            ReadError::Deleted => SubscribeError::NotFound.into(),
+            ReadError::Storage(error) => {
+                tracing::error!(%stream, %partition, %error, "could not read a log");
+                ReadFailure::Storage(error.to_string())
+            }
+            ReadError::Damaged { offsets, file, file_position } => {
+                self.context.server.metrics.damaged_reads.increment(1);
+                tracing::error!(%stream, %partition, start = %offsets.start, end = %offsets.end, file, file_position,
+                    "stored messages are damaged");
+                self.hear(PeerEvent::Damage { offsets: offsets.clone() });
+                if self.is_healing() { ReadFailure::Healing } else { ReadFailure::Damaged(offsets) }
+            }
+        }
+    }
+}

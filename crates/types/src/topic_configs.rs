@@ -1,0 +1,62 @@
+//! The settings of a stream that only Kafka's clients set. They have Kafka's names.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::time::Duration;
+
+/// Topic configs by name. The Kafka listener has checked their values. In a change, an empty value removes its config.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TopicConfigs(BTreeMap<String, String>);
+
+impl TopicConfigs {
+    /// `false` if the stream takes no messages from its subject. Stored in the metadata.
+    pub const LISTENS: &str = "liftbridge.listens";
+    /// The shortest time before compaction removes a message.
+    pub const COMPACTION_LAG_MIN: &str = "min.compaction.lag.ms";
+    /// The longest time before compaction removes a replaced message.
+    pub const COMPACTION_LAG_MAX: &str = "max.compaction.lag.ms";
+    /// The part of a log that must be new before it is compacted again.
+    pub const DIRTY_RATIO_MIN: &str = "min.cleanable.dirty.ratio";
+
+    /// The value of a config, if it is set and has this type.
+    pub fn get<T: FromStr>(&self, name: &str) -> Option<T> {
+        self.0.get(name)?.parse().ok()
+    }
+
+    /// Sets a config.
+    pub fn set(&mut self, name: &str, value: &str) {
+        self.0.insert(name.to_owned(), value.to_owned());
+    }
+
+    /// Whether no config is set.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Names and values, by name.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Whether the stream takes messages from its subject.
+    pub fn listens(&self) -> bool {
+        self.get(Self::LISTENS).unwrap_or(true)
+    }
+
+    pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
+        self.get(name).map(Duration::from_millis)
+    }
+
+    pub(crate) fn changed_by(&self, changes: &Self) -> Self {
+        let mut changed = self.0.clone();
+        changed.extend(changes.0.clone());
+        changed.retain(|_, value| !value.is_empty());
+        Self(changed)
+    }
+}
+
+impl FromIterator<(String, String)> for TopicConfigs {
+    fn from_iter<I: IntoIterator<Item = (String, String)>>(configs: I) -> Self {
+        Self(configs.into_iter().collect())
+    }
+}

@@ -9,6 +9,7 @@ mod data_directory;
 mod documentation;
 mod embedded_nats;
 mod file;
+mod kafka;
 mod key;
 mod keys;
 mod malformed;
@@ -37,6 +38,7 @@ pub(crate) use addresses::{HostPort, is_loopback, is_wildcard};
 pub(crate) use clustering::{Clustering, ClusteringError, PeerListening, SecretSource};
 pub(crate) use documentation::Documentation;
 pub(crate) use embedded_nats::{EmbeddedNats, EmbeddedNatsError};
+use kafka::{Kafka, KafkaError, Surroundings};
 pub(crate) use master_keys::{KEY_VARIABLE, MasterKeySources};
 pub(crate) use nats::NatsError;
 pub(crate) use nats_file::NatsFile;
@@ -96,6 +98,8 @@ pub(crate) struct Config {
     pub(crate) embedded_nats: Option<EmbeddedNats>,
     /// The external NATS servers to connect to, if there are any.
     pub(crate) nats: Option<AttachmentConfig>,
+    /// `None` = there is no listener for Kafka's clients.
+    pub(crate) kafka: Option<Kafka>,
     /// Warnings for the operator, which are printed once logging has started.
     pub(crate) warnings: Vec<String>,
 }
@@ -131,6 +135,8 @@ pub(crate) enum ConfigError {
     EmbeddedNats(#[from] EmbeddedNatsError),
     #[error(transparent)]
     Nats(#[from] NatsError),
+    #[error(transparent)]
+    Kafka(#[from] KafkaError),
     #[error(transparent)]
     Access(#[from] AccessError),
     #[error("`listen`: {0}")]
@@ -202,6 +208,7 @@ impl Config {
         let data_directory = settings.path("data.dir").unwrap_or_else(|| data_directory::default(&namespace, variable));
         Self {
             access: Access::new(&settings, &data_directory, first_user, &mut warnings)?,
+            kafka: kafka(&settings, &addresses, &clustering, tls.is_some())?,
             addresses,
             http: http(&settings)?,
             http_api: http_api(&settings)?,
@@ -242,8 +249,28 @@ impl Config {
         if let Some(http) = self.http.as_ref().filter(|_| self.http_api.is_some()) {
             self.access.check_listener("http.listen", &http.host, self.http_tls != HttpTls::None)?;
         }
+        if let Some(Kafka { config, has_tls }) = &self.kafka {
+            config
+                .listeners
+                .iter()
+                .try_for_each(|it| self.access.check_listener("kafka.listen", &it.bind.host, *has_tls))?;
+        }
         Ok(self)
     }
+}
+
+fn kafka(
+    settings: &Settings,
+    addresses: &Addresses,
+    clustering: &Clustering,
+    has_certificate: bool,
+) -> Result<Option<Kafka>, KafkaError> {
+    let peer_address = clustering.peers.as_ref().map(|peers| peers.advertised.as_ref().unwrap_or(&peers.bind));
+    let has_remote_peers = peer_address.is_some_and(|address| !is_loopback(&address.host));
+    Kafka::new(
+        settings,
+        Surroundings { advertised_host: &addresses.advertised_host, has_remote_peers, has_certificate },
+    )
 }
 
 fn stream_metrics(settings: &Settings) -> StreamMetrics {
@@ -389,6 +416,7 @@ fn stream_defaults(settings: &Settings) -> StreamSettings {
         encryption: settings.flag("streams.encryption"),
         sync: settings.sync("log.sync"),
         duplicate_window: settings.duration("streams.duplicate.window").min(StreamSettings::DUPLICATE_WINDOW_MAX),
+        ..built_in
     }
 }
 

@@ -36,6 +36,8 @@ pub(crate) struct ConnectionShares {
     pub(crate) peers: usize,
     /// Connections of NATS clients.
     pub(crate) nats: usize,
+    /// Connections of Kafka's clients.
+    pub(crate) kafka: usize,
 }
 
 impl ConnectionShares {
@@ -55,7 +57,15 @@ impl ConnectionShares {
                 "fewer connections than `limits.connections` are let in: half of the open files the process may have is kept for logs; raise its limit (`ulimit -n`, `LimitNOFILE=`)"
             );
         }
-        Self { api: configured.min(api), http, peers, nats: (limit / 4).max(1) }
+        Self { api: configured.min(api), http, peers, nats: (limit / 4).max(1), kafka: 0 }
+    }
+
+    /// Divides the descriptors of the API between it and the Kafka listener. With enough of them, neither gets fewer
+    /// connections.
+    pub(crate) fn with_kafka(self, limit: Option<u64>) -> Self {
+        let each =
+            limit.and_then(|limit| usize::try_from(limit / 4).ok()).map_or(self.api, |most| self.api.min(most.max(1)));
+        Self { api: each, kafka: each, ..self }
     }
 }
 
@@ -75,7 +85,7 @@ mod tests {
     #[test]
     fn connections_leave_half_of_the_descriptors_to_logs() {
         let shares = |configured, limit| {
-            let ConnectionShares { api, http, peers, nats } = ConnectionShares::new(configured, false, limit);
+            let ConnectionShares { api, http, peers, nats, .. } = ConnectionShares::new(configured, false, limit);
             [api, http, peers, nats]
         };
         assert_eq!(shares(10_000, Some(1024)), [512, 32, 64, 256]);
@@ -84,5 +94,14 @@ mod tests {
         assert_eq!(shares(5, Some(0)), [1, 1, 1, 1]);
         let with_http_api = |limit| ConnectionShares::new(10_000, true, Some(limit)).http;
         assert_eq!([0, 65_536, 1 << 20].map(with_http_api), [1, 8192, 10_000]);
+    }
+
+    #[test]
+    fn the_kafka_listener_shares_the_descriptors_of_the_api() {
+        let shares = |limit| {
+            let shares = ConnectionShares::new(10_000, false, limit).with_kafka(limit);
+            [shares.api, shares.kafka]
+        };
+        assert_eq!([Some(1024), Some(65_536), None].map(shares), [[256, 256], [10_000, 10_000], [10_000, 10_000]]);
     }
 }

@@ -19,6 +19,7 @@ use std::time::Duration;
 use liftbridge_broker::{ActivityConfig, Broker, BrokerConfig, Shutdown};
 use liftbridge_commitlog::{DirectoryLock, DiskVolume, KeyRing};
 use liftbridge_gate::Gate;
+use liftbridge_kafka::{CurrentTls, KafkaConfig, KafkaListener};
 use liftbridge_server_api::{MetricsPage, Server, ServerConfig, Tls, activity_event};
 use liftbridge_types::BrokerId;
 use rand::RngExt as _;
@@ -65,7 +66,9 @@ pub(crate) fn run(config: Config) -> Result<(), StartError> {
     // The server does not handle signals yet, so they end the process, even if the command for the keys hangs.
     let keys = master_keys(&config)?;
     let runtime = runtime().map_err(StartError::Runtime)?;
-    let shares = ConnectionShares::new(config.connections_max, config.http_api.is_some(), descriptors::raise_limit());
+    let limit = descriptors::raise_limit();
+    let shares = ConnectionShares::new(config.connections_max, config.http_api.is_some(), limit);
+    let shares = if config.kafka.is_some() { shares.with_kafka(limit) } else { shares };
     let outcome = runtime.block_on(start_and_serve(config, keys, shares));
     // The remaining tasks have no more work that matters to a client or another server.
     runtime.shutdown_timeout(FAST_GRACE);
@@ -96,6 +99,7 @@ struct Edges {
     server: Server,
     peers: Option<PeerListener>,
     nats: Option<NatsEndpoint>,
+    kafka: Option<KafkaListener>,
     /// The certificates of the server's own listeners.
     tls: Option<Arc<Tls>>,
     guard: Guard,
@@ -110,9 +114,15 @@ impl Edges {
                 nats.endpoint.stop(grace).await;
             }
         };
-        tokio::join!(self.server.stop(grace), nats);
+        tokio::join!(self.server.stop(grace), nats, self.stop_kafka(grace));
         if let Some(peers) = &self.peers {
             peers.network.stop(grace).await;
+        }
+    }
+
+    async fn stop_kafka(&self, grace: Duration) {
+        if let Some(kafka) = &self.kafka {
+            kafka.stop(grace).await;
         }
     }
 }
@@ -125,7 +135,8 @@ async fn start_and_serve(config: Config, keys: KeyRing, shares: ConnectionShares
     let peers = PeerListener::bind(&config, shares.peers).await?;
     let server = Server::bind(server_config(&config, shares, tls.clone(), guard.gate.clone())?).await?;
     let nats = NatsEndpoint::bind(&config, tls.clone(), shares.nats, peers.as_ref(), guard.gate.clone()).await?;
-    let mut edges = Edges { server, peers, nats, tls, guard };
+    let kafka = bind_kafka(&config, tls.clone(), shares.kafka).await?;
+    let mut edges = Edges { server, peers, nats, kafka, tls, guard };
     let broker_config = BrokerConfig { keys, ..broker_config(&config, &edges.server, edges.peers.as_ref()) };
     let Some(broker) = start_broker(broker_config, &config, &mut lock, &mut edges, &mut signals).await? else {
         return Ok(());
@@ -140,6 +151,9 @@ async fn start_and_serve(config: Config, keys: KeyRing, shares: ConnectionShares
     let nats_servers =
         NatsServers::attach(config.nats.as_ref(), &broker, &config.namespace, edges.peers.as_ref()).await?;
     edges.server.serve(broker.clone()).await;
+    if let Some(kafka) = &mut edges.kafka {
+        kafka.serve(&broker, edges.guard.gate.clone()).await;
+    }
     announce("ready", &config, &edges);
     info!(id = %broker.id(), version = env!("CARGO_PKG_VERSION"), tls = config.tls.is_some(), "serving");
     let expelled = tokio::select! {
@@ -184,6 +198,16 @@ async fn start_broker(
             Ok(None)
         }
     }
+}
+
+async fn bind_kafka(
+    config: &Config,
+    tls: Option<Arc<Tls>>,
+    connections_max: usize,
+) -> Result<Option<KafkaListener>, StartError> {
+    let Some(kafka) = &config.kafka else { return Ok(None) };
+    let tls = tls.filter(|_| kafka.has_tls).map(|tls| Arc::new(move || tls.current()) as CurrentTls);
+    Ok(Some(KafkaListener::bind(KafkaConfig { connections_max, ..kafka.config.clone() }, tls).await?))
 }
 
 fn lock_data_directory(config: &Config) -> Result<DirectoryLock, StartError> {
@@ -265,9 +289,11 @@ fn announce(how: &str, config: &Config, edges: &Edges) {
     let http = edges.server.http_address().map_or_else(|| "off".to_owned(), |address| address.to_string());
     let peer = edges.peers.as_ref().map(|peers| format!(" peer={}", peers.network.address())).unwrap_or_default();
     let nats = edges.nats.as_ref().map(|nats| format!(" nats={}", nats.endpoint.address())).unwrap_or_default();
+    let kafka: String =
+        edges.kafka.iter().flat_map(KafkaListener::addresses).map(|it| format!(" kafka={it}")).collect();
     let (grpc, data) = (edges.server.grpc_address(), config.data_directory.display());
     let mut stdout = std::io::stdout();
-    let _ = writeln!(stdout, "liftbridged {how}: grpc={grpc} http={http}{peer}{nats} data={data}");
+    let _ = writeln!(stdout, "liftbridged {how}: grpc={grpc} http={http}{peer}{nats}{kafka} data={data}");
     let _ = stdout.flush();
 }
 
@@ -299,7 +325,8 @@ async fn stop(edges: &Edges, nats_servers: NatsServers, broker: &Broker, signals
         broker.transfer_leaderships().await;
         edges.server.begin_stop().await;
         // Messages that clients have already sent are stored before the broker stops.
-        let _ = tokio::time::timeout(CLIENT_GRACE, edges.server.publishes_answered()).await;
+        let publishes_answered = tokio::time::timeout(CLIENT_GRACE, edges.server.publishes_answered());
+        let _ = tokio::join!(publishes_answered, edges.stop_kafka(CLIENT_GRACE));
         if let Some(nats) = &edges.nats {
             let _ = tokio::time::timeout(GRACE, nats.endpoint.begin_stop()).await;
         }

@@ -8,6 +8,7 @@ mod audit;
 mod clients;
 mod clustering;
 mod declaration;
+mod kafka;
 mod logging;
 mod nats;
 mod own_streams;
@@ -29,6 +30,7 @@ const TOPICS: &[&[Key]] = &[
     streams::KEYS,
     clustering::KEYS,
     nats::KEYS,
+    kafka::KEYS,
     own_streams::KEYS,
     audit::KEYS,
 ];

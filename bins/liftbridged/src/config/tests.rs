@@ -100,6 +100,7 @@ clustering:
         compression: "zstd:1".parse().unwrap(),
         encryption: true,
         duplicate_window: Duration::from_mins(2),
+        topic_configs: liftbridge_types::TopicConfigs::default(),
     };
     assert_eq!((config.stream_defaults, config.compactors), (streams, 3));
     assert_eq!(config.master_keys.file.as_deref(), Some(Path::new("/keys")));
@@ -214,5 +215,27 @@ fn an_even_number_of_votes_draws_a_warning() {
         assert!(
             warnings(size).concat().contains(&format!("is {size}: no more servers may be lost than of {}", size - 1))
         );
+    }
+}
+
+#[test]
+fn kafka_listeners_tell_clients_an_address_that_they_can_reach() {
+    let told = |text: &str| {
+        let listeners = config(text).unwrap().kafka.into_iter().flat_map(|kafka| kafka.config.listeners);
+        Vec::from_iter(listeners.map(|it| format!("{} as {}", it.bind, it.advertised)))
+    };
+    assert_eq!((told(""), told("kafka.listen: off")), (vec![], vec![]));
+    assert_eq!(told("kafka.listen: on"), ["127.0.0.1:9092 as 127.0.0.1:9092"]);
+    assert_eq!(
+        told("kafka: {listen: [0.0.0.0, '0.0.0.0:19092'], advertise: [inner, 'localhost:1']}"),
+        ["0.0.0.0:9092 as inner:9092", "0.0.0.0:19092 as localhost:1"]
+    );
+    for (text, part) in [
+        ("kafka: {listen: on, advertise: 0.0.0.0}", "where no client can be sent"),
+        ("kafka: {listen: on, advertise: [a, b]}", "give one for each"),
+        ("kafka: {listen: on, tls: true}", "requires certificates"),
+    ] {
+        let error = config(text).unwrap_err().to_string();
+        assert!(error.contains(part), "{error}");
     }
 }

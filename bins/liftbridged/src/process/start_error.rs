@@ -39,6 +39,8 @@ pub(crate) enum StartError {
     NatsTls(TlsError),
     #[error("{0}; set `nats.listen` to a free address of this machine")]
     NatsEndpoint(#[from] EndpointError),
+    #[error("{0}; set `kafka.listen` to a free address of this machine")]
+    Kafka(#[from] liftbridge_kafka::BindError),
     #[error("{0}; see the settings that begin with `nats`")]
     Nats(#[from] AttachError),
     #[error(transparent)]

@@ -1,0 +1,172 @@
+//! Hands each request to the code that answers it.
+
+mod acl_mapping;
+mod acls;
+mod api_versions;
+mod configs;
+mod create_topics;
+mod fetch;
+mod group_admin;
+mod group_members;
+mod group_offsets;
+mod list_offsets;
+mod metadata;
+mod produce;
+mod replicas;
+mod sequences;
+mod topic_admin;
+
+use std::collections::HashSet;
+use std::hash::Hash;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use liftbridge_broker::ReadBatches;
+use liftbridge_kafka_codec::{APIS, Call, Frame, Reader, RequestHeader, messages as m};
+
+use crate::session::{Client, Closing, Session};
+pub(crate) use sequences::Sequences;
+
+/// The response to one request.
+pub(crate) enum Reply {
+    /// With the batches that count against the memory for reads until it is written.
+    Now(Frame, Vec<ReadBatches>),
+    /// `None` if the client wants no response.
+    Later(BoxFuture<'static, Result<Option<Frame>, Closing>>),
+}
+
+impl From<Frame> for Reply {
+    fn from(frame: Frame) -> Self {
+        Self::Now(frame, Vec::new())
+    }
+}
+
+const PRODUCE: i16 = m::produce::Request::API.key;
+const FETCH: i16 = m::fetch::Request::API.key;
+const API_VERSIONS: i16 = m::api_versions::Request::API.key;
+const SASL_HANDSHAKE: i16 = m::sasl_handshake::Request::API.key;
+const SASL_AUTHENTICATE: i16 = m::sasl_authenticate::Request::API.key;
+const JOIN_GROUP: i16 = m::join_group::Request::API.key;
+const SYNC_GROUP: i16 = m::sync_group::Request::API.key;
+
+/// Whether the request in this frame may wait for other clients. Its client may leave meanwhile.
+pub(crate) fn may_wait_long(frame: &[u8]) -> bool {
+    frame.first_chunk().is_some_and(|key| matches!(i16::from_be_bytes(*key), FETCH | JOIN_GROUP | SYNC_GROUP))
+}
+
+/// Kafka closes the connection after a request that it does not understand, and clients expect that.
+pub(crate) async fn answer(session: &mut Session, frame: Bytes) -> Result<Reply, Closing> {
+    if session.expects_bare_frame() {
+        let response = Box::pin(session.on_authenticate(&frame)).await?;
+        return session.closing.take().map_or_else(|| Ok(Frame::bare(response.auth_bytes).into()), Err);
+    }
+    let (mut header, reader) = RequestHeader::decode(frame).map_err(|error| Closing::new("request", error))?;
+    session.client_id = std::mem::take(&mut header.client_id);
+    let unknown = || Closing::new("request", format!("the request with the key {} is not supported", header.key));
+    let (position, api) = APIS.iter().enumerate().find(|(_, api)| api.key == header.key).ok_or_else(unknown)?;
+    session.context.metrics.count_request(position);
+    if !api.versions.contains(&header.version) {
+        if header.key == API_VERSIONS {
+            return Ok(api_versions::refuse_version(header).into());
+        }
+        let (name, first, last) = (api.name, api.versions.start(), api.versions.end());
+        let text = format!("`{name}` has version {}, and only {first} to {last} are supported", header.version);
+        return Err(Closing::new("request", text + ": configure the client for Kafka 2.1 or later"));
+    }
+    let version = header.version;
+    Ok(match header.key {
+        PRODUCE => produce::produce(session.client().await?, body(&header, reader)?, header).await,
+        FETCH => {
+            let (response, batches) = fetch::fetch(session.client().await?, body(&header, reader)?, version).await;
+            Reply::Now(header.response::<m::fetch::Request>(&response), batches)
+        }
+        API_VERSIONS => {
+            let response = api_versions::api_versions(&session.context, &body(&header, reader)?, version);
+            header.response::<m::api_versions::Request>(&response).into()
+        }
+        SASL_HANDSHAKE => header
+            .response::<m::sasl_handshake::Request>(&session.on_handshake(&body(&header, reader)?, version))
+            .into(),
+        SASL_AUTHENTICATE => {
+            let request: m::sasl_authenticate::Request = body(&header, reader)?;
+            header
+                .response::<m::sasl_authenticate::Request>(
+                    &Box::pin(session.on_authenticate(&request.auth_bytes)).await?,
+                )
+                .into()
+        }
+        JOIN_GROUP => {
+            let named = (session.client_id.clone(), format!("/{}", session.peer.ip().to_canonical()));
+            let joining = group_members::join(counted(session).await?, body(&header, reader)?, version, named);
+            header.response::<m::join_group::Request>(&Box::pin(joining).await).into()
+        }
+        _ => answer_plain(counted(session).await?, &header, reader).await?.into(),
+    })
+}
+
+/// The client, after counting its request for its quota.
+async fn counted(session: &mut Session) -> Result<&Client, Closing> {
+    let client = session.client().await?;
+    let delay = client.requests.spend(1);
+    client.throttle(delay);
+    Ok(client)
+}
+
+/// Answers the requests that need nothing but their client and their version. Each is boxed, so that a connection does
+/// not keep memory for the largest of them.
+async fn answer_plain(client: &Client, header: &RequestHeader, reader: Reader) -> Result<Frame, Closing> {
+    macro_rules! route {
+        ($($api:ident => $answer:path,)*) => {
+            $(if header.key == m::$api::Request::API.key {
+                let response = Box::pin($answer(client, body(header, reader)?, header.version)).await;
+                return Ok(header.response::<m::$api::Request>(&response));
+            })*
+        };
+    }
+    route! {
+        heartbeat => group_members::heartbeat,
+        offset_commit => group_offsets::commit,
+        metadata => metadata::metadata,
+        list_offsets => list_offsets::list_offsets,
+        offset_for_leader_epoch => list_offsets::offset_for_leader_epoch,
+        init_producer_id => produce::init_producer_id,
+        find_coordinator => group_members::find_coordinator,
+        sync_group => group_members::sync,
+        leave_group => group_members::leave,
+        offset_fetch => group_offsets::fetch,
+        offset_delete => group_offsets::delete,
+        describe_groups => group_admin::describe,
+        list_groups => group_admin::list,
+        delete_groups => group_admin::delete,
+        describe_cluster => metadata::describe_cluster,
+        create_topics => create_topics::create_topics,
+        create_partitions => create_topics::create_partitions,
+        delete_topics => topic_admin::delete_topics,
+        delete_records => topic_admin::delete_records,
+        describe_log_dirs => topic_admin::describe_log_dirs,
+        describe_configs => configs::describe,
+        alter_configs => configs::replace,
+        incremental_alter_configs => configs::alter,
+        list_config_resources => configs::list_resources,
+        elect_leaders => replicas::elect_leaders,
+        alter_partition_reassignments => replicas::reassign,
+        list_partition_reassignments => replicas::list_reassignments,
+        describe_acls => acls::describe,
+        create_acls => acls::create,
+        delete_acls => acls::delete,
+    }
+    Err(Closing::new("request", format!("the request with the key {} has no answer", header.key)))
+}
+
+fn body<C: Call>(header: &RequestHeader, reader: Reader) -> Result<C, Closing> {
+    let malformed =
+        |error| Closing::new("request", format!("`{}` of version {}: {error}", C::API.name, header.version));
+    header.body(reader).map_err(malformed)
+}
+
+/// Keeps the first of the items with the same key. Otherwise a small request could ask for a huge response.
+fn distinct<T, K: Eq + Hash>(mut items: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
+    let mut seen = HashSet::new();
+    items.retain(|item| seen.insert(key(item)));
+    items
+}

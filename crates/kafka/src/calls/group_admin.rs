@@ -1,0 +1,102 @@
+//! `DescribeGroups`, `ListGroups` and `DeleteGroups`.
+
+use liftbridge_auth::{Action, Resource};
+use liftbridge_gate::Need;
+use liftbridge_kafka_codec::ErrorCode;
+use liftbridge_kafka_codec::messages::delete_groups::{self, DeletableGroupResult};
+use liftbridge_kafka_codec::messages::describe_groups::{self, DescribedGroup, DescribedGroupMember};
+use liftbridge_kafka_codec::messages::list_groups::{self, ListedGroup};
+
+use super::acl_mapping::authorized_operations;
+use super::distinct;
+use super::group_members::admit_question;
+use crate::groups::{Group, Phase};
+use crate::session::Client;
+
+/// The only type of groups here. The other types have their own requests.
+const GROUP_TYPE: &str = "classic";
+/// From this version on, an unknown group is an error. Before, it is a group in the state `Dead`.
+const NOT_FOUND_VERSION: i16 = 6;
+
+pub(super) async fn describe(
+    client: &Client,
+    request: describe_groups::Request,
+    version: i16,
+) -> describe_groups::Response {
+    let mut groups = Vec::new();
+    for group_id in distinct(request.groups, String::clone) {
+        let found = async {
+            admit_question(client, &group_id)?;
+            client.context.coordinator.with(&group_id, |groups| groups.get(&group_id).map(described)).await
+        };
+        let dead = || DescribedGroup { group_state: "Dead".to_owned(), ..DescribedGroup::default() };
+        let group = match found.await {
+            Ok(None) if version >= NOT_FOUND_VERSION => {
+                let error_message = Some(format!("Group {group_id} not found."));
+                DescribedGroup { error_code: ErrorCode::GROUP_ID_NOT_FOUND, error_message, ..dead() }
+            }
+            Ok(group) => group.unwrap_or_else(dead),
+            Err(error_code) => DescribedGroup { error_code, ..DescribedGroup::default() },
+        };
+        let authorized_operations =
+            authorized_operations(client, Resource::group(&group_id), request.include_authorized_operations);
+        groups.push(DescribedGroup { group_id, authorized_operations, ..group });
+    }
+    describe_groups::Response { groups, throttle_time_ms: 0 }
+}
+
+/// As in Kafka, only a stable group shows its protocol and its assignments.
+fn described(group: &Group) -> DescribedGroup {
+    let protocol = group.protocol.as_deref().filter(|_| group.phase == Phase::Stable);
+    let members = group.members.iter().map(|(id, member)| DescribedGroupMember {
+        member_id: id.clone(),
+        group_instance_id: member.instance_id.clone(),
+        client_id: member.client_id.clone(),
+        client_host: member.host.clone(),
+        member_metadata: member.metadata(protocol).cloned().unwrap_or_default(),
+        member_assignment: protocol.map(|_| member.assignment.clone()).unwrap_or_default(),
+    });
+    DescribedGroup {
+        group_state: group.phase.name().to_owned(),
+        protocol_type: group.protocol_type.clone(),
+        protocol_data: protocol.unwrap_or_default().to_owned(),
+        members: members.collect(),
+        ..DescribedGroup::default()
+    }
+}
+
+pub(super) async fn list(client: &Client, request: list_groups::Request, _version: i16) -> list_groups::Response {
+    let passes = |filter: &[String], value: &str| {
+        filter.is_empty() || filter.iter().any(|it| it.trim().eq_ignore_ascii_case(value))
+    };
+    let phases = Phase::ALL.map(|phase| passes(&request.states_filter, phase.name()).then_some(phase));
+    let (is_type_wanted, mut groups) = (passes(&request.types_filter, GROUP_TYPE), Vec::new());
+    let listing = client.context.coordinator.visit_all(|group| {
+        let may_see = || client.caller.may(Need::on(Action::DescribeConsumerGroups, &group.id));
+        if is_type_wanted && phases.contains(&Some(group.phase)) && may_see() {
+            groups.push(ListedGroup {
+                group_id: group.id.clone(),
+                protocol_type: group.protocol_type.clone(),
+                group_state: group.phase.name().to_owned(),
+                group_type: GROUP_TYPE.to_owned(),
+            });
+        }
+    });
+    match listing.await {
+        Ok(()) => list_groups::Response { groups, ..Default::default() },
+        Err(error_code) => list_groups::Response { error_code, ..Default::default() },
+    }
+}
+
+pub(super) async fn delete(client: &Client, request: delete_groups::Request, _version: i16) -> delete_groups::Response {
+    let mut results = Vec::new();
+    for group_id in distinct(request.groups_names, String::clone) {
+        let deleting = async {
+            client.ask(Action::LeaveConsumerGroup, &group_id)?;
+            client.context.coordinator.with(&group_id, |groups| groups.delete(&group_id)).await?
+        };
+        let error_code = ErrorCode::of(&deleting.await);
+        results.push(DeletableGroupResult { group_id, error_code, error_message: None });
+    }
+    delete_groups::Response { results, throttle_time_ms: 0 }
+}

@@ -1,0 +1,218 @@
+//! `OffsetCommit`, `OffsetFetch` and `OffsetDelete`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use liftbridge_auth::Action;
+use liftbridge_broker::AgreedStream;
+use liftbridge_kafka_codec::messages::offset_commit::{self, OffsetCommitResponsePartition, OffsetCommitResponseTopic};
+use liftbridge_kafka_codec::messages::offset_delete::{self, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
+use liftbridge_kafka_codec::messages::offset_fetch::{
+    self, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponseGroup, OffsetFetchResponsePartition,
+    OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
+use liftbridge_kafka_codec::{ErrorCode, Uuid};
+use liftbridge_types::PartitionId;
+
+use super::distinct;
+use super::group_members::{admit_member, admit_question};
+use crate::groups::{Committed, Committer};
+use crate::session::Client;
+
+/// From this version on, `OffsetFetch` has a list of groups.
+const GROUPS_VERSION: i16 = 8;
+/// From this version on, topics are named by their ids.
+const IDS_VERSION: i16 = 10;
+
+/// A topic of which the client may change offsets.
+fn readable_topic(client: &Client, name: &str, id: Option<Uuid>) -> Result<Arc<AgreedStream>, ErrorCode> {
+    let stream = id.map_or_else(|| Ok(client.topic(name)?), |id| client.topic_by_id(id))?;
+    client.ask(Action::Subscribe, stream.name.as_str())?;
+    Ok(stream)
+}
+
+fn place_in(
+    stream: &Result<Arc<AgreedStream>, ErrorCode>,
+    partition: i32,
+) -> Result<(&AgreedStream, (String, i32)), ErrorCode> {
+    let stream = stream.as_ref().map_err(|code| *code)?;
+    PartitionId::from_wire(partition)
+        .and_then(|id| stream.partition(id))
+        .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+    Ok((stream, (stream.name.as_str().to_owned(), partition)))
+}
+
+/// Gives each partition without an error so far the next of the coordinator's codes.
+fn fill_in<'a>(codes: impl Iterator<Item = &'a mut ErrorCode>, outcome: Result<Vec<ErrorCode>, ErrorCode>) {
+    let mut outcomes = outcome.iter().flatten().copied();
+    for code in codes.filter(|code| **code == ErrorCode::NONE) {
+        *code = outcomes.next().unwrap_or(ErrorCode::of(&outcome));
+    }
+}
+
+pub(super) async fn commit(client: &Client, request: offset_commit::Request, version: i16) -> offset_commit::Response {
+    let (group, admitted) = (&request.group_id, admit_member(client, &request.group_id));
+    let (mut topics, mut offsets) = (Vec::new(), Vec::new());
+    for topic in request.topics {
+        let id = (version >= IDS_VERSION).then_some(topic.topic_id);
+        let (stream, mut partitions) = (admitted.and_then(|()| readable_topic(client, &topic.name, id)), Vec::new());
+        for asked in topic.partitions {
+            let place = place_in(&stream, asked.partition_index);
+            partitions.push(OffsetCommitResponsePartition {
+                partition_index: asked.partition_index,
+                error_code: ErrorCode::of(&place),
+            });
+            let (offset, leader_epoch, metadata) =
+                (asked.committed_offset, asked.committed_leader_epoch, asked.committed_metadata.unwrap_or_default());
+            offsets.extend(place.map(|(stream, place)| {
+                (place, Committed { stream_id: stream.id.get().cast_signed(), offset, leader_epoch, metadata, at: 0 })
+            }));
+        }
+        topics.push(OffsetCommitResponseTopic { name: topic.name, topic_id: topic.topic_id, partitions });
+    }
+    if !offsets.is_empty() {
+        let (generation, instance_id) = (request.generation_id_or_member_epoch, request.group_instance_id.as_deref());
+        let committer = Committer { generation, member_id: &request.member_id, instance_id };
+        let outcome = client.context.coordinator.with(group, |groups| groups.commit(group, committer, offsets)).await;
+        fill_in(
+            topics.iter_mut().flat_map(|topic| &mut topic.partitions).map(|it| &mut it.error_code),
+            outcome.flatten(),
+        );
+    }
+    offset_commit::Response { topics, throttle_time_ms: 0 }
+}
+
+pub(super) async fn delete(client: &Client, request: offset_delete::Request, _version: i16) -> offset_delete::Response {
+    let group = &request.group_id;
+    let (mut topics, mut places) = (Vec::new(), Vec::new());
+    let deleting = async {
+        client.ask(Action::LeaveConsumerGroup, group)?;
+        for topic in request.topics {
+            let (stream, mut partitions) = (readable_topic(client, &topic.name, None), Vec::new());
+            for partition_index in topic.partitions.iter().map(|partition| partition.partition_index) {
+                let place = place_in(&stream, partition_index).map(|(_, place)| place);
+                partitions.push(OffsetDeleteResponsePartition { partition_index, error_code: ErrorCode::of(&place) });
+                places.extend(place);
+            }
+            topics.push(OffsetDeleteResponseTopic { name: topic.name, partitions });
+        }
+        client.context.coordinator.with(group, |groups| groups.delete_offsets(group, places)).await?
+    };
+    match deleting.await {
+        Ok(codes) => {
+            fill_in(topics.iter_mut().flat_map(|topic| &mut topic.partitions).map(|it| &mut it.error_code), Ok(codes));
+            offset_delete::Response { topics, ..Default::default() }
+        }
+        Err(error_code) => offset_delete::Response { error_code, ..Default::default() },
+    }
+}
+
+pub(super) async fn fetch(client: &Client, request: offset_fetch::Request, version: i16) -> offset_fetch::Response {
+    if version >= GROUPS_VERSION {
+        let mut groups = Vec::new();
+        for OffsetFetchRequestGroup { group_id, topics, .. } in distinct(request.groups, |group| group.group_id.clone())
+        {
+            let found = offsets_of(client, &group_id, topics, version).await;
+            groups.push(OffsetFetchResponseGroup {
+                group_id,
+                error_code: ErrorCode::of(&found),
+                topics: found.unwrap_or_default(),
+            });
+        }
+        return offset_fetch::Response { groups, ..Default::default() };
+    }
+    let named = |topic: offset_fetch::OffsetFetchRequestTopic| OffsetFetchRequestTopics {
+        name: topic.name,
+        partition_indexes: topic.partition_indexes,
+        ..Default::default()
+    };
+    let asked = request.topics.map(|topics| Vec::from_iter(topics.into_iter().map(named)));
+    let found = offsets_of(client, &request.group_id, asked.clone(), version).await;
+    let error_code = ErrorCode::of(&found);
+    // Version 1 has no code for the whole group. Without one in each partition, its client would see no offsets.
+    let refused = |topic| answer_topic(topic, |_| Err(error_code));
+    let topics = found.unwrap_or_else(|_| asked.into_iter().flatten().map(refused).collect());
+    offset_fetch::Response { topics: topics.into_iter().map(in_old_form).collect(), error_code, ..Default::default() }
+}
+
+/// `None` asks for all topics.
+async fn offsets_of(
+    client: &Client,
+    group: &str,
+    asked: Option<Vec<OffsetFetchRequestTopics>>,
+    version: i16,
+) -> Result<Vec<OffsetFetchResponseTopics>, ErrorCode> {
+    admit_question(client, group)?;
+    let stream_of = |topic: &OffsetFetchRequestTopics| match version >= IDS_VERSION && topic.name.is_empty() {
+        true => client.topic_by_id(topic.topic_id).map(Some),
+        false if client.sees(&topic.name) => Ok(client.broker().kafka().stream(&topic.name)),
+        false => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+    };
+    let reading = client.context.coordinator.with(group, |groups| {
+        let none = BTreeMap::new();
+        let offsets = groups.get(group).map_or(&none, |group| &group.offsets);
+        let answer = |mut topic: OffsetFetchRequestTopics| {
+            let stream = stream_of(&topic);
+            topic.partition_indexes = distinct(topic.partition_indexes, |index| *index);
+            answer_topic(topic, |index| {
+                let Some(stream) = stream.clone()? else { return Ok(None) };
+                Ok(offsets.get(&(stream.name.as_str().to_owned(), index)).filter(|it| it.counts_for(Some(&stream))))
+            })
+        };
+        let asked = asked.map(|topics| distinct(topics, |topic| (topic.name.clone(), topic.topic_id)));
+        asked.unwrap_or_else(|| all_topics(client, offsets)).into_iter().map(answer).collect()
+    });
+    reading.await
+}
+
+/// The partitions with offsets, as far as their topics exist and the client may see them.
+fn all_topics(client: &Client, offsets: &BTreeMap<(String, i32), Committed>) -> Vec<OffsetFetchRequestTopics> {
+    let mut topics: Vec<OffsetFetchRequestTopics> = Vec::new();
+    for ((name, partition), committed) in offsets {
+        let Some(stream) = client.topic(name).ok().filter(|stream| committed.counts_for(Some(stream))) else {
+            continue;
+        };
+        match topics.last_mut().filter(|last| last.name == *name) {
+            Some(last) => last.partition_indexes.push(*partition),
+            None => {
+                let topic_id = client.context.topic_ids.of(stream.id);
+                topics.push(OffsetFetchRequestTopics {
+                    name: name.clone(),
+                    topic_id,
+                    partition_indexes: vec![*partition],
+                });
+            }
+        }
+    }
+    topics
+}
+
+fn answer_topic<'a>(
+    topic: OffsetFetchRequestTopics,
+    find: impl Fn(i32) -> Result<Option<&'a Committed>, ErrorCode>,
+) -> OffsetFetchResponseTopics {
+    let partition = |partition_index| {
+        let found = find(partition_index);
+        let committed = found.ok().flatten();
+        OffsetFetchResponsePartitions {
+            partition_index,
+            committed_offset: committed.map_or(-1, |it| it.offset),
+            committed_leader_epoch: committed.map_or(-1, |it| it.leader_epoch),
+            metadata: Some(committed.map(|it| it.metadata.clone()).unwrap_or_default()),
+            error_code: ErrorCode::of(&found),
+        }
+    };
+    let partitions = topic.partition_indexes.into_iter().map(partition).collect();
+    OffsetFetchResponseTopics { name: topic.name, topic_id: topic.topic_id, partitions }
+}
+
+fn in_old_form(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
+    let partition = |it: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
+        partition_index: it.partition_index,
+        committed_offset: it.committed_offset,
+        committed_leader_epoch: it.committed_leader_epoch,
+        metadata: it.metadata,
+        error_code: it.error_code,
+    };
+    OffsetFetchResponseTopic { name: topic.name, partitions: topic.partitions.into_iter().map(partition).collect() }
+}

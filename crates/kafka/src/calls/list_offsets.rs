@@ -1,0 +1,132 @@
+//! `ListOffsets` and `OffsetForLeaderEpoch`: where a consumer begins, and whether its position still exists.
+
+use std::cmp::Ordering;
+
+use liftbridge_auth::{Action, Authorized};
+use liftbridge_broker::LedPartition;
+use liftbridge_commitlog::{TimeGoal, TimedOffset, kafka_epoch, kafka_offset};
+use liftbridge_kafka_codec::ErrorCode;
+use liftbridge_kafka_codec::messages::list_offsets::{
+    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse, Request, Response,
+};
+use liftbridge_kafka_codec::messages::offset_for_leader_epoch::{
+    self, EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopicResult,
+};
+use liftbridge_types::LeaderEpoch;
+
+use crate::failure::Failure;
+use crate::session::Client;
+
+// The times with a special meaning. The others ask about tiered storage, and get no offset.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+/// Older clients do not know `OFFSET_NOT_AVAILABLE`.
+const NOT_AVAILABLE_VERSION: i16 = 5;
+/// How long a lookup by time may read. The client then asks again, and the lookup goes on where it was.
+const LOOKUP_PATIENCE: std::time::Duration = std::time::Duration::from_secs(10);
+
+/// The partition, if this server leads it under the epoch that the client knows. -1 = the client knows none.
+pub(super) fn led_under(
+    client: &Client,
+    admitted: &Authorized<()>,
+    (topic, partition): (&str, i32),
+    known_epoch: i32,
+) -> Result<LedPartition, ErrorCode> {
+    let led = client.broker().kafka().led(admitted, topic, partition).map_err(Failure::from)?;
+    match (known_epoch.min(kafka_epoch(led.epoch)) >= 0).then(|| known_epoch.cmp(&kafka_epoch(led.epoch))) {
+        Some(Ordering::Less) => Err(ErrorCode::FENCED_LEADER_EPOCH),
+        Some(Ordering::Greater) => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
+        Some(Ordering::Equal) | None => Ok(led),
+    }
+}
+
+fn led(client: &Client, place: (&str, i32), known_epoch: i32) -> Result<LedPartition, ErrorCode> {
+    led_under(client, &client.ask(Action::FetchPartitionMetadata, place.0)?, place, known_epoch)
+}
+
+pub(super) async fn list_offsets(client: &Client, request: Request, version: i16) -> Response {
+    let (mut topics, end) = (Vec::new(), tokio::time::Instant::now() + LOOKUP_PATIENCE);
+    for topic in request.topics {
+        let mut partitions = Vec::new();
+        for partition in &topic.partitions {
+            let found = tokio::time::timeout_at(end, find(client, &topic.name, partition)).await;
+            let found = found.unwrap_or(Err(ErrorCode::OFFSET_NOT_AVAILABLE)).map_err(|code| match code {
+                ErrorCode::OFFSET_NOT_AVAILABLE if version < NOT_AVAILABLE_VERSION => ErrorCode::LEADER_NOT_AVAILABLE,
+                code => code,
+            });
+            let (partition_index, error_code) = (partition.partition_index, ErrorCode::of(&found));
+            partitions.push(ListOffsetsPartitionResponse { partition_index, error_code, ..found.unwrap_or_default() });
+        }
+        topics.push(ListOffsetsTopicResponse { name: topic.name, partitions });
+    }
+    Response { topics, ..Response::default() }
+}
+
+async fn find(
+    client: &Client,
+    topic: &str,
+    asked: &ListOffsetsPartition,
+) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
+    let led = led(client, (topic, asked.partition_index), asked.current_leader_epoch)?;
+    // The client would see the end of the partition go back.
+    let caught_up = if led.has_caught_up() { Ok(()) } else { Err(ErrorCode::OFFSET_NOT_AVAILABLE) };
+    let at = |offset, leader_epoch| ListOffsetsPartitionResponse {
+        offset: kafka_offset(offset),
+        leader_epoch,
+        ..Default::default()
+    };
+    let goal = match asked.timestamp {
+        // The epoch of the first record is not at hand, and clients need none for it.
+        EARLIEST | EARLIEST_LOCAL => return Ok(at(led.status().log_start, -1)),
+        LATEST => return caught_up.map(|()| at(led.status().high_watermark, kafka_epoch(led.epoch))),
+        MAX_TIMESTAMP => TimeGoal::Latest,
+        time @ 0.. => TimeGoal::AtOrAfter(time),
+        _ => return Ok(Default::default()),
+    };
+    match led.find_by_time(goal).await.map_err(Failure::from)? {
+        Some(TimedOffset { offset, time, leader_epoch }) => {
+            Ok(ListOffsetsPartitionResponse { timestamp: time, ..at(offset, kafka_epoch(leader_epoch)) })
+        }
+        None => caught_up.map(|()| Default::default()),
+    }
+}
+
+pub(super) async fn offset_for_leader_epoch(
+    client: &Client,
+    request: offset_for_leader_epoch::Request,
+    _version: i16,
+) -> offset_for_leader_epoch::Response {
+    let mut topics = Vec::new();
+    for topic in request.topics {
+        let mut partitions = Vec::new();
+        for asked in &topic.partitions {
+            let found = end_of_epoch(client, &topic.topic, asked).await;
+            let (leader_epoch, end_offset) = found.unwrap_or((-1, -1));
+            partitions.push(EpochEndOffset {
+                error_code: ErrorCode::of(&found),
+                partition: asked.partition,
+                leader_epoch,
+                end_offset,
+            });
+        }
+        topics.push(OffsetForLeaderTopicResult { topic: topic.topic, partitions });
+    }
+    offset_for_leader_epoch::Response { topics, ..Default::default() }
+}
+
+/// A consumer whose position lies after the end of its epoch reports lost records. So the newest epoch ends at the end
+/// of the log, not at the high watermark.
+async fn end_of_epoch(client: &Client, topic: &str, asked: &OffsetForLeaderPartition) -> Result<(i32, i64), ErrorCode> {
+    let led = led(client, (topic, asked.partition), asked.current_leader_epoch)?;
+    let Ok(epoch) = u64::try_from(asked.leader_epoch).map(LeaderEpoch::new) else { return Ok((-1, -1)) };
+    match epoch.cmp(&led.epoch) {
+        Ordering::Greater => Ok((-1, -1)),
+        Ordering::Equal => Ok((asked.leader_epoch, kafka_offset(led.status().log_end))),
+        Ordering::Less => {
+            let (found, end) = led.end_of_epoch(epoch).await.map_err(Failure::from)?;
+            Ok((found.map_or(asked.leader_epoch, kafka_epoch), kafka_offset(end)))
+        }
+    }
+}

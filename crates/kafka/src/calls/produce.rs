@@ -1,0 +1,223 @@
+//! `Produce` and `InitProducerId`.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use liftbridge_auth::Kind;
+use liftbridge_broker::{AppendBatches, BatchPublisher, PublishError, PublishOutcome};
+use liftbridge_commitlog::kafka::{KafkaBatch, KafkaBatchError, NO_TIME};
+use liftbridge_commitlog::{EncodedBatch, KafkaRules, kafka_offset, kafka_time};
+use liftbridge_kafka_codec::messages::init_producer_id;
+use liftbridge_kafka_codec::messages::produce::{
+    BatchIndexAndErrorMessage, PartitionProduceResponse, Request, Response, TopicProduceResponse,
+};
+use liftbridge_kafka_codec::{COPY_EPOCH, ErrorCode, RequestHeader};
+use liftbridge_types::{AckPolicy, Codec, Offset};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use super::Reply;
+use super::sequences::Stored;
+use crate::failure::Failure;
+use crate::session::{Client, Closing};
+use crate::topic_configs::ProduceRules;
+
+/// Older producers cannot know whether their consumers read Zstandard.
+const ZSTD_VERSION: i16 = 7;
+/// The limits of the time for which a response waits for commits. Kafka's leader waits for no sync, so clients choose
+/// short times, or 0.
+const PATIENCE_MS: (i32, i32) = (1000, 5 * 60 * 1000);
+/// The most records that a refusal names.
+const RECORD_ERRORS_MAX: usize = 1000;
+pub(super) const NO_TRANSACTIONS: &str = "transactions are not supported: remove `transactional.id` from the producer";
+
+/// The batches for one partition, after they were handed over.
+#[derive(Debug)]
+struct Handed {
+    outcomes: Vec<oneshot::Receiver<PublishOutcome>>,
+    stored: Option<Stored>,
+    append_time: Option<i64>,
+    log_start: Option<Offset>,
+}
+
+pub(super) async fn produce(client: &mut Client, request: Request, header: RequestHeader) -> Reply {
+    let end = Instant::now()
+        + Duration::from_millis(request.timeout_ms.clamp(PATIENCE_MS.0, PATIENCE_MS.1).unsigned_abs().into());
+    let (mut topics, mut bytes) = (Vec::with_capacity(request.topic_data.len()), 0);
+    for topic in request.topic_data {
+        let mut partitions = Vec::with_capacity(topic.partition_data.len());
+        for partition in topic.partition_data {
+            let records = partition.records.into_bytes();
+            bytes += records.len();
+            let handing = hand_over(client, (&topic.name, partition.index), records, (request.acks, header.version));
+            let handed = timeout_at(end, handing).await.unwrap_or_else(|_| Err(ErrorCode::REQUEST_TIMED_OUT.into()));
+            partitions.push((partition.index, handed));
+        }
+        topics.push((topic.name, partitions));
+    }
+    let delay = client.pass.spend(bytes);
+    let (throttle_time_ms, wants_response) = (client.throttle(delay), request.acks != 0);
+    Reply::Later(Box::pin(async move {
+        let mut responses = Vec::with_capacity(topics.len());
+        for (name, partitions) in topics {
+            let mut partition_responses = Vec::with_capacity(partitions.len());
+            for (index, handed) in partitions {
+                match acknowledged(handed, end).await {
+                    Ok(response) => partition_responses.push(PartitionProduceResponse { index, ..response }),
+                    Err(failure) if wants_response => partition_responses.push(refused(index, failure)),
+                    // A closed connection is the only way to tell such a producer that it needs new metadata.
+                    Err(failure) => {
+                        return Err(Closing::new("produce", format!("a batch with `acks=0` was refused: {failure}")));
+                    }
+                }
+            }
+            responses.push(TopicProduceResponse { name, partition_responses });
+        }
+        Ok(wants_response.then(|| header.response::<Request>(&Response { responses, throttle_time_ms })))
+    }))
+}
+
+async fn hand_over(
+    client: &mut Client,
+    (topic, partition): (&str, i32),
+    records: Bytes,
+    (acks, version): (i16, i16),
+) -> Result<Handed, Failure> {
+    if !(-1..=1).contains(&acks) {
+        return Err(ErrorCode::INVALID_REQUIRED_ACKS.into());
+    }
+    let ack_policy = if acks == -1 { AckPolicy::All } else { AckPolicy::Leader };
+    let admitted = client.pass.admit(AppendBatches { stream: topic.to_owned(), partition, ack_policy });
+    let admitted = admitted.map_err(|refusal| Failure::refused(Kind::Stream, &refusal))?;
+    if client.broker().is_servers_stream(topic) {
+        return Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, "the topic belongs to the servers"));
+    }
+    let publisher = client.broker().append_batches(admitted).await?.without_others();
+    let kafka = client.broker().kafka();
+    let rules = ProduceRules::of(publisher.settings(), kafka_time(kafka.now()), kafka.message_bytes_max());
+    let batches = checked_batches(records, &rules, version)?;
+    let mut handed = Handed {
+        outcomes: Vec::new(),
+        stored: None,
+        append_time: rules.records.append_time,
+        log_start: publisher.log_start(),
+    };
+    for (batch, expected_offset) in batches {
+        let stamp = stamp_of(client, (&publisher, partition), &batch, &mut handed)?;
+        handed.outcomes.push(publisher.publish(batch, expected_offset, stamp).await?.outcome);
+    }
+    Ok(handed)
+}
+
+fn stamp_of(
+    client: &mut Client,
+    (publisher, partition): (&BatchPublisher, i32),
+    batch: &EncodedBatch,
+    handed: &mut Handed,
+) -> Result<Option<liftbridge_types::Stamp>, Failure> {
+    let Some(producer) = batch.producer() else { return Ok(None) };
+    let first = producer.to_stamp(None, false).map_err(|error| Failure::new(ErrorCode::INVALID_RECORD, error))?;
+    let (stamp, stored) = client.sequences.stamp((publisher.stream_id(), partition), first, batch.offset_count());
+    handed.stored = Some(stored);
+    Ok(Some(stamp))
+}
+
+/// The batches, each with the offset that it must get. A producer sends exactly one, and the bridge sends several.
+fn checked_batches(
+    mut records: Bytes,
+    rules: &ProduceRules,
+    version: i16,
+) -> Result<Vec<(EncodedBatch, Option<Offset>)>, Failure> {
+    let mut batches = Vec::with_capacity(1);
+    loop {
+        let batch = KafkaBatch::take_from(&mut records)?;
+        let is_copy = batch.leader_epoch == COPY_EPOCH;
+        if let Some(reason) = rules.refusal(is_copy) {
+            return Err(Failure::new(ErrorCode::POLICY_VIOLATION, reason));
+        }
+        if batch.head().codec == Codec::Zstd && version < ZSTD_VERSION {
+            return Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE.into());
+        }
+        // The source has accepted a copy, whatever the rules of this topic are.
+        let checked = if is_copy {
+            let as_it_is = KafkaRules {
+                needs_keys: false,
+                times: i64::MIN..=i64::MAX,
+                append_time: None,
+                is_copy,
+                ..rules.records
+            };
+            (EncodedBatch::of_kafka(&batch, &as_it_is)?, Some(Offset::new(batch.base_offset.cast_unsigned())))
+        } else if batch.wire_bytes() > rules.batch_bytes_max {
+            let text = format!(
+                "the batch has {} bytes, and `max.message.bytes` is {}",
+                batch.wire_bytes(),
+                rules.batch_bytes_max
+            );
+            return Err(Failure::new(ErrorCode::MESSAGE_TOO_LARGE, text));
+        } else if !records.is_empty() {
+            return Err(Failure::new(
+                ErrorCode::INVALID_RECORD,
+                "a request must have exactly one batch for each partition",
+            ));
+        } else {
+            let refused = |error: KafkaBatchError| {
+                let records = error.record_index().map(|_| rules.records.offences(&batch, RECORD_ERRORS_MAX));
+                Failure { records: records.unwrap_or_default(), ..error.into() }
+            };
+            (EncodedBatch::of_kafka(&batch, &rules.records).map_err(refused)?, None)
+        };
+        batches.push(checked);
+        if records.is_empty() {
+            return Ok(batches);
+        }
+    }
+}
+
+async fn acknowledged(handed: Result<Handed, Failure>, end: Instant) -> Result<PartitionProduceResponse, Failure> {
+    let Handed { outcomes, stored, append_time, log_start } = handed?;
+    let mut first = None;
+    for outcome in outcomes {
+        let outcome = timeout_at(end, outcome).await.map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?;
+        first.get_or_insert(outcome.unwrap_or(Err(PublishError::Closed))?.offset);
+    }
+    stored.inspect(Stored::confirm);
+    Ok(PartitionProduceResponse {
+        base_offset: first.map_or(-1, kafka_offset),
+        log_append_time_ms: append_time.unwrap_or(NO_TIME),
+        log_start_offset: log_start.map_or(-1, kafka_offset),
+        ..PartitionProduceResponse::default()
+    })
+}
+
+fn refused(index: i32, Failure { code, text, records }: Failure) -> PartitionProduceResponse {
+    let named = |error: &KafkaBatchError| {
+        let batch_index = error.record_index()?.cast_signed();
+        Some(BatchIndexAndErrorMessage { batch_index, batch_index_error_message: Some(error.to_string()) })
+    };
+    let record_errors = records.iter().filter_map(named).collect();
+    PartitionProduceResponse {
+        index,
+        error_code: code,
+        base_offset: -1,
+        record_errors,
+        error_message: text,
+        ..Default::default()
+    }
+}
+
+/// An id is a random number and costs no write, so every client may have one. Producing needs its own right.
+pub(super) async fn init_producer_id(
+    client: &Client,
+    request: init_producer_id::Request,
+    _version: i16,
+) -> init_producer_id::Response {
+    let id = match request.transactional_id {
+        Some(_) => Err(ErrorCode::INVALID_REQUEST),
+        None => client.ask_as_any_client().map_err(ErrorCode::from).and_then(|admitted| {
+            client.broker().new_producer(&admitted).map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+        }),
+    };
+    let (producer_id, producer_epoch) = id.map_or((-1, -1), |id| (id.get().cast_signed(), 0));
+    init_producer_id::Response { error_code: ErrorCode::of(&id), producer_id, producer_epoch, ..Default::default() }
+}

@@ -1,0 +1,27 @@
+//! What all connections share.
+
+use std::sync::Arc;
+
+use liftbridge_broker::Broker;
+use liftbridge_gate::Gate;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use crate::config::KafkaConfig;
+use crate::groups::Coordinator;
+use crate::metrics::Metrics;
+use crate::topics::TopicIds;
+
+#[derive(Debug)]
+pub(crate) struct Context {
+    pub(crate) config: KafkaConfig,
+    pub(crate) broker: Broker,
+    pub(crate) gate: Gate,
+    pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) topic_ids: TopicIds,
+    pub(crate) metrics: Metrics,
+    /// One permit for each byte of the large requests that may be in memory.
+    pub(crate) request_room: Semaphore,
+    /// Cancelled when connections have to take no more requests.
+    pub(crate) stopping: CancellationToken,
+}

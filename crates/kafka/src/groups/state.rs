@@ -1,0 +1,173 @@
+//! All groups of one partition of `__kafka_groups`, with their timers and their memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use liftbridge_kafka_codec::messages::{heartbeat, join_group, sync_group};
+use liftbridge_kafka_codec::{DecodeError, ErrorCode};
+
+use super::group::{Effects, Group, Joiner, Millis, Phase, Step, Ticket};
+use super::record::{Committed, GroupRecord, StoredGroup};
+use crate::config::GroupRules;
+
+/// The client that commits offsets. A client that is no member has the generation -1.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Committer<'a> {
+    pub(crate) generation: i32,
+    pub(crate) member_id: &'a str,
+    pub(crate) instance_id: Option<&'a str>,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    group: Group,
+    /// Its place in `timers`. Heartbeats do not move it, so nothing may be due then.
+    timer: Option<Millis>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct Groups {
+    rules: GroupRules,
+    entries: BTreeMap<String, Entry>,
+    timers: BTreeSet<(Millis, String)>,
+    bytes: usize,
+    now: Millis,
+    pub(super) effects: Effects,
+}
+
+impl Groups {
+    pub(super) fn new(rules: GroupRules, now: Millis) -> Self {
+        Self { rules, entries: BTreeMap::new(), timers: BTreeSet::new(), bytes: 0, now, effects: Effects::default() }
+    }
+
+    /// Takes in a record of the log. Call [`Self::begin`] after the last one.
+    pub(super) fn replay(&mut self, key: &[u8], value: &[u8]) -> Result<(), DecodeError> {
+        let now = self.now;
+        match GroupRecord::decode(key, value)? {
+            Some(GroupRecord::Group(id, stored)) => {
+                self.entry(&id).group.restore(stored.unwrap_or_else(StoredGroup::default), now)
+            }
+            Some(GroupRecord::Offset(id, place, committed)) => self.entry(&id).group.set_offset(place, committed),
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Starts the sessions and timers of the groups that the log had.
+    pub(super) fn begin(&mut self, now: Millis) {
+        self.now = now;
+        for id in Vec::from_iter(self.entries.keys().cloned()) {
+            self.change(&id, |group, _| group.members.values_mut().for_each(|member| member.heard_at = now));
+        }
+    }
+
+    /// Ends the sessions, rebalances and groups that are due.
+    pub(super) fn pass_time(&mut self, now: Millis) {
+        self.now = self.now.max(now);
+        while let Some((_, id)) = self.timers.first().filter(|(due, _)| *due <= self.now).cloned() {
+            self.change(&id, Group::pass_time);
+        }
+    }
+
+    /// The earliest time at which [`Self::pass_time`] may have something to do.
+    pub(super) fn deadline(&self) -> Option<Millis> {
+        self.timers.first().map(|(due, _)| *due)
+    }
+
+    pub(crate) fn get(&self, id: &str) -> Option<&Group> {
+        self.entries.get(id).map(|entry| &entry.group)
+    }
+
+    /// All groups, by id.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Group> {
+        self.entries.values().map(|entry| &entry.group)
+    }
+
+    pub(crate) fn join(&mut self, request: &join_group::Request, joiner: &Joiner, ticket: Ticket) {
+        self.change(&request.group_id, |group, step| group.join(request, joiner, ticket, step));
+    }
+
+    pub(crate) fn sync(&mut self, request: &sync_group::Request, ticket: Ticket) {
+        self.change(&request.group_id, |group, step| group.sync(request, ticket, step));
+    }
+
+    pub(crate) fn heartbeat(&mut self, request: &heartbeat::Request) -> Result<(), ErrorCode> {
+        let group = &mut self.entries.get_mut(&request.group_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?.group;
+        group.hear((&request.member_id, request.group_instance_id.as_deref()), request.generation_id, self.now)?;
+        if group.phase == Phase::PreparingRebalance { Err(ErrorCode::REBALANCE_IN_PROGRESS) } else { Ok(()) }
+    }
+
+    /// Returns the outcome for each member, which is named by its id and its instance.
+    pub(crate) fn leave<'a>(
+        &mut self,
+        id: &str,
+        members: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+    ) -> Vec<ErrorCode> {
+        self.change(id, |group, step| {
+            members.map(|(member, instance)| ErrorCode::of(&group.leave(member, instance, step))).collect()
+        })
+    }
+
+    /// Returns the outcome for each offset.
+    pub(crate) fn commit(
+        &mut self,
+        id: &str,
+        Committer { generation, member_id, instance_id }: Committer<'_>,
+        offsets: Vec<((String, i32), Committed)>,
+    ) -> Result<Vec<ErrorCode>, ErrorCode> {
+        self.change(id, |group, step| {
+            if generation >= 0 || group.phase != Phase::Empty {
+                group.hear((member_id, instance_id), generation, step.now)?;
+            }
+            // Members commit before they join again, so only the second half of a rebalance refuses commits.
+            if group.phase == Phase::CompletingRebalance {
+                return Err(ErrorCode::REBALANCE_IN_PROGRESS);
+            }
+            Ok(offsets
+                .into_iter()
+                .map(|(place, committed)| ErrorCode::of(&group.commit(place, committed, step)))
+                .collect())
+        })
+    }
+
+    /// Returns the outcome for each offset.
+    pub(crate) fn delete_offsets(&mut self, id: &str, places: Vec<(String, i32)>) -> Result<Vec<ErrorCode>, ErrorCode> {
+        let subscribed = self.get(id).ok_or(ErrorCode::GROUP_ID_NOT_FOUND)?.subscribed_topics();
+        let subscribed = subscribed.ok_or(ErrorCode::NON_EMPTY_GROUP)?;
+        Ok(self.change(id, |group, step| {
+            places.into_iter().map(|place| ErrorCode::of(&group.delete_offset(place, &subscribed, step))).collect()
+        }))
+    }
+
+    pub(crate) fn delete(&mut self, id: &str) -> Result<(), ErrorCode> {
+        if self.get(id).ok_or(ErrorCode::GROUP_ID_NOT_FOUND)?.phase != Phase::Empty {
+            return Err(ErrorCode::NON_EMPTY_GROUP);
+        }
+        self.change(id, Group::delete);
+        Ok(())
+    }
+
+    fn entry(&mut self, id: &str) -> &mut Entry {
+        let new = || Entry { group: Group { id: id.to_owned(), ..Group::default() }, ..Entry::default() };
+        self.entries.entry(id.to_owned()).or_insert_with(new)
+    }
+
+    /// Changes a group, which need not exist. Then brings its timer and its memory up to date.
+    fn change<T>(&mut self, id: &str, change: impl FnOnce(&mut Group, &mut Step<'_>) -> T) -> T {
+        let Entry { mut group, timer, bytes } = std::mem::take(self.entry(id));
+        let has_room = self.bytes < self.rules.bytes_max;
+        let result =
+            change(&mut group, &mut Step { now: self.now, rules: &self.rules, has_room, effects: &mut self.effects });
+        self.bytes -= bytes;
+        timer.map(|due| self.timers.remove(&(due, id.to_owned())));
+        if group.is_void() {
+            self.entries.remove(id);
+        } else {
+            let entry = Entry { timer: group.deadline(&self.rules), bytes: group.bytes(), group };
+            self.bytes += entry.bytes;
+            self.timers.extend(entry.timer.map(|due| (due, id.to_owned())));
+            *self.entry(id) = entry;
+        }
+        result
+    }
+}

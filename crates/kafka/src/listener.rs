@@ -1,0 +1,200 @@
+//! Accepts connections: limits their number and does the TLS handshake. The accept loop never waits for a client.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_broker::{AdvertiseError, Broker};
+use liftbridge_gate::{Arrival, Door, Gate, Transport};
+use liftbridge_types::HostPort;
+use thiserror::Error;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::warn;
+
+use crate::config::{CurrentTls, KafkaConfig};
+use crate::connection::serve;
+use crate::context::Context;
+use crate::groups::Coordinator;
+use crate::metrics::Metrics;
+use crate::session::{Closing, Session};
+use crate::topics::TopicIds;
+
+/// The pause after an error of the system, for example when there are no free file descriptors.
+const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// The pause before the cluster is told of the listeners again.
+const ADVERTISE_RETRY: Duration = Duration::from_millis(200);
+/// How long the start of the server waits until the cluster knows the listeners.
+const START_PATIENCE: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
+/// The memory for large requests of all connections, unless one request may be larger.
+const REQUEST_ROOM_BYTES: usize = 256 * 1024 * 1024;
+
+/// An address cannot be listened on.
+#[derive(Debug, Error)]
+#[error("cannot listen on {address} for Kafka's clients: {error}")]
+pub struct BindError {
+    address: HostPort,
+    error: io::Error,
+}
+
+/// The listeners for Kafka's clients.
+pub struct KafkaListener {
+    config: KafkaConfig,
+    tls: Option<CurrentTls>,
+    sockets: Vec<TcpListener>,
+    addresses: Vec<SocketAddr>,
+    tasks: TaskTracker,
+    stopping: CancellationToken,
+    /// Cancelled when connections are closed without waiting for their responses.
+    cut: CancellationToken,
+}
+
+impl KafkaListener {
+    /// Takes the addresses. Clients wait until [`Self::serve`].
+    ///
+    /// # Errors
+    /// When an address is in use, or not one of this machine.
+    pub async fn bind(mut config: KafkaConfig, tls: Option<CurrentTls>) -> Result<Self, BindError> {
+        let (mut sockets, mut addresses) = (Vec::new(), Vec::new());
+        for listener in &mut config.listeners {
+            let failed = |error| BindError { address: listener.bind.clone(), error };
+            let socket = TcpListener::bind((listener.bind.host.as_str(), listener.bind.port)).await.map_err(failed)?;
+            let address = socket.local_addr().map_err(failed)?;
+            if listener.advertised.port == 0 {
+                listener.advertised.port = address.port();
+            }
+            sockets.push(socket);
+            addresses.push(address);
+        }
+        let (tasks, stopping, cut) = Default::default();
+        Ok(Self { config, tls, sockets, addresses, tasks, stopping, cut })
+    }
+
+    /// The addresses on which it listens.
+    pub fn addresses(&self) -> &[SocketAddr] {
+        &self.addresses
+    }
+
+    /// Tells the cluster of the listeners, and then serves clients. Returns when it serves, or when the cluster takes
+    /// too long. In the second case it goes on trying.
+    pub async fn serve(&mut self, broker: &Broker, gate: Gate) {
+        let context = Arc::new(Context {
+            coordinator: Coordinator::start(broker.clone(), self.config.groups.clone(), self.stopping.clone()),
+            topic_ids: TopicIds::of_cluster(&broker.cluster_id()),
+            metrics: Metrics::new(),
+            request_room: Semaphore::new(self.config.request_bytes_max.max(REQUEST_ROOM_BYTES)),
+            config: self.config.clone(),
+            broker: broker.clone(),
+            gate,
+            stopping: self.stopping.clone(),
+        });
+        let free = Arc::new(Semaphore::new(self.config.connections_max));
+        let reception = Arc::new(Reception {
+            context,
+            tls: self.tls.clone(),
+            free,
+            tasks: self.tasks.clone(),
+            cut: self.cut.clone(),
+        });
+        let (sockets, stopping) = (std::mem::take(&mut self.sockets), self.stopping.clone());
+        let started = self.tasks.spawn(stopping.run_until_cancelled_owned(async move {
+            advertise(&reception.context).await;
+            for (listener, socket) in sockets.into_iter().enumerate() {
+                reception.tasks.spawn(Arc::clone(&reception).accept(listener, socket));
+            }
+        }));
+        let _ = timeout(START_PATIENCE, started).await;
+    }
+
+    /// Takes no more requests, and answers those that it has. After `grace`, the remaining connections are closed.
+    pub async fn stop(&self, grace: Duration) {
+        self.stopping.cancel();
+        self.tasks.close();
+        let _ = timeout(grace, self.tasks.wait()).await;
+        self.cut.cancel();
+    }
+}
+
+async fn advertise(context: &Context) {
+    let addresses = Vec::from_iter(context.config.listeners.iter().map(|listener| listener.advertised.clone()));
+    let mut told = None;
+    while let Err(error) = context.broker.kafka().advertise(addresses.clone()).await {
+        // A new cluster raises its feature level by itself, a moment after its start.
+        let passes = matches!(&error, AdvertiseError::Level(level) if level.old_servers.is_empty());
+        if !passes && told.as_ref() != Some(&error) {
+            warn!(%error, "Kafka's clients are not served yet");
+            told = Some(error);
+        }
+        sleep(ADVERTISE_RETRY).await;
+    }
+}
+
+struct Reception {
+    context: Arc<Context>,
+    tls: Option<CurrentTls>,
+    free: Arc<Semaphore>,
+    tasks: TaskTracker,
+    cut: CancellationToken,
+}
+
+impl Reception {
+    async fn accept(self: Arc<Self>, listener: usize, socket: TcpListener) {
+        while let Some(accepted) = self.context.stopping.run_until_cancelled(socket.accept()).await {
+            let (stream, peer) = match accepted {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    warn!(%error, "cannot accept a Kafka connection");
+                    sleep(ACCEPT_RETRY).await;
+                    continue;
+                }
+            };
+            let Ok(place) = Arc::clone(&self.free).try_acquire_owned() else {
+                Closing::new("limit", "`limits.connections` is reached").report(&self.context, peer, "");
+                continue;
+            };
+            let reception = Arc::clone(&self);
+            self.tasks.spawn(async move {
+                reception.context.metrics.connections.increment(1.0);
+                reception.cut.run_until_cancelled(reception.receive(stream, listener, peer)).await;
+                reception.context.metrics.connections.decrement(1.0);
+                drop(place);
+            });
+        }
+    }
+
+    async fn receive(&self, mut stream: TcpStream, listener: usize, peer: SocketAddr) {
+        let _ = stream.set_nodelay(true);
+        let session = |transport: Transport<'_>| {
+            let visitor = self.context.gate.visit(Arrival { door: Door::Kafka, transport });
+            Session::new(Arc::clone(&self.context), visitor, listener, peer)
+        };
+        let Some(tls) = &self.tls else { return serve(stream.split(), session(Transport::Plain(peer))).await };
+        // Boxed, so that connections without TLS do not pay for its state.
+        Box::pin(async {
+            match timeout(HANDSHAKE_TIME_MAX, TlsAcceptor::from(tls()).accept(stream))
+                .await
+                .map_err(io::Error::from)
+                .flatten()
+            {
+                Ok(stream) => {
+                    let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+                    let session = session(Transport::Tls(peer, leaf.map(AsRef::as_ref)));
+                    serve(tokio::io::split(stream), session).await;
+                }
+                Err(error) => {
+                    let text = format!(
+                        "the TLS handshake failed: {error}; the client needs `security.protocol` SSL or SASL_SSL"
+                    );
+                    Closing::new("tls", text).report(&self.context, peer, "");
+                }
+            }
+        })
+        .await;
+    }
+}

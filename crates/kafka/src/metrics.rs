@@ -1,0 +1,47 @@
+//! The metrics of the listener. Messages and bytes are counted by their partitions, as for every other listener.
+
+use std::time::{Duration, Instant};
+
+use liftbridge_kafka_codec::APIS;
+use metrics::{Counter, Gauge, counter, describe_counter, describe_gauge, gauge};
+use parking_lot::Mutex;
+
+const CONNECTIONS: &str = "liftbridge_kafka_connections";
+const REQUESTS: &str = "liftbridge_kafka_requests_total";
+const CLOSED: &str = "liftbridge_kafka_connections_closed_total";
+/// A client that is refused connects again at once, so not every time is logged.
+const LOG_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct Metrics {
+    pub(crate) connections: Gauge,
+    /// In the order of [`APIS`].
+    requests: Vec<Counter>,
+    logged_at: Mutex<Option<Instant>>,
+}
+
+impl Metrics {
+    pub(crate) fn new() -> Self {
+        describe_gauge!(CONNECTIONS, "Connections of Kafka's clients.");
+        describe_counter!(REQUESTS, "Requests of Kafka's clients, by their name in Kafka.");
+        describe_counter!(CLOSED, "Connections of Kafka's clients that the server has closed, by reason.");
+        let requests = APIS.iter().map(|api| counter!(REQUESTS, "api" => api.name)).collect();
+        Self { connections: gauge!(CONNECTIONS), requests, logged_at: Mutex::default() }
+    }
+
+    /// Counts a request of the kind at this position of [`APIS`].
+    pub(crate) fn count_request(&self, position: usize) {
+        self.requests.get(position).inspect(|counter| counter.increment(1));
+    }
+
+    /// Counts a connection that the server closes. Returns whether to log it.
+    pub(crate) fn count_closed(&self, reason: &'static str) -> bool {
+        counter!(CLOSED, "reason" => reason).increment(1);
+        let mut logged_at = self.logged_at.lock();
+        let is_due = logged_at.is_none_or(|at| at.elapsed() >= LOG_PAUSE);
+        if is_due {
+            *logged_at = Some(Instant::now());
+        }
+        is_due
+    }
+}

@@ -1,0 +1,193 @@
+//! What the server knows about the client of one connection: its login and its quotas.
+
+mod sasl;
+
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use liftbridge_auth::{AccessMode, Action, Authorized, Limit, Resource};
+use liftbridge_broker::{AgreedStream, Broker};
+use liftbridge_gate::{Caller, Delay, Meter, Need, Pass, Visitor};
+use liftbridge_kafka_codec::{ErrorCode, Uuid};
+use tracing::warn;
+
+use crate::calls::Sequences;
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::topics::{Nodes, topic_name};
+use sasl::Sasl;
+
+/// Every client that has logged in has this right. An anonymous client has it only if a rule gives it anything.
+const ANY_CLIENT: Need<'_> = Need::on_cluster(Action::FetchMetadata);
+
+/// Why the server closes a connection.
+#[derive(Clone, Debug)]
+pub(crate) struct Closing {
+    /// The label in the metric.
+    reason: &'static str,
+    text: String,
+}
+
+impl Closing {
+    pub(crate) fn new(reason: &'static str, text: impl Display) -> Self {
+        Self { reason, text: text.to_string() }
+    }
+
+    /// The client learns nothing but that its connection is closed. So the log has to tell why.
+    pub(crate) fn report(&self, context: &Context, peer: SocketAddr, client_id: &str) {
+        if context.metrics.count_closed(self.reason) {
+            let client = &client_id[..client_id.floor_char_boundary(liftbridge_types::NAME_BYTES_MAX)];
+            warn!(%peer, ?client, reason = self.text, "a Kafka connection is closed");
+        }
+    }
+}
+
+/// A client that the gate knows.
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) context: Arc<Context>,
+    pub(crate) caller: Caller,
+    /// The position of its listener in the configuration.
+    listener: usize,
+    pub(crate) pass: Pass,
+    pub(crate) fetched: Meter,
+    pub(crate) requests: Meter,
+    /// No request is read until it is over.
+    delay: Option<Delay>,
+    pub(crate) sequences: Sequences,
+}
+
+#[derive(Debug)]
+pub(crate) struct Session {
+    pub(crate) context: Arc<Context>,
+    visitor: Visitor,
+    listener: usize,
+    pub(crate) peer: SocketAddr,
+    /// The name in the client's last request.
+    pub(crate) client_id: String,
+    sasl: Sasl,
+    client: Option<Client>,
+    /// Set if the connection has to be closed after the present response.
+    pub(crate) closing: Option<Closing>,
+}
+
+impl Session {
+    pub(crate) fn new(context: Arc<Context>, visitor: Visitor, listener: usize, peer: SocketAddr) -> Self {
+        let (client_id, sasl) = Default::default();
+        Self { context, visitor, listener, peer, client_id, sasl, client: None, closing: None }
+    }
+
+    /// Whether the client has not shown yet that it may do anything.
+    pub(crate) fn is_stranger(&self) -> bool {
+        self.client.is_none()
+            && self.visitor.identity().is_anonymous()
+            && self.context.gate.mode() == AccessMode::Enforce
+    }
+
+    pub(crate) async fn wait_for_quotas(&mut self) {
+        if let Some(delay) = self.client.as_mut().and_then(|client| client.delay.take()) {
+            delay.await;
+        }
+    }
+
+    /// The client of a request that is no part of a login.
+    pub(crate) async fn client(&mut self) -> Result<&mut Client, Closing> {
+        let refused = |refusal| Closing::new("login", refusal);
+        if self.sasl.is_under_way() {
+            return Err(Closing::new("login", "the client has not finished its SASL login"));
+        }
+        let client = match self.client.take() {
+            Some(client) => client,
+            None => self.client_of(self.visitor.caller(None, Some(&self.client_id)).await.map_err(refused)?),
+        };
+        // Kafka's responses have no code for a missing login. Clients expect the connection to be closed.
+        if !client.caller.is_logged_in() || (client.caller.identity().is_anonymous() && !client.caller.may(ANY_CLIENT))
+        {
+            client.caller.ask(ANY_CLIENT).map_err(refused)?;
+        }
+        Ok(self.client.insert(client))
+    }
+
+    fn client_of(&self, caller: Caller) -> Client {
+        let mut pass = caller.pass();
+        Client {
+            context: Arc::clone(&self.context),
+            listener: self.listener,
+            delay: pass.first_delay(),
+            pass,
+            fetched: caller.meter(Limit::Fetch),
+            requests: caller.meter(Limit::Requests),
+            sequences: Sequences::default(),
+            caller,
+        }
+    }
+}
+
+impl Client {
+    pub(crate) fn broker(&self) -> &Broker {
+        &self.context.broker
+    }
+
+    /// The broker for a change whose client waits this many milliseconds. 0 or less means that it does not say.
+    pub(crate) fn broker_within(&self, timeout_ms: i32) -> Broker {
+        match u64::try_from(timeout_ms) {
+            Ok(timeout @ 1..) => self.broker().answering_within(std::time::Duration::from_millis(timeout)),
+            _ => self.broker().clone(),
+        }
+    }
+
+    pub(crate) fn nodes(&self) -> Nodes {
+        Nodes { all: self.broker().kafka().nodes(), listener: self.listener }
+    }
+
+    /// Holds the client back if a quota says so. Returns the milliseconds for its response.
+    pub(crate) fn throttle(&mut self, delay: Option<Delay>) -> i32 {
+        self.delay = [self.delay.take(), delay].into_iter().flatten().max_by_key(Delay::expected);
+        self.delay.as_ref().map_or(0, |delay| delay.expected().as_millis().try_into().unwrap_or(i32::MAX))
+    }
+
+    pub(crate) fn ask(&self, action: Action, name: &str) -> Result<Authorized<()>, Failure> {
+        self.ask_for(Need::on(action, name))
+    }
+
+    pub(crate) fn ask_for(&self, need: Need<'_>) -> Result<Authorized<()>, Failure> {
+        self.caller.ask(need).map_err(|refusal| Failure::refused(need.resource.kind, &refusal))
+    }
+
+    /// Lets a request pass that needs only a login.
+    pub(crate) fn ask_as_any_client(&self) -> Result<Authorized<()>, Failure> {
+        self.ask_for(ANY_CLIENT)
+    }
+
+    pub(crate) fn sees(&self, topic: &str) -> bool {
+        self.caller.sees(Resource::stream(topic))
+    }
+
+    /// A topic that the client may know of. A client without rights does not learn whether it exists.
+    pub(crate) fn topic(&self, name: &str) -> Result<Arc<AgreedStream>, Failure> {
+        if !self.sees(name) {
+            return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
+        }
+        let stream = self.broker().kafka().stream(topic_name(name)?.as_str());
+        stream.ok_or_else(|| Failure::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("there is no topic `{name}`")))
+    }
+
+    /// Like [`Self::topic`], for a request that names the topic by its id.
+    pub(crate) fn topic_by_id(&self, id: Uuid) -> Result<Arc<AgreedStream>, ErrorCode> {
+        let stream = self.context.topic_ids.stream(id).and_then(|id| self.broker().kafka().stream_by_id(id));
+        match stream.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)? {
+            stream if self.sees(stream.name.as_str()) => Ok(stream),
+            _ => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+        }
+    }
+
+    /// The topics in a list of all topics. The servers' own streams are not among them.
+    pub(crate) fn listed_topics(&self) -> Result<Vec<Arc<AgreedStream>>, Failure> {
+        let mut streams = self.broker().kafka().streams(&self.ask_as_any_client()?);
+        let is_listed =
+            |name: &str| self.sees(name) && topic_name(name).is_ok() && !self.broker().is_servers_stream(name);
+        streams.retain(|stream| is_listed(stream.name.as_str()));
+        Ok(streams)
+    }
+}

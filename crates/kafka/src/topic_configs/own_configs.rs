@@ -1,0 +1,186 @@
+//! The configs that are set on one topic, and the settings of a stream that they mean.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::time::Duration;
+
+use liftbridge_kafka_codec::{ErrorCode, MIRROR_CONFIG};
+use liftbridge_types::{SettingOverrides, StreamSetting, StreamSettings, Subject, TopicConfigs};
+
+use super::table::{
+    CLEANUP_POLICY, COMPRESSION_TYPE, CONFIGS, Config, MIN_IN_SYNC, RETENTION_BYTES, RETENTION_MS, SEGMENT_BYTES,
+    SEGMENT_MS, Values, cleanup_policy, compression_type, millis,
+};
+use crate::failure::Failure;
+
+/// Makes a new topic listen on a NATS subject.
+const SUBJECT_CONFIG: &str = "liftbridge.subject";
+/// The configs that are stored only as settings.
+const SETTINGS_ONLY: [&str; 4] = [COMPRESSION_TYPE, MIN_IN_SYNC, SEGMENT_BYTES, SEGMENT_MS];
+
+/// Checked values, by the names in the table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct OwnConfigs(BTreeMap<&'static str, String>);
+
+fn invalid(text: String) -> Failure {
+    Failure::new(ErrorCode::INVALID_CONFIG, text)
+}
+
+fn find(name: &str) -> Result<&'static Config, Failure> {
+    CONFIGS
+        .iter()
+        .find(|config| config.name == name)
+        .ok_or_else(|| invalid(format!("Unknown topic config name: {name}")))
+}
+
+impl OwnConfigs {
+    /// The configs of a stream. A setting that was changed through another listener wins over the stored config.
+    pub(crate) fn of(overrides: &SettingOverrides, defaults: &StreamSettings) -> Self {
+        let stored =
+            overrides.topic_configs.iter().filter_map(|(name, value)| Some((find(name).ok()?.name, value.to_owned())));
+        let mut own = Self(stored.collect());
+        let policy = match cleanup_policy(&defaults.with_overrides(overrides)) {
+            "compact" if own.get(CLEANUP_POLICY) == Some("compact,delete") => "compact,delete",
+            policy => policy,
+        };
+        let unlimited = |is_unlimited: bool, value: String| if is_unlimited { "-1".to_owned() } else { value };
+        let mut put = |name, value: Option<String>| match value {
+            Some(value) => own.0.insert(name, value),
+            None => own.0.remove(name),
+        };
+        put(CLEANUP_POLICY, overrides.compact_enabled.map(|_| policy.to_owned()));
+        // While only compaction applies, the settings have no limits, and the stored configs wait for another policy.
+        if policy != "compact" {
+            put(RETENTION_MS, overrides.retention_max_age.map(|age| unlimited(age.is_zero(), millis(age))));
+            put(RETENTION_BYTES, overrides.retention_max_bytes.map(|bytes| unlimited(bytes == 0, bytes.to_string())));
+        }
+        put(SEGMENT_BYTES, overrides.segment_max_bytes.filter(|bytes| *bytes > 0).map(|bytes| bytes.to_string()));
+        put(SEGMENT_MS, overrides.segment_max_age.filter(|age| !age.is_zero()).map(millis));
+        put(MIN_IN_SYNC, overrides.min_isr.map(|count| count.to_string()));
+        put(COMPRESSION_TYPE, overrides.compression.map(|compression| compression_type(compression).to_owned()));
+        own
+    }
+
+    /// The settings of a new topic with these configs, and its subject if it has to listen on one.
+    pub(crate) fn of_new_topic<'a>(
+        configs: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+    ) -> Result<(Option<Subject>, SettingOverrides), Failure> {
+        let (mut own, mut subject) = (Self::default(), None);
+        for (name, value) in configs {
+            if name == SUBJECT_CONFIG {
+                subject = Some(
+                    Subject::new(value.unwrap_or_default())
+                        .map_err(|_| invalid(format!("`{name}` is no NATS subject")))?,
+                );
+            } else {
+                own.set(name, value)?;
+            }
+        }
+        let mut overrides = own.overrides();
+        if subject.is_none() {
+            overrides.topic_configs.set(TopicConfigs::LISTENS, "false");
+        }
+        Ok((subject, overrides))
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    fn number<T: FromStr>(&self, name: &str) -> Option<T> {
+        self.get(name)?.parse().ok()
+    }
+
+    pub(crate) fn set(&mut self, name: &str, value: Option<&str>) -> Result<(), Failure> {
+        let config = find(name)?;
+        let value = value.ok_or_else(|| invalid(format!("`{name}` needs a value")))?;
+        let checked = config
+            .values
+            .check(value)
+            .map_err(|valid| invalid(format!("Invalid value for `{name}`: it must be {valid}")))?;
+        self.0.insert(config.name, checked);
+        self.0.retain(|_, value| !value.is_empty());
+        Ok(())
+    }
+
+    pub(crate) fn delete(&mut self, name: &str) -> Result<(), Failure> {
+        self.0.remove(find(name)?.name);
+        Ok(())
+    }
+
+    /// Removes all configs. A mirror stays one: a tool that replaces all configs does not know that one.
+    pub(crate) fn clear(&mut self) {
+        self.0.retain(|name, _| *name == MIRROR_CONFIG);
+    }
+
+    /// Adds items to a list, or takes them out of it.
+    pub(crate) fn change_list(&mut self, name: &str, items: Option<&str>, adds: bool) -> Result<(), Failure> {
+        let present = match (find(name)?.values, self.get(name)) {
+            (Values::SomeOf(_) | Values::Throttled, Some(present)) => present,
+            (Values::SomeOf(_), None) => "delete",
+            (Values::Throttled, None) => "",
+            _ => return Err(invalid(format!("`{name}` is no list"))),
+        };
+        let items = || items.unwrap_or_default().split(',').map(str::trim);
+        let kept = present.split(',').filter(|item| !item.is_empty() && !items().any(|it| it == *item));
+        let changed = Vec::from_iter(kept.chain(items().filter(|_| adds))).join(",");
+        self.set(name, Some(&changed))
+    }
+
+    fn overrides(&self) -> SettingOverrides {
+        let policy = self.get(CLEANUP_POLICY);
+        // In Kafka, `compact` alone turns retention off. Connect would lose its state after a week.
+        let no_limit = (policy == Some("compact")).then_some(0);
+        // Here 0 means no limit. In Kafka that is -1, and 0 keeps nothing.
+        let limit = |name| no_limit.or(self.number::<i64>(name).map(|it| u64::try_from(it).map_or(0, |it| it.max(1))));
+        let stored = self.0.iter().filter(|(name, _)| !SETTINGS_ONLY.contains(name));
+        SettingOverrides {
+            compact_enabled: policy.map(|policy| policy.contains("compact")),
+            retention_max_age: limit(RETENTION_MS).map(Duration::from_millis),
+            retention_max_bytes: limit(RETENTION_BYTES),
+            retention_max_messages: no_limit,
+            segment_max_bytes: self.number(SEGMENT_BYTES),
+            segment_max_age: self.number(SEGMENT_MS).map(Duration::from_millis),
+            min_isr: self.number(MIN_IN_SYNC),
+            compression: self
+                .get(COMPRESSION_TYPE)
+                .and_then(|codec| codec.replace("uncompressed", "none").parse().ok()),
+            // So the partition refuses a copy that would not get its offset, and publishers that name no offset.
+            optimistic_concurrency_control: self.number(MIRROR_CONFIG).filter(|is_mirror| *is_mirror),
+            topic_configs: stored.map(|(name, value)| ((*name).to_owned(), value.clone())).collect(),
+            ..SettingOverrides::default()
+        }
+    }
+
+    /// The settings to change and to remove. All others stay as they are, whatever listener has set them.
+    pub(crate) fn changes_since(&self, before: &Self) -> (SettingOverrides, Vec<StreamSetting>) {
+        let (before, after) = (before.overrides(), self.overrides());
+        let (mut changes, mut unset) = (SettingOverrides::default(), Vec::new());
+        macro_rules! compare {
+            ($($field:ident: $setting:ident,)*) => {$(
+                if before.$field != after.$field {
+                    changes.$field = after.$field;
+                    unset.extend(after.$field.is_none().then_some(StreamSetting::$setting));
+                }
+            )*};
+        }
+        compare! {
+            compact_enabled: CompactEnabled,
+            retention_max_age: RetentionMaxAge,
+            retention_max_bytes: RetentionMaxBytes,
+            retention_max_messages: RetentionMaxMessages,
+            segment_max_bytes: SegmentMaxBytes,
+            segment_max_age: SegmentMaxAge,
+            min_isr: MinIsr,
+            compression: Compression,
+            optimistic_concurrency_control: OptimisticConcurrencyControl,
+        }
+        for Config { name, .. } in CONFIGS {
+            let value: Option<String> = after.topic_configs.get(name);
+            if value != before.topic_configs.get(name) {
+                changes.topic_configs.set(name, &value.unwrap_or_default());
+            }
+        }
+        (changes, unset)
+    }
+}

@@ -1,0 +1,203 @@
+//! The topic configs that the listener knows, with their values and their defaults.
+
+use std::time::Duration;
+
+use liftbridge_kafka_codec::MIRROR_CONFIG;
+use liftbridge_types::{Codec, StreamCompression, StreamSettings, TopicConfigs, minimum_in_sync};
+
+pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
+pub(super) const COMPRESSION_TYPE: &str = "compression.type";
+pub(super) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+pub(super) const AFTER_MAX: &str = "message.timestamp.after.max.ms";
+pub(super) const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
+pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+pub(super) const MIN_IN_SYNC: &str = "min.insync.replicas";
+pub(super) const RETENTION_BYTES: &str = "retention.bytes";
+pub(super) const RETENTION_MS: &str = "retention.ms";
+pub(super) const SEGMENT_BYTES: &str = "segment.bytes";
+pub(super) const SEGMENT_MS: &str = "segment.ms";
+
+pub(super) const LOG_APPEND_TIME: &str = "LogAppendTime";
+/// A full batch of Java's producer has this size.
+pub(super) const BATCH_BYTES_DEFAULT: usize = 1_048_588;
+pub(super) const AFTER_MAX_DEFAULT: i64 = 3_600_000;
+const FOR_EVER: &str = "9223372036854775807";
+
+/// The type of a value, with Kafka's numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ValueType {
+    Boolean = 1,
+    Text = 2,
+    Int = 3,
+    Long = 5,
+    Double = 6,
+    List = 7,
+}
+
+/// The values that a config accepts.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Values {
+    /// From this number up to the largest of 32 bits.
+    Int(i64),
+    /// From this number up to the largest of 64 bits.
+    Long(i64),
+    Ratio,
+    Flag,
+    /// A flag for something that is not here. Tools set it to `false`.
+    Off,
+    OneOf(&'static [&'static str]),
+    /// Any of these, with commas between them.
+    SomeOf(&'static [&'static str]),
+    /// A list that Kafka's tools set while they move replicas.
+    Throttled,
+}
+
+impl Values {
+    pub(super) fn value_type(self) -> ValueType {
+        match self {
+            Self::Int(_) => ValueType::Int,
+            Self::Long(_) => ValueType::Long,
+            Self::Ratio => ValueType::Double,
+            Self::Flag | Self::Off => ValueType::Boolean,
+            Self::OneOf(_) => ValueType::Text,
+            Self::SomeOf(_) | Self::Throttled => ValueType::List,
+        }
+    }
+
+    /// The value in its usual spelling, or a description of the valid values.
+    pub(super) fn check(self, value: &str) -> Result<String, String> {
+        let value = value.trim();
+        let number = |least: i64, most: i64| {
+            let number = value.parse::<i64>().ok().filter(|number| (least..=most).contains(number));
+            number.map(|number| number.to_string()).ok_or(format!("a number from {least} to {most}"))
+        };
+        let one_of = |words: &[&str]| {
+            let word = words.iter().find(|word| word.eq_ignore_ascii_case(value));
+            word.map(|word| (*word).to_owned()).ok_or(format!("`{}`", words.join("` or `")))
+        };
+        match self {
+            Self::Int(least) => number(least, i32::MAX.into()),
+            Self::Long(least) => number(least, i64::MAX),
+            Self::Ratio => value
+                .parse::<f64>()
+                .ok()
+                .filter(|it| (0.0..=1.0).contains(it))
+                .map(|it| format!("{it:?}"))
+                .ok_or("0 to 1".to_owned()),
+            Self::Flag => one_of(&["true", "false"]),
+            Self::Off => one_of(&["false"]),
+            Self::OneOf(words) => one_of(words),
+            Self::SomeOf(words) => {
+                let given = || value.split(',').map(str::trim);
+                let chosen = Vec::from_iter(words.iter().copied().filter(|word| given().any(|it| it == *word)));
+                given()
+                    .all(|it| words.contains(&it))
+                    .then(|| chosen.join(","))
+                    .ok_or(format!("some of `{}`", words.join(",")))
+            }
+            Self::Throttled => {
+                let is_list =
+                    value.len() <= 1024 && value.bytes().all(|byte| byte.is_ascii_digit() || b"*:, ".contains(&byte));
+                is_list
+                    .then(|| value.to_owned())
+                    .ok_or("pairs of a partition and a broker, in at most 1024 bytes".to_owned())
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Config {
+    pub(super) name: &'static str,
+    pub(super) broker_name: Option<&'static str>,
+    pub(super) values: Values,
+    /// Empty if the server's settings decide.
+    default: &'static str,
+}
+
+const fn config(name: &'static str, values: Values, default: &'static str) -> Config {
+    Config { name, broker_name: None, values, default }
+}
+
+const fn shared(name: &'static str, broker_name: &'static str, values: Values) -> Config {
+    Config { broker_name: Some(broker_name), ..config(name, values, "") }
+}
+
+pub(super) const CONFIGS: &[Config] = &[
+    shared(CLEANUP_POLICY, "log.cleanup.policy", Values::SomeOf(&["compact", "delete"])),
+    shared(
+        COMPRESSION_TYPE,
+        COMPRESSION_TYPE,
+        Values::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
+    ),
+    shared(TopicConfigs::COMPACTION_LAG_MAX, "log.cleaner.max.compaction.lag.ms", Values::Long(1)),
+    shared(TopicConfigs::COMPACTION_LAG_MIN, "log.cleaner.min.compaction.lag.ms", Values::Long(0)),
+    shared(MAX_MESSAGE_BYTES, "message.max.bytes", Values::Int(0)),
+    shared(AFTER_MAX, "log.message.timestamp.after.max.ms", Values::Long(0)),
+    shared(MIN_IN_SYNC, MIN_IN_SYNC, Values::Int(1)),
+    shared(RETENTION_BYTES, "log.retention.bytes", Values::Long(i64::MIN)),
+    shared(RETENTION_MS, "log.retention.ms", Values::Long(-1)),
+    shared(SEGMENT_BYTES, "log.segment.bytes", Values::Int(14)),
+    shared(SEGMENT_MS, "log.roll.ms", Values::Long(1)),
+    config(BEFORE_MAX, Values::Long(0), FOR_EVER),
+    config(TIMESTAMP_TYPE, Values::OneOf(&["CreateTime", LOG_APPEND_TIME]), "CreateTime"),
+    config(TopicConfigs::DIRTY_RATIO_MIN, Values::Ratio, "0.5"),
+    config(MIRROR_CONFIG, Values::Flag, "false"),
+    config("unclean.leader.election.enable", Values::Off, "false"),
+    // The newest tombstone of a key is never removed, which keeps the promise of every value.
+    config("delete.retention.ms", Values::Long(0), "86400000"),
+    // These are only stored and shown. Many tools set them, and they tune parts that are different here.
+    config("file.delete.delay.ms", Values::Long(0), "60000"),
+    config("flush.messages", Values::Long(1), FOR_EVER),
+    config("flush.ms", Values::Long(0), FOR_EVER),
+    config("follower.replication.throttled.replicas", Values::Throttled, ""),
+    config("index.interval.bytes", Values::Int(0), "4096"),
+    config("leader.replication.throttled.replicas", Values::Throttled, ""),
+    config("preallocate", Values::Flag, "false"),
+    config("remote.storage.enable", Values::Flag, "false"),
+    config("segment.index.bytes", Values::Int(4), "10485760"),
+    config("segment.jitter.ms", Values::Long(0), "0"),
+];
+
+impl Config {
+    /// The value for a stream with this many replicas that does not set it.
+    pub(super) fn default_value(&self, defaults: &StreamSettings, replicas: usize) -> String {
+        match self.name {
+            CLEANUP_POLICY => cleanup_policy(defaults).to_owned(),
+            COMPRESSION_TYPE => compression_type(defaults.compression).to_owned(),
+            TopicConfigs::COMPACTION_LAG_MAX => defaults.compact_lag_max.map_or(FOR_EVER.to_owned(), millis),
+            TopicConfigs::COMPACTION_LAG_MIN => millis(defaults.compact_lag_min),
+            MAX_MESSAGE_BYTES => BATCH_BYTES_DEFAULT.to_string(),
+            AFTER_MAX => AFTER_MAX_DEFAULT.to_string(),
+            MIN_IN_SYNC => minimum_in_sync(replicas, defaults.min_isr).min(replicas).to_string(),
+            RETENTION_BYTES => defaults.retention_max_bytes.map_or("-1".to_owned(), |bytes| bytes.to_string()),
+            RETENTION_MS => defaults.retention_max_age.map_or("-1".to_owned(), millis),
+            SEGMENT_BYTES => defaults.segment_max_bytes.to_string(),
+            SEGMENT_MS => defaults.applied_segment_max_age().map_or(FOR_EVER.to_owned(), millis),
+            _ => self.default.to_owned(),
+        }
+    }
+}
+
+pub(super) fn millis(time: Duration) -> String {
+    time.as_millis().min(i64::MAX as u128).to_string()
+}
+
+pub(super) fn cleanup_policy(settings: &StreamSettings) -> &'static str {
+    let StreamSettings { retention_max_age, retention_max_bytes, retention_max_messages, .. } = settings;
+    let has_retention =
+        retention_max_age.is_some() || retention_max_bytes.is_some() || retention_max_messages.is_some();
+    match (settings.compact_enabled, has_retention) {
+        (true, false) => "compact",
+        (true, true) => "compact,delete",
+        (false, _) => "delete",
+    }
+}
+
+pub(super) fn compression_type(compression: StreamCompression) -> &'static str {
+    match compression {
+        StreamCompression::Always(own) if own.codec() != Codec::None => own.codec().name(),
+        // Kafka's batches are stored as they come, whatever the stream does with other messages.
+        StreamCompression::Always(_) | StreamCompression::Producer => "producer",
+    }
+}

@@ -1,0 +1,90 @@
+use std::time::Duration;
+
+use liftbridge_kafka_codec::ErrorCode;
+
+use super::*;
+
+fn created(configs: &[(&'static str, &'static str)]) -> SettingOverrides {
+    OwnConfigs::of_new_topic(configs.iter().map(|(name, value)| (*name, Some(*value)))).unwrap().1
+}
+
+fn altered(overrides: &SettingOverrides, change: impl FnOnce(&mut OwnConfigs)) -> SettingOverrides {
+    let before = OwnConfigs::of(overrides, &StreamSettings::default());
+    let mut after = before.clone();
+    change(&mut after);
+    let (changes, unset) = after.changes_since(&before);
+    overrides.changed_by(&changes).without(&unset)
+}
+
+fn shown(overrides: &SettingOverrides, name: &str) -> (Option<String>, String) {
+    let config = describe(overrides, &StreamSettings::default(), 3).into_iter().find(|it| it.name == name).unwrap();
+    (config.own, config.default)
+}
+
+fn settings(overrides: &SettingOverrides) -> StreamSettings {
+    StreamSettings::default().with_overrides(overrides)
+}
+
+#[test]
+fn compact_alone_turns_retention_off_and_remembers_it_for_later() {
+    let compacted = created(&[("cleanup.policy", "compact"), ("retention.ms", "5000")]);
+    assert!(is_only_compacted(&settings(&compacted)));
+    assert_eq!(shown(&compacted, "retention.ms").0.as_deref(), Some("5000"));
+    let both = altered(&compacted, |own| own.change_list("cleanup.policy", Some("delete"), true).unwrap());
+    assert_eq!(
+        (settings(&both).compact_enabled, settings(&both).retention_max_age),
+        (true, Some(Duration::from_secs(5)))
+    );
+    assert_eq!(shown(&both, "cleanup.policy").0.as_deref(), Some("compact,delete"));
+    assert_eq!(altered(&both, OwnConfigs::clear), created(&[]));
+}
+
+#[test]
+fn a_setting_of_another_listener_is_shown_and_outlasts_other_changes() {
+    let (age, compression) = (Some(Duration::from_secs(9)), "zstd:7".parse().ok());
+    let native = SettingOverrides {
+        retention_max_age: age,
+        compression,
+        retention_max_messages: Some(5),
+        ..created(&[("retention.ms", "1")])
+    };
+    assert_eq!(shown(&native, "retention.ms"), (Some("9000".to_owned()), "604800000".to_owned()));
+    let changed = altered(&native, |own| own.set("segment.bytes", Some("1048576")).unwrap());
+    assert_eq!(changed, SettingOverrides { segment_max_bytes: Some(1_048_576), ..native });
+    assert_eq!(shown(&changed, "min.insync.replicas"), (None, "2".to_owned()));
+}
+
+#[test]
+fn limits_and_lags_have_kafkas_meanings() {
+    let lags = [("min.compaction.lag.ms", "2000"), ("max.compaction.lag.ms", "9223372036854775807")];
+    let own = settings(&created(&[("retention.ms", "-1"), ("retention.bytes", "0"), lags[0], lags[1]]));
+    assert_eq!(
+        (own.retention_max_age, own.retention_max_bytes, own.compact_lag_min),
+        (None, Some(1), Duration::from_secs(2))
+    );
+    assert!(!own.topic_configs.listens());
+    assert!(created(&[("liftbridge.subject", "orders")]).topic_configs.listens());
+}
+
+#[test]
+fn unknown_names_and_wrong_values_are_refused() {
+    let wrong = [
+        ("retention", "1"),
+        ("retention.ms", "1d"),
+        ("cleanup.policy", "keep"),
+        ("unclean.leader.election.enable", "true"),
+    ];
+    for (name, value) in wrong {
+        assert_eq!(OwnConfigs::default().set(name, Some(value)).unwrap_err().code, ErrorCode::INVALID_CONFIG, "{name}");
+    }
+}
+
+#[test]
+fn a_mirror_takes_only_copies_until_it_is_ended() {
+    let takes = |overrides: &SettingOverrides| {
+        [false, true].map(|is_copy| ProduceRules::of(&settings(overrides), 0, 1).refusal(is_copy).is_none())
+    };
+    let mirror = created(&[(MIRROR_CONFIG, "true")]);
+    assert_eq!(takes(&mirror), [false, true]);
+    assert_eq!(takes(&altered(&mirror, |own| own.delete(MIRROR_CONFIG).unwrap())), [true, false]);
+}

@@ -1,0 +1,83 @@
+//! The names and the ids of topics, and the numbers of servers.
+
+use liftbridge_broker::KafkaNode;
+use liftbridge_kafka_codec::{ErrorCode, Uuid};
+use liftbridge_types::{BrokerId, HostPort, NAME_BYTES_MAX, StreamId, StreamName};
+
+use crate::failure::Failure;
+
+/// The stream name of a topic. Streams may have other characters, and Kafka's clients do not see those streams.
+pub(crate) fn topic_name(name: &str) -> Result<StreamName, Failure> {
+    let is_legal = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+    StreamName::new(name).ok().filter(|_| is_legal).ok_or_else(|| {
+        let text = format!("the name of a topic has 1 to {NAME_BYTES_MAX} letters, digits, `.`, `_` or `-`");
+        Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, text)
+    })
+}
+
+/// Makes topic ids of stream ids. The upper half stands for the cluster, so that a client notices another cluster at
+/// the same address.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TopicIds(u128);
+
+impl TopicIds {
+    pub(crate) fn of_cluster(cluster_id: &str) -> Self {
+        // The first bits are fixed, so that the text of an id never begins with `-`, which tools read as an option.
+        Self((0x4c42 << 112) | (u128::from(crc32fast::hash(cluster_id.as_bytes())) << 64))
+    }
+
+    pub(crate) fn of(self, stream: StreamId) -> Uuid {
+        Uuid(self.0 | u128::from(stream.get()))
+    }
+
+    pub(crate) fn stream(self, id: Uuid) -> Option<StreamId> {
+        u64::try_from(id.0 ^ self.0).ok().map(StreamId::new)
+    }
+}
+
+/// The servers of the cluster, for the clients of one listener.
+#[derive(Debug)]
+pub(crate) struct Nodes {
+    pub(crate) all: Vec<KafkaNode>,
+    pub(crate) listener: usize,
+}
+
+impl Nodes {
+    /// The number of a server; -1 if it has none.
+    pub(crate) fn number(&self, id: &BrokerId) -> i32 {
+        self.all.iter().find(|node| node.id == *id).map_or(-1, |node| node.number)
+    }
+
+    pub(crate) fn numbers<'a>(&self, ids: impl IntoIterator<Item = &'a BrokerId>) -> Vec<i32> {
+        ids.into_iter().map(|id| self.number(id)).collect()
+    }
+
+    /// The ids of these servers, each of which may be named once.
+    pub(crate) fn ids(&self, numbers: &[i32]) -> Result<Vec<String>, Failure> {
+        let invalid = |text| Failure::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, text);
+        let mut ids: Vec<String> = Vec::new();
+        for number in numbers {
+            let node = self.all.iter().find(|node| node.number == *number);
+            let id = node.ok_or_else(|| invalid(format!("there is no broker {number}")))?.id.as_str();
+            if ids.iter().any(|known| known == id) {
+                return Err(invalid(format!("broker {number} is named twice")));
+            }
+            ids.push(id.to_owned());
+        }
+        if ids.is_empty() { Err(invalid("a partition needs a replica".to_owned())) } else { Ok(ids) }
+    }
+
+    /// The servers that clients can use now, with their addresses.
+    pub(crate) fn reachable(&self) -> impl Iterator<Item = (&KafkaNode, &HostPort)> {
+        self.all.iter().filter(|node| node.is_live).filter_map(|node| Some((node, node.addresses.get(self.listener)?)))
+    }
+
+    pub(crate) fn reachable_one(&self, id: Option<&BrokerId>) -> Option<(&KafkaNode, &HostPort)> {
+        self.reachable().find(|(node, _)| Some(&node.id) == id)
+    }
+
+    /// The server to which clients send changes. Every server takes them, and all name the same one.
+    pub(crate) fn controller(&self) -> i32 {
+        self.reachable().map(|(node, _)| node.number).min().unwrap_or(-1)
+    }
+}

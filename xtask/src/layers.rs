@@ -123,6 +123,35 @@ const LAYERS: &[Layer] = &[
         never: &["tonic", "axum", "hyper", "raft"],
     },
     Layer {
+        name: "liftbridge-kafka-codec",
+        // Of the commit log, it uses the format of Kafka's batches.
+        may_use: MayUse::Only(&["liftbridge-commitlog"]),
+        never: &["tonic", "prost", "axum", "hyper", "raft"],
+    },
+    Layer {
+        name: "liftbridge-kafka",
+        may_use: MayUse::Only(&[
+            "liftbridge-gate",
+            "liftbridge-types",
+            "liftbridge-auth",
+            "liftbridge-commitlog",
+            "liftbridge-broker",
+            "liftbridge-kafka-codec",
+        ]),
+        never: &["tonic", "prost", "axum", "hyper", "raft"],
+    },
+    Layer {
+        name: "liftbridge-kafka-bridge",
+        may_use: MayUse::Only(&[
+            "liftbridge-types",
+            "liftbridge-tls",
+            "liftbridge-auth",
+            "liftbridge-commitlog",
+            "liftbridge-kafka-codec",
+        ]),
+        never: &["tonic", "prost", "axum", "hyper", "raft"],
+    },
+    Layer {
         name: "liftbridge-server-api",
         may_use: MayUse::Only(&[
             "liftbridge-access-wire",
@@ -162,6 +191,7 @@ const LAYERS: &[Layer] = &[
             "liftbridge-user-stores",
             "liftbridge-gate",
             "liftbridge-nats",
+            "liftbridge-kafka",
             "liftbridge-server-api",
         ]),
         never: &["prost", "raft"],
@@ -175,6 +205,7 @@ const LAYERS: &[Layer] = &[
             "liftbridge-commitlog",
             "liftbridge-auth",
             "liftbridge-audit",
+            "liftbridge-kafka-bridge",
         ]),
         never: &["prost", "axum", "raft"],
     },

@@ -4,6 +4,7 @@ mod acl;
 mod activity;
 mod audit;
 mod bench;
+mod bridge;
 mod changed;
 mod cluster;
 mod completions;
@@ -80,6 +81,8 @@ pub(crate) enum Command {
     /// Check, show and export the audit log.
     #[command(subcommand)]
     Audit(audit::AuditCommand),
+    /// Copy topics and the offsets of groups from a Kafka cluster into streams, or back.
+    Bridge(Box<bridge::BridgeArguments>),
     /// Measure how fast a cluster takes or delivers messages.
     #[command(subcommand)]
     Bench(bench::BenchCommand),
@@ -110,6 +113,7 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Login => login::log_in(&connection, &mut output).await,
         Command::Activity(command) => activity::run(&command, &connection.connect().await?, &mut output).await,
         Command::Audit(command) => audit::run(&command, &connection, &mut output).await,
+        Command::Bridge(command) => bridge::run(*command, &mut output).await,
         Command::Bench(command) => bench::run(command, &connection, &mut output).await,
         Command::Log(command) => log::run(&command, &connection, &mut output).await,
         Command::Completions(command) => completions::run(&command, program, &mut output),

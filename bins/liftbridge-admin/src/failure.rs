@@ -36,6 +36,8 @@ pub(crate) enum Failure {
     #[error(transparent)]
     Connect(#[from] ConnectError),
     #[error(transparent)]
+    Bridge(#[from] liftbridge_kafka_bridge::Trouble),
+    #[error(transparent)]
     CreateStream(#[from] CreateStreamError),
     #[error(transparent)]
     ChangeStream(#[from] ChangeStreamError),
@@ -169,6 +171,7 @@ impl Failure {
             ) => EXIT_USAGE,
             Self::Connect(ConnectError::Unreachable { last, .. }) if last.is_callers_fault() => EXIT_FAILED,
             Self::Connect(_) => EXIT_UNREACHABLE,
+            Self::Bridge(trouble) if trouble.is_passing() => EXIT_UNREACHABLE,
             Self::Degraded { .. } => EXIT_DEGRADED,
             Self::Unavailable { .. } => EXIT_UNAVAILABLE,
             _ => EXIT_FAILED,

@@ -1,0 +1,136 @@
+//! Sends each request to the right broker of one cluster.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use liftbridge_kafka_codec::Call;
+use liftbridge_kafka_codec::messages::find_coordinator;
+use liftbridge_kafka_codec::messages::metadata::{self, MetadataRequestTopic, MetadataResponseTopic};
+use liftbridge_types::HostPort;
+use parking_lot::Mutex;
+
+use super::connection::Connection;
+use super::settings::ClientSettings;
+use crate::trouble::Trouble;
+
+/// Brokers close connections that are idle for ten minutes.
+const IDLE_TIME_MAX: Duration = Duration::from_mins(5);
+
+/// A cluster. Requests that run at the same time use different connections.
+pub struct Cluster {
+    settings: ClientSettings,
+    brokers: Mutex<BTreeMap<i32, HostPort>>,
+    idle: Mutex<HashMap<String, Vec<(Connection, Instant)>>>,
+}
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cluster").field("bootstrap", &self.settings.bootstrap).finish_non_exhaustive()
+    }
+}
+
+fn address(host: &str, port: i32) -> HostPort {
+    HostPort::new(host, port.try_into().unwrap_or_default())
+}
+
+impl Cluster {
+    /// It connects when it is first used.
+    pub fn new(settings: ClientSettings) -> Self {
+        Self { settings, brokers: Mutex::default(), idle: Mutex::default() }
+    }
+
+    /// Sends a request to the broker at this address.
+    ///
+    /// # Errors
+    /// When there is no response. The codes in a response are for the caller to check.
+    pub async fn call<C: Call>(&self, broker: &HostPort, request: &C) -> Result<C::Response, Trouble> {
+        let name = broker.to_string();
+        let kept = self.idle.lock().get_mut(&name).and_then(|idle| {
+            idle.retain(|(_, since)| since.elapsed() < IDLE_TIME_MAX);
+            idle.pop()
+        });
+        let calling = async {
+            let mut connection = match kept {
+                Some((connection, _)) => connection,
+                None => Connection::open(broker, &self.settings).await?,
+            };
+            let response = connection.call(request).await?;
+            self.idle.lock().entry(name.clone()).or_default().push((connection, Instant::now()));
+            Ok(response)
+        };
+        calling.await.map_err(|trouble: Trouble| {
+            // The other connections to that broker are probably gone, too.
+            self.idle.lock().remove(&name);
+            trouble.about(&name)
+        })
+    }
+
+    /// Sends a request to the first broker that answers.
+    ///
+    /// # Errors
+    /// When none does.
+    pub async fn call_any<C: Call>(&self, request: &C) -> Result<C::Response, Trouble> {
+        let mut last = Trouble::lasting("no address of a broker is given");
+        for broker in self.brokers().iter().chain(&self.settings.bootstrap) {
+            match self.call(broker, request).await {
+                Err(trouble) if trouble.is_passing() => last = trouble,
+                outcome => return outcome,
+            }
+        }
+        Err(last)
+    }
+
+    /// The brokers of the last answer to [`Self::metadata`].
+    pub(crate) fn brokers(&self) -> Vec<HostPort> {
+        self.brokers.lock().values().cloned().collect()
+    }
+
+    /// Asks for these topics, or for all. Creates none.
+    ///
+    /// # Errors
+    /// When no broker answers.
+    pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<metadata::Response, Trouble> {
+        let named = |name: &&str| MetadataRequestTopic { name: Some((*name).to_owned()), ..Default::default() };
+        let topics = topics.map(|names| names.iter().map(named).collect());
+        let response = self
+            .call_any(&metadata::Request { topics, allow_auto_topic_creation: false, ..Default::default() })
+            .await?;
+        *self.brokers.lock() = response.brokers.iter().map(|it| (it.node_id, address(&it.host, it.port))).collect();
+        Ok(response)
+    }
+
+    pub(crate) async fn topic(&self, name: &str) -> Result<MetadataResponseTopic, Trouble> {
+        let topic = Trouble::only(self.metadata(Some(&[name])).await?.topics)?;
+        Trouble::check(&format!("find the topic `{name}`"), topic.error_code, None).map(|()| topic)
+    }
+
+    /// The address of the leader of a partition.
+    pub(crate) fn leader(&self, topic: &MetadataResponseTopic, partition: i32) -> Result<HostPort, Trouble> {
+        let leader = topic.partitions.iter().find(|it| it.partition_index == partition).map(|it| it.leader_id);
+        leader
+            .and_then(|id| self.brokers.lock().get(&id).cloned())
+            .ok_or_else(|| Trouble::passing("the partition has no leader"))
+    }
+
+    /// Sends a change of topics. Kafka with ZooKeeper takes those only at its controller.
+    pub(crate) async fn call_controller<C: Call>(&self, request: &C) -> Result<C::Response, Trouble> {
+        let id = self.metadata(Some(&[])).await?.controller_id;
+        let controller = self.brokers.lock().get(&id).cloned();
+        self.call(&controller.ok_or_else(|| Trouble::passing("the cluster has no controller"))?, request).await
+    }
+
+    /// The address of the coordinator of a group.
+    ///
+    /// # Errors
+    /// When it has none at the moment, or the client may not know it.
+    pub async fn coordinator(&self, group: &str) -> Result<HostPort, Trouble> {
+        let found = self.call_any(&find_coordinator::Request { key: group.to_owned(), ..Default::default() }).await?;
+        Trouble::check(
+            &format!("find the coordinator of `{group}`"),
+            found.error_code,
+            found.error_message.as_deref(),
+        )?;
+        Ok(address(&found.host, found.port))
+    }
+}

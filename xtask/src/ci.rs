@@ -52,6 +52,7 @@ const TESTS: &[Step] = &[
     ("conformance", || done(conformance::run())),
     ("conformance-http", || done(conformance::http::run(&conformance::http::HttpArguments::default()))),
     ("conformance-security", || done(conformance::security::run_in_ci())),
+    ("conformance-kafka", || done(conformance::kafka::run(&conformance::kafka::KafkaArguments::default()))),
     ("cluster", || done(short_cluster_test())),
 ];
 

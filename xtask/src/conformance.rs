@@ -5,6 +5,7 @@
 
 mod founding;
 pub(crate) mod http;
+pub(crate) mod kafka;
 mod libraries;
 pub(crate) mod security;
 
@@ -13,7 +14,16 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use clap::Subcommand;
+
 use crate::workspace::{Failure, build_programs, root, run as run_command};
+
+/// The clients that `cargo xtask conformance` runs in place of the Go client.
+#[derive(Subcommand)]
+pub(crate) enum Suite {
+    /// Runs Kafka's clients and tools, and the bridge. Needs Python, Java, Maven, Go, Node.js and kcat.
+    Kafka(kafka::KafkaArguments),
+}
 
 /// The timeout between members of a consumer group and their coordinator. It is so short that the tests can lose
 /// several of them within a minute.

@@ -48,7 +48,10 @@ enum Command {
     /// Hurts a cluster of real servers under load and reads back everything that was acknowledged.
     ClusterTest(cluster_test::ClusterTestArguments),
     /// Runs the unchanged Go client against fresh servers. Needs Go and `nats-server`.
-    Conformance,
+    Conformance {
+        #[command(subcommand)]
+        suite: Option<conformance::Suite>,
+    },
     /// Runs unchanged senders and readers against the HTTP API. Needs Python, Node.js, curl and Chromium.
     ConformanceHttp(conformance::http::HttpArguments),
     /// Runs unchanged clients and real user stores against logins, rules and quotas. Needs Python, Go, slapd and
@@ -67,7 +70,10 @@ fn main() -> ExitCode {
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Sim(arguments) => sim::run(&arguments),
         Command::ClusterTest(arguments) => cluster_test::run(&arguments),
-        Command::Conformance => conformance::run(),
+        Command::Conformance { suite: None } => conformance::run(),
+        Command::Conformance { suite: Some(conformance::Suite::Kafka(arguments)) } => {
+            conformance::kafka::run(&arguments)
+        }
         Command::ConformanceHttp(arguments) => conformance::http::run(&arguments),
         Command::ConformanceSecurity(arguments) => conformance::security::run(&arguments),
     };

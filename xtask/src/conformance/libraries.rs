@@ -42,3 +42,9 @@ pub(super) fn install_for_node(directory: &Path) -> Result<(), Failure> {
     npm.args(["install", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"]);
     run_command(npm.current_dir(directory))
 }
+
+pub(super) fn install_for_java(directory: &Path) -> Result<(), Failure> {
+    let mut maven = Command::new("mvn");
+    maven.args(["--batch-mode", "--quiet", "dependency:copy-dependencies", "-DoutputDirectory=jars"]);
+    run_command(maven.current_dir(directory))
+}

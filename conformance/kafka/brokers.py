@@ -1,0 +1,118 @@
+"""Starts Liftbridge servers with a Kafka listener, Apache Kafka, and Kafka's tools."""
+
+import json
+import os
+import signal
+import subprocess
+
+from parts import Part, free_port, launch
+from server import Server, reserve_port, run, wait_until
+
+# Short-lived tools start faster without the optimising compiler.
+QUICK = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+
+
+def java(main, *arguments, options=QUICK, log="warn"):
+    """The command for a main class, with Kafka's libraries on the class path."""
+    level = f"-Dorg.slf4j.simpleLogger.defaultLogLevel={log}"
+    return ["java", *options, "-Xmx1g", level, "-cp", f"{os.environ['KAFKA_JARS']}/*", main, *map(str, arguments)]
+
+
+def tool_command(name, broker, *arguments, **options):
+    return java(f"org.apache.kafka.tools.{name}", "--bootstrap-server", broker.address, *arguments, **options)
+
+
+def tool(name, broker, *arguments, **options):
+    """Runs one of Kafka's tools, and returns its output."""
+    return run(*tool_command(name, broker, *arguments), **options).decode()
+
+
+def write_properties(path, properties):
+    path.write_text("".join(f"{name}={value}\n" for name, value in properties.items()))
+    return path
+
+
+class Liftbridge(Server):
+    """`settings` has the keys of the manual. `address` is for Kafka's clients."""
+
+    def __init__(self, directory, settings):
+        super().__init__(directory, {})
+        self.ports += [reserve_port(), reserve_port()]
+        self.address, self.peer = (f"127.0.0.1:{holder.getsockname()[1]}" for holder in self.ports[2:])
+        self.configure({"kafka.listen": self.address, "kafka.groups.initial.rebalance.delay": "0s"} | settings)
+
+    def configure(self, settings):
+        self.settings |= {"LIFTBRIDGE_" + key.upper().replace(".", "_"): str(value) for key, value in settings.items()}
+
+    def shown(self, *arguments):
+        """The result of a command of `liftbridge-admin`."""
+        return json.loads(self.admin(*arguments, "--format", "json"))
+
+    def partition_directory(self, stream):
+        [directory] = self.directory.glob(f"data/streams/*-{stream}/0")
+        return directory
+
+    def stats(self, stream):
+        """What the log of partition 0 holds."""
+        return self.shown("log", "stats", self.partition_directory(stream))
+
+
+class Cluster:
+    """Servers that are members of one cluster."""
+
+    def __init__(self, servers):
+        self.servers = servers
+        self.address = ",".join(server.address for server in servers)
+        for server, name in zip(servers, "abc"):
+            server.configure({"clustering.server.id": name, "clustering.listen": server.peer})
+            if server is not servers[0]:
+                server.configure({"clustering.join": servers[0].peer})
+            server.start()
+
+    def wait_until_whole(self):
+        """Waits until all replicas are in sync again."""
+        command = [self.servers[0].programs / "liftbridge-admin", "cluster", "health"]
+        command += ["--address", ",".join(server.grpc for server in self.servers)]
+        wait_until(lambda: subprocess.run(command, capture_output=True).returncode == 0, "a healthy cluster")
+
+    def kill_each(self, wait_for_progress):
+        """Kills one server after the other, so every leader and coordinator dies. Clients go on while it is down."""
+        for server in self.servers:
+            wait_for_progress()
+            server.kill()
+            wait_for_progress()
+            server.start()
+            self.wait_until_whole()
+
+
+class ApacheKafka(Part):
+    """One broker that is its own controller."""
+
+    def __init__(self, cleanup, directory, properties, options=QUICK):
+        self.address, controller = (f"127.0.0.1:{free_port(cleanup)}" for _ in range(2))
+        own = {
+            "process.roles": "broker,controller",
+            "node.id": 1,
+            "listeners": f"PLAINTEXT://{self.address},CONTROLLER://{controller}",
+            "controller.listener.names": "CONTROLLER",
+            "controller.quorum.voters": f"1@{controller}",
+            "log.dirs": directory / "data",
+            "group.initial.rebalance.delay.ms": 0,
+            "offsets.topic.num.partitions": 1,
+            "offsets.topic.replication.factor": 1,
+            "transaction.state.log.num.partitions": 1,
+            "transaction.state.log.replication.factor": 1,
+            "transaction.state.log.min.isr": 1,
+        }
+        file = write_properties(directory / "server.properties", own | properties)
+        run(*java("kafka.tools.StorageTool", "format", "--cluster-id", "ApacheKafkaForTestsAAA", "--config", file))
+        command = java("kafka.Kafka", file, options=options, log="info")
+        super().__init__(cleanup, command, directory / "kafka.log", "Kafka Server started", signal.SIGKILL)
+
+
+def background(cleanup, command, log, ready=""):
+    """Starts a program that is killed at the end of the test."""
+    process = launch(command, log, ready)
+    cleanup.callback(process.wait)
+    cleanup.callback(process.kill)
+    return process

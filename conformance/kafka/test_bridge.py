@@ -1,0 +1,157 @@
+"""The bridge between Apache Kafka and Liftbridge."""
+
+import subprocess
+
+import pytest
+from confluent_kafka import Producer, TopicPartition
+from confluent_kafka.admin import NewPartitions
+
+from brokers import background
+from clients import Admin, SteadyProducer, code_of, commit, committed, config, numbered, produce, read, result, values
+from server import DEADLINE, wait_until
+
+
+@pytest.fixture
+def topic(request):
+    """A name that no other test uses in the shared Kafka."""
+    return "".join(letter for letter in request.node.name if letter.isalnum())[-40:]
+
+
+@pytest.fixture
+def bridge(server, topic):
+    """Makes the command of a bridge for the topic."""
+
+    def command(source, target, *options):
+        addresses = ["--from", source.address, "--to", target.address, "--interval", "200ms"]
+        return [server.programs / "liftbridge-admin", "bridge", *addresses, "--topics", topic, *options]
+
+    return command
+
+
+def ended(command):
+    """The exit code and the output."""
+    outcome = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE)
+    return outcome.returncode, outcome.stdout + outcome.stderr
+
+
+def succeed(command):
+    code, output = ended(command)
+    assert code == 0, output
+    return output
+
+
+def fail(command):
+    code, output = ended(command)
+    assert code != 0, output
+    return output
+
+
+def contents(broker, topic):
+    return [(it.offset(), it.key(), it.value(), it.headers(), it.timestamp()) for it in read(broker, topic)]
+
+
+def test_a_migration_keeps_offsets_configs_and_groups(kafka, server, bridge, topic):
+    admin = Admin(kafka)
+    admin.create(topic, configs={"retention.ms": "123456789"})
+    records = [{"key": "k", "value": value, "headers": [("h", None)]} for value in [*numbered(range(9)), None]]
+    produce(kafka, topic, records, compression_type="zstd", enable_idempotence=True)
+    result(admin.delete_records([TopicPartition(topic, 0, 3)]))
+    commit(kafka, topic, topic, 5)
+    assert "copied: 7 records" in succeed(bridge(kafka, server, "--once"))
+    assert contents(server, topic) == contents(kafka, topic)
+    assert (Admin(server).configs(topic)["retention.ms"], committed(server, topic, topic)) == ("123456789", 5)
+    assert code_of(lambda: produce(server, topic, ["too early"])) == "POLICY_VIOLATION"
+
+    result(admin.create_partitions([NewPartitions(topic, 2)]))
+    wait_until(lambda: len(admin.partitions(topic)) == 2, "the new partition")
+    produce(kafka, topic, [{"value": "last", "partition": 1}])
+    assert "copied: 1 records" in succeed(bridge(kafka, server, "--finish"))
+    assert values(server, topic, 1) == [b"last"]
+    assert produce(server, topic, ["moved"])[0].offset() == 10
+    assert [group["id"] for group in server.shown("groups", "list")] == [topic]
+
+
+@pytest.mark.parametrize("options", [[], ["--append"]], ids=["mirror", "append"])
+def test_only_committed_transactions_are_copied(kafka, server, bridge, topic, options):
+    Admin(kafka).create(topic)
+    producer = Producer(config(kafka, transactional_id=topic))
+    producer.init_transactions(DEADLINE)
+    for value, end in [("1", producer.commit_transaction), ("aborted", producer.abort_transaction), ("2", None)]:
+        producer.begin_transaction()
+        producer.produce(topic, value)
+        producer.flush(DEADLINE)
+        if end:
+            end(DEADLINE)
+    produce(kafka, topic, ["3"])
+    wait_until(lambda: values(kafka, topic) == [b"1"], "the marker")
+    succeed(bridge(kafka, server, "--once", *options))
+    assert values(server, topic) == [b"1"]
+    producer.commit_transaction(DEADLINE)
+    wait_until(lambda: len(values(kafka, topic)) == 3, "the marker")
+    succeed(bridge(kafka, server, "--once", *options))
+    assert values(server, topic) == [b"1", b"2", b"3"]
+    assert options or contents(server, topic) == contents(kafka, topic)
+
+
+def test_the_gaps_of_a_compacted_topic_stay(kafka, server, bridge, topic):
+    quick = {"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0.01"}
+    Admin(kafka).create(topic, configs=quick)
+    produce(kafka, topic, [{"key": str(number % 7), "value": str(number)} for number in range(100)])
+
+    def is_compacted():
+        produce(kafka, topic, [{"key": "roll", "value": "v"}])
+        return read(kafka, topic)[0].offset() == 93
+
+    wait_until(is_compacted, "Kafka's cleaner")
+    succeed(bridge(kafka, server, "--once"))
+    assert contents(server, topic)[:7] == contents(kafka, topic)[:7]
+
+
+@pytest.mark.parametrize("way", ["mirror", "append", "into-kafka"])
+def test_kills_of_bridge_and_server_lose_and_repeat_nothing(kafka, server, bridge, topic, cleanup, tmp_path, way):
+    source, target = (server, kafka) if way == "into-kafka" else (kafka, server)
+    Admin(source).create(topic, 2)
+    producer = SteadyProducer(cleanup, source, topic, 2)
+    command = bridge(source, target, *(["--append"] if way == "append" else []))
+    for round in range(4):
+        process = background(cleanup, command, tmp_path / "bridge.log", "copying")
+        producer.wait_for_progress()
+        if round % 2:
+            server.kill()
+            server.start()
+            producer.wait_for_progress()
+        assert process.poll() is None, (tmp_path / "bridge.log").read_text()
+        process.kill()
+    expected = producer.finish()
+    succeed([*command, "--once"])
+    assert [values(target, topic, partition) for partition in range(2)] == expected
+
+
+def test_native_messages_and_a_group_move_to_kafka(kafka, server, bridge, topic):
+    server.create(topic)
+    for value in numbered(range(6)):
+        server.admin("publish", topic, value)
+    admin = Admin(server)
+    result(admin.delete_records([TopicPartition(topic, 0, 2)]))
+    commit(server, topic, topic, 5)
+    succeed(bridge(server, kafka, "--once"))
+    assert (values(kafka, topic), committed(kafka, topic, topic)) == (numbered(range(2, 6)), 3)
+    assert "copies the target back" in fail(bridge(kafka, server, "--once", "--append"))
+
+
+def test_the_bridge_stops_at_lost_records_and_at_another_topic_of_the_same_name(kafka, server, bridge, topic):
+    admin, once = Admin(kafka), bridge(kafka, server, "--once")
+    assert "has no topic" in fail(once)
+    admin.create(topic)
+    produce(kafka, topic, ["0"])
+    succeed(once)
+    produce(kafka, topic, ["1", "2"])
+    result(admin.delete_records([TopicPartition(topic, 0, 2)]))
+    assert "removed the offsets 1 to 1" in fail(once)
+    succeed([*once, "--skip-lost"])
+    result(admin.delete_topics([topic]))
+    wait_until(lambda: not admin.partitions(topic), "the deletion")
+    admin.create(topic)
+    produce(kafka, topic, numbered(range(5)))
+    assert "deleted and created again" in fail(once)
+    assert values(server, topic) == [b"0", b"2"]

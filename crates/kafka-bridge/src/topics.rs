@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::create_partitions::{self, CreatePartitionsTopic};
 use liftbridge_kafka_codec::messages::create_topics::{self, CreatableTopic, CreatableTopicConfig};
 use liftbridge_kafka_codec::messages::describe_configs::{self, DescribeConfigsResource};
 use liftbridge_kafka_codec::messages::incremental_alter_configs::{self, AlterConfigsResource, AlterableConfig};
-use liftbridge_kafka_codec::{ErrorCode, MIRROR_CONFIG};
+use liftbridge_types::TopicConfigs;
 
 use crate::client::Cluster;
 use crate::trouble::Trouble;
@@ -15,8 +16,8 @@ const TOPIC_RESOURCE: i8 = 2;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 const TIMEOUT_MS: i32 = 30_000;
-/// The configs that decide which records a topic takes and keeps. They are copied also where the source has its default,
-/// because the target may have another one. The other configs describe the servers of a cluster.
+/// The configs that decide which records a topic takes and keeps. They are copied also where the source has its
+/// default, because the target may have another one. The other configs describe the servers of a cluster.
 const COPIED: [&str; 7] = [
     "cleanup.policy",
     "retention.ms",
@@ -41,7 +42,7 @@ pub(crate) async fn configs(cluster: &Cluster, topic: &str) -> Result<BTreeMap<S
 }
 
 pub(crate) fn is_mirror(configs: &BTreeMap<String, String>) -> bool {
-    configs.get(MIRROR_CONFIG).is_some_and(|value| value == "true")
+    configs.get(TopicConfigs::MIRROR).is_some_and(|value| value == "true")
 }
 
 fn copied(configs: &BTreeMap<String, String>) -> impl Iterator<Item = (&String, &String)> {
@@ -58,7 +59,7 @@ pub(crate) async fn create(
     let config =
         |name: &str, value: &str| CreatableTopicConfig { name: name.to_owned(), value: Some(value.to_owned()) };
     let mut configs = Vec::from_iter(copied(of_source).map(|(name, value)| config(name, value)));
-    configs.extend(wants_mirror.then(|| config(MIRROR_CONFIG, "true")));
+    configs.extend(wants_mirror.then(|| config(TopicConfigs::MIRROR, "true")));
     let topic = CreatableTopic {
         name: name.to_owned(),
         num_partitions: count(partitions),
@@ -110,8 +111,12 @@ pub(crate) async fn follow_configs(
 
 /// Lets producers write to a mirror.
 pub(crate) async fn end_mirror(target: &Cluster, name: &str) -> Result<(), Trouble> {
-    alter(target, name, vec![AlterableConfig { name: MIRROR_CONFIG.to_owned(), config_operation: DELETE, value: None }])
-        .await
+    alter(
+        target,
+        name,
+        vec![AlterableConfig { name: TopicConfigs::MIRROR.to_owned(), config_operation: DELETE, value: None }],
+    )
+    .await
 }
 
 async fn alter(target: &Cluster, name: &str, configs: Vec<AlterableConfig>) -> Result<(), Trouble> {

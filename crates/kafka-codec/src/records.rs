@@ -7,8 +7,6 @@ use crate::field::Field;
 use crate::reader::{DecodeError, Reader};
 use crate::writer::Writer;
 
-/// The topic config that makes a stream a mirror. Only the bridge writes to it, and it keeps the offsets of its source.
-pub const MIRROR_CONFIG: &str = "liftbridge.mirror";
 /// The leader epoch by which the bridge marks a batch for a mirror: the batch must get the base offset that it names.
 /// Kafka's producers send -1 or 0 there.
 pub const COPY_EPOCH: i32 = -2;

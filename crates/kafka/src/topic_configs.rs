@@ -9,7 +9,6 @@ mod table;
 mod tests;
 
 use liftbridge_commitlog::KafkaRules;
-use liftbridge_kafka_codec::MIRROR_CONFIG;
 use liftbridge_types::{SettingOverrides, StreamSettings};
 
 pub(crate) use own_configs::OwnConfigs;
@@ -84,7 +83,7 @@ impl ProduceRules {
                 append_time,
                 is_copy: false,
             },
-            is_mirror: configs.get(MIRROR_CONFIG).unwrap_or(false) && settings.optimistic_concurrency_control,
+            is_mirror: configs.is_mirror(),
             expects_offsets: settings.optimistic_concurrency_control,
         }
     }

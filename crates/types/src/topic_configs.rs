@@ -11,6 +11,8 @@ pub struct TopicConfigs(BTreeMap<String, String>);
 impl TopicConfigs {
     /// `false` if the stream takes no messages from its subject. Stored in the metadata.
     pub const LISTENS: &str = "liftbridge.listens";
+    /// `true` while the stream is a copy of a topic in another cluster. Only the bridge writes to it.
+    pub const MIRROR: &str = "liftbridge.mirror";
     /// The shortest time before compaction removes a message.
     pub const COMPACTION_LAG_MIN: &str = "min.compaction.lag.ms";
     /// The longest time before compaction removes a replaced message.
@@ -41,6 +43,11 @@ impl TopicConfigs {
     /// Whether the stream takes messages from its subject.
     pub fn listens(&self) -> bool {
         self.get(Self::LISTENS).unwrap_or(true)
+    }
+
+    /// Whether the stream takes only copies of Kafka's batches, each at the offset that it has in its source.
+    pub fn is_mirror(&self) -> bool {
+        self.get(Self::MIRROR).unwrap_or(false)
     }
 
     pub(crate) fn duration(&self, name: &str) -> Option<Duration> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
-use liftbridge_kafka_codec::{ErrorCode, MIRROR_CONFIG};
+use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_types::{SettingOverrides, StreamSetting, StreamSettings, Subject, TopicConfigs};
 
 use super::table::{
@@ -110,7 +110,7 @@ impl OwnConfigs {
 
     /// Removes all configs. A mirror stays one: a tool that replaces all configs does not know that one.
     pub(crate) fn clear(&mut self) {
-        self.0.retain(|name, _| *name == MIRROR_CONFIG);
+        self.0.retain(|name, _| *name == TopicConfigs::MIRROR);
     }
 
     /// Adds items to a list, or takes them out of it.
@@ -145,8 +145,6 @@ impl OwnConfigs {
             compression: self
                 .get(COMPRESSION_TYPE)
                 .and_then(|codec| codec.replace("uncompressed", "none").parse().ok()),
-            // So the partition refuses a copy that would not get its offset, and publishers that name no offset.
-            optimistic_concurrency_control: self.number(MIRROR_CONFIG).filter(|is_mirror| *is_mirror),
             topic_configs: stored.map(|(name, value)| ((*name).to_owned(), value.clone())).collect(),
             ..SettingOverrides::default()
         }
@@ -173,7 +171,6 @@ impl OwnConfigs {
             segment_max_age: SegmentMaxAge,
             min_isr: MinIsr,
             compression: Compression,
-            optimistic_concurrency_control: OptimisticConcurrencyControl,
         }
         for Config { name, .. } in CONFIGS {
             let value: Option<String> = after.topic_configs.get(name);

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use liftbridge_kafka_codec::MIRROR_CONFIG;
 use liftbridge_types::{Codec, StreamCompression, StreamSettings, TopicConfigs, minimum_in_sync};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -142,7 +141,7 @@ pub(super) const CONFIGS: &[Config] = &[
     config(BEFORE_MAX, Values::Long(0), FOR_EVER),
     config(TIMESTAMP_TYPE, Values::OneOf(&["CreateTime", LOG_APPEND_TIME]), "CreateTime"),
     config(TopicConfigs::DIRTY_RATIO_MIN, Values::Ratio, "0.5"),
-    config(MIRROR_CONFIG, Values::Flag, "false"),
+    config(TopicConfigs::MIRROR, Values::Flag, "false"),
     config("unclean.leader.election.enable", Values::Off, "false"),
     // The newest tombstone of a key is never removed, which keeps the promise of every value.
     config("delete.retention.ms", Values::Long(0), "86400000"),

@@ -84,7 +84,10 @@ fn a_mirror_takes_only_copies_until_it_is_ended() {
     let takes = |overrides: &SettingOverrides| {
         [false, true].map(|is_copy| ProduceRules::of(&settings(overrides), 0, 1).refusal(is_copy).is_none())
     };
-    let mirror = created(&[(MIRROR_CONFIG, "true")]);
+    let mirror = created(&[(liftbridge_types::TopicConfigs::MIRROR, "true")]);
     assert_eq!(takes(&mirror), [false, true]);
-    assert_eq!(takes(&altered(&mirror, |own| own.delete(MIRROR_CONFIG).unwrap())), [true, false]);
+    assert_eq!(
+        takes(&altered(&mirror, |own| own.delete(liftbridge_types::TopicConfigs::MIRROR).unwrap())),
+        [true, false]
+    );
 }

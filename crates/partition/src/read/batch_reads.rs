@@ -71,7 +71,7 @@ impl Partition {
         Ok(ReadBatches { batches: batches.map_err(|error| ReadFailure::Storage(error.to_string()))?, share })
     }
 
-    /// Finds a committed record by the time that Kafka's consumers see. Cancel safe: the next lookup goes on from there.
+    /// Finds a committed record by the time that Kafka's consumers see. Cancel safe: the next lookup goes on.
     pub async fn find_by_client_time(self: &Arc<Self>, goal: TimeGoal) -> Result<Option<TimedOffset>, ReadFailure> {
         let (seen, view) = self.readable()?;
         // Only another leader can replace committed records.

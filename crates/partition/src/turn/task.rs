@@ -120,18 +120,25 @@ impl<'a> Turn<'a> {
     fn store(&mut self, first: Proposal, rest: &mut Drain<'_, Event>, buffers: &mut Buffers) {
         self.partition.touch();
         let concurrency_control = self.core.metadata.settings.optimistic_concurrency_control;
+        let is_mirror = concurrency_control && self.core.metadata.settings.topic_configs.is_mirror();
+        let partition = self.partition.route().partition;
         let refusal = self.core.state.refusal();
         let Some(leading) = self.core.state.replica().and_then(|replica| replica.leading()) else {
             first.reply.answer(Err(refusal.clone()));
             return refuse_publishes(rest, &refusal);
         };
         let mut cycle = Cycle::new(leading, buffers, concurrency_control);
-        cycle.propose(first);
+        // Another message would take the offset of a record of the source.
+        let mut propose = |proposal: Proposal| match is_mirror && !proposal.is_copy() {
+            true => proposal.reply.answer(Err(PublishError::Readonly { partition })),
+            false => cycle.propose(proposal),
+        };
+        propose(first);
         let mut message_count = 1;
         while let Some(Event::Publish(_)) = rest.as_slice().first()
             && let Some(Event::Publish(proposal)) = rest.next()
         {
-            cycle.propose(proposal);
+            propose(proposal);
             message_count += 1;
         }
         match cycle.finish() {

@@ -168,6 +168,11 @@ impl From<GatheredProposal> for Proposal {
 }
 
 impl Proposal {
+    /// Whether it is a batch from Kafka's protocol that names its offset. Only the bridge sends such batches.
+    pub(crate) fn is_copy(&self) -> bool {
+        matches!(&self.records, Records::Encoded(batch, _) if batch.is_verbatim()) && self.expected_offset >= 0
+    }
+
     /// A proposal for each of its messages. Only for messages that were published one by one.
     pub(crate) fn split(self) -> Vec<Self> {
         let Self { records, claims, ack_policy, expected_offset, reply, permit, .. } = self;

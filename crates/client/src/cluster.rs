@@ -21,7 +21,7 @@ pub(crate) use connections::{
 };
 pub(crate) use metadata_cache::MetadataCache;
 pub(crate) use reach::Reach;
-pub(crate) use routing::{Read, Router};
+pub(crate) use routing::{PARTITIONS_AGE_MAX, Read, Router};
 pub use tls_options::TlsOptions;
 
 /// A cluster as one of its brokers described it.

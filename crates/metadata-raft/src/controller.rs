@@ -32,6 +32,7 @@ pub(crate) struct ControllerOptions {
 
 /// Something that the controller wants to have committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "nearly all duties are proposals")]
 pub(crate) enum Duty {
     Propose(Command),
     Change(MembershipChange),

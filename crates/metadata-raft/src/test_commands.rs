@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use liftbridge_auth::AccessChange;
 use liftbridge_types::{
-    BrokerId, BrokerIncarnation, ConsumerId, GroupEpoch, GroupId, LeaderEpoch, Offset, PartitionEpoch, PartitionId,
-    ProducerId, ProducerName, SettingOverrides, StreamId, StreamName, StreamSetting, Subject, SyncPolicy, Timestamp,
+    BrokerId, BrokerIncarnation, ConsumerId, GroupEpoch, GroupId, HostPort, LeaderEpoch, Offset, PartitionEpoch,
+    PartitionId, ProducerId, ProducerName, SettingOverrides, StreamId, StreamName, StreamSetting, Subject, SyncPolicy,
+    Timestamp,
 };
 use proptest::prelude::*;
 
@@ -125,8 +126,8 @@ pub(crate) fn grow(stream: &str, partitions: u32) -> Command {
     Command::AddPartitions(AddPartitions { name: name(stream), partitions })
 }
 
-pub(crate) fn advertise(broker: BrokerLife, address: &str) -> Command {
-    Command::AdvertiseKafka(AdvertiseKafka { broker, addresses: vec![address.parse().unwrap()] })
+pub(crate) fn advertise(broker: BrokerLife, host: &str, port: u16) -> Command {
+    Command::AdvertiseKafka(AdvertiseKafka { broker, addresses: vec![HostPort::new(host, port)] })
 }
 
 pub(crate) fn delete(stream: &str) -> Command {
@@ -226,7 +227,7 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
             Command::OpenProducer(OpenProducer { name, owner, fresh_id, at })
         }),
         2 => (stream(), 0..7u32).prop_map(|(name, partitions)| grow(name.as_str(), partitions)),
-        1 => ("[xyz]", 0..6u64).prop_map(|(id, incarnation)| advertise(life(&id, incarnation), "kafka.example:9092")),
+        1 => ("[xyz]", 0..6u64).prop_map(|(id, incarnation)| advertise(life(&id, incarnation), "kafka.example", 9092)),
         2 => (0..4u8).prop_map(|dice| Command::RecordActivity(dice > 0)),
         1 => (0..40u64).prop_map(|index| Command::PassActivity(LogIndex::new(index))),
     ]

@@ -3,7 +3,9 @@
 
 mod partition_read;
 
-use futures_util::stream::select_all;
+use std::task::Poll;
+
+use futures_util::stream::{poll_fn, select_all};
 use futures_util::{Stream, StreamExt};
 use liftbridge_client::{
     Client, Offset, PartitionId, PartitionInfoError, PartitionName, ReceivedMessage, RouteError, Start, Stop,
@@ -70,9 +72,17 @@ pub(crate) async fn run(
         None => of_stream(&client, &arguments.stream).await?,
     };
     let mut writer = Writer::new(&arguments, output, partitions.len() > 1);
-    let reads = partitions.into_iter().map(|partition| partition_read::messages(&arguments, &client, partition));
+    let mut added = client.added_partitions(&arguments.stream, partitions.len());
+    let reads = partitions.into_iter().map(|partition| partition_read::messages(&arguments, &client, partition, None));
     if arguments.follow {
-        writer.write_all(select_all(reads)).await?;
+        let (mut reads, wants_added) = (select_all(reads), arguments.partition.is_none() && arguments.to.is_none());
+        let with_added = poll_fn(|context| {
+            while wants_added && let Poll::Ready(Some(partition)) = added.poll_next_unpin(context) {
+                reads.push(partition_read::messages(&arguments, &client, partition, Some(Offset::ZERO)));
+            }
+            reads.poll_next_unpin(context)
+        });
+        writer.write_all(with_added).await?;
     } else {
         for read in reads {
             writer.write_all(read).await?;

@@ -55,6 +55,12 @@ impl Broker {
         self.agreed(outline.name.as_str()).is_some_and(|stream| stream.id == outline.id)
     }
 
+    /// Whether the stream of this outline has got more partitions since.
+    pub fn has_grown(&self, outline: &StreamOutline) -> bool {
+        let stream = self.node.replicas.streams.get_by_id(outline.id);
+        stream.is_some_and(|stream| stream.partitions.len() > outline.partition_count as usize)
+    }
+
     /// Reads a partition once, here or at its leader. It counts as a subscription there while it runs.
     ///
     /// # Errors

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use liftbridge_types::PartitionId;
 use parking_lot::RwLock;
+use tokio::time::Instant;
 
 use crate::cluster::{Address, BrokerInfo, ClusterMetadata, PartitionInfo, Reach, StreamInfo};
 use crate::error::{PartitionName, RouteError};
@@ -31,7 +33,8 @@ struct Known {
     /// Brokers that the cluster listed earlier. A broker lists only the brokers that it can reach itself. When it is
     /// cut off from the others, this client may still reach them.
     former_brokers: BTreeMap<String, Address>,
-    streams: HashMap<String, Arc<StreamInfo>>,
+    /// Each with the time when the client last asked for it.
+    streams: HashMap<String, (Arc<StreamInfo>, Instant)>,
 }
 
 impl Known {
@@ -78,7 +81,7 @@ impl MetadataCache {
             known.streams.clear();
         }
         for stream in metadata.streams.iter().take(STREAMS_MAX) {
-            known.streams.insert(stream.name.clone(), Arc::new(stream.clone()));
+            known.streams.insert(stream.name.clone(), (Arc::new(stream.clone()), Instant::now()));
         }
     }
 
@@ -94,7 +97,17 @@ impl MetadataCache {
 
     /// What the client remembers of a stream; `None` when it remembers nothing.
     pub(crate) fn stream(&self, name: &str) -> Option<Arc<StreamInfo>> {
-        self.known.read().streams.get(name).cloned()
+        self.known.read().streams.get(name).map(|(stream, _)| Arc::clone(stream))
+    }
+
+    /// Whether the caller should ask for a remembered stream again. Only one caller in each `age_max` gets true.
+    pub(crate) fn is_due(&self, name: &str, age_max: Duration) -> bool {
+        let is_old = |asked_at: Instant| asked_at.elapsed() >= age_max;
+        if !self.known.read().streams.get(name).is_some_and(|(_, asked_at)| is_old(*asked_at)) {
+            return false;
+        }
+        let mut known = self.known.write();
+        known.streams.get_mut(name).is_some_and(|(_, asked_at)| is_old(std::mem::replace(asked_at, Instant::now())))
     }
 
     /// Every address that may answer: first the current brokers, then the addresses that the client was started with,

@@ -31,6 +31,8 @@ const SIGN_PATIENCE: Duration = Duration::from_secs(1);
 /// For how long the client avoids a broker that [`Router::until_silent`] has found. By then its partitions have other
 /// leaders.
 const AVOIDED_TIME: Duration = Duration::from_secs(5);
+/// How often the client asks whether a stream that it uses as a whole has got more partitions.
+pub(crate) const PARTITIONS_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// Which replica may answer a read of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -382,8 +384,12 @@ impl Router {
     }
 
     /// Like [`Router::stream`], but `None` only when no broker knows the stream. A broker that has just started, or
-    /// that lags behind, does not know new streams yet.
+    /// that lags behind, does not know new streams yet. The number of partitions is at most [`PARTITIONS_AGE_MAX`] old,
+    /// if a broker answers in time.
     pub(crate) async fn stream_of_any_broker(&self, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
+        if self.cache.is_due(name, PARTITIONS_AGE_MAX) {
+            let _ = Box::pin(tokio::time::timeout(CALL_PATIENCE, self.refresh(name))).await;
+        }
         let mut stream = self.stream(name).await?;
         for _ in 1..self.cache.addresses().len() {
             if stream.is_some() {

@@ -80,7 +80,8 @@ impl ClusterState {
         Ok(factor)
     }
 
-    /// The new partitions get as many replicas as the stream should have, as far as there are brokers.
+    /// The new partitions get as many replicas as the stream should have, as far as there are brokers. They are
+    /// read-only if all others are.
     pub(crate) fn add_partitions(
         &mut self,
         index: LogIndex,
@@ -99,9 +100,10 @@ impl ClusterState {
         if factor == 0 {
             return Err(Rejection::NoReplicas { factor });
         }
+        let readonly = stream.partitions.iter().all(|partition| partition.readonly);
         let grown = Arc::make_mut(stream);
         for place in place(&self.brokers, usize::try_from(factor).unwrap_or(usize::MAX), partitions - present) {
-            let partition = new_partition(index, place, &grown.overrides, &self.brokers);
+            let partition = Partition { readonly, ..new_partition(index, place, &grown.overrides, &self.brokers) };
             self.brokers.count_open(&partition);
             grown.partitions.push(partition);
         }

@@ -135,13 +135,7 @@ pub(crate) fn decode_command(data: &[u8]) -> Result<Command, DecodeError> {
         }),
         Wire::FenceBroker(wire) => Command::FenceBroker(decode_life(&wire)?),
         Wire::UnfenceBroker(wire) => Command::UnfenceBroker(decode_life(&wire)?),
-        Wire::ChangeInSync(wire) => Command::ChangeInSync(ChangeInSync {
-            partition: decode_partition(wire.partition)?,
-            leader_epoch: LeaderEpoch::new(wire.leader_epoch),
-            epoch: PartitionEpoch::new(wire.epoch),
-            in_sync: wire.in_sync.iter().map(decode_life).collect::<Result<_, _>>()?,
-            damaged: wire.damaged.iter().map(|id| broker_id(id)).collect::<Result<_, _>>()?,
-        }),
+        Wire::ChangeInSync(wire) => Command::ChangeInSync(decode_in_sync(wire)?),
         Wire::MoveLeader(wire) => Command::MoveLeader(MoveLeader {
             partition: decode_partition(wire.partition)?,
             epoch: PartitionEpoch::new(wire.epoch),
@@ -172,6 +166,16 @@ pub(crate) fn decode_command(data: &[u8]) -> Result<Command, DecodeError> {
         Wire::AddPartitions(wire) => Command::AddPartitions(decode_growth(&wire)?),
         Wire::AdvertiseKafka(wire) => Command::AdvertiseKafka(decode_advertisement(wire)?),
         Wire::ChangeAccess(wire) => Command::ChangeAccess(Box::new(decode_access(wire)?)),
+    })
+}
+
+fn decode_in_sync(wire: v1::ChangeInSyncCommand) -> Result<ChangeInSync, DecodeError> {
+    Ok(ChangeInSync {
+        partition: decode_partition(wire.partition)?,
+        leader_epoch: LeaderEpoch::new(wire.leader_epoch),
+        epoch: PartitionEpoch::new(wire.epoch),
+        in_sync: wire.in_sync.iter().map(decode_life).collect::<Result<_, _>>()?,
+        damaged: wire.damaged.iter().map(|id| broker_id(id)).collect::<Result<_, _>>()?,
     })
 }
 

@@ -9,13 +9,14 @@ use crate::commands::subscribe::SubscribeArguments;
 use crate::failure::Failure;
 
 /// The messages of a partition between the requested positions. A damaged range appears as an error in its place,
-/// and the messages after it follow. Any other error is the last item.
+/// and the messages after it follow. Any other error is the last item. `behind` replaces the first position.
 pub(super) fn messages<'a>(
     arguments: &'a SubscribeArguments,
     client: &'a Client,
     partition: PartitionId,
+    behind: Option<Offset>,
 ) -> BoxStream<'a, Result<ReceivedMessage, Failure>> {
-    let read = PartitionRead { arguments, client, partition, behind: None, phase: Phase::Beginning };
+    let read = PartitionRead { arguments, client, partition, behind, phase: Phase::Beginning };
     stream::unfold(read, |mut read| async move { read.next().await.map(|item| (item, read)) }).boxed()
 }
 

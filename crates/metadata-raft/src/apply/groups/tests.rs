@@ -56,9 +56,10 @@ fn a_group_lives_from_its_first_member_to_its_last() {
 fn added_partitions_are_given_to_members() {
     let mut cluster = cluster();
     cluster.done(join("g", "b", &["s"]));
+    cluster.state.feature_level = crate::KAFKA_LEVEL;
     cluster.done(grow("s", 4));
     let members = &cluster.state.groups.get("g").unwrap();
-    let counts = members.members.keys().flat_map(|id| members.assignment.of(id).map(|(_, it)| it.into_iter().count()));
+    let counts = members.members.keys().flat_map(|id| members.assignment.of(id).map(|(_, it)| it.len()));
     assert_eq!(Vec::from_iter(counts), [2, 2]);
     check_rejected(&mut cluster, grow("s", 4), Rejection::NotMorePartitions { present: 4 });
     check_rejected(&mut cluster, grow("t", 4), Rejection::StreamNotFound);

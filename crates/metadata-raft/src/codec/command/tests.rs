@@ -105,7 +105,7 @@ fn golden_bytes_of_every_command() {
 fn golden_bytes_of_the_commands_for_kafka() {
     check_golden(grow("s", 3), b"\x08\x01\xfa\x01\x05\x0a\x01s\x10\x03");
     check_golden(
-        advertise(life("a", 2), "h:9"),
+        advertise(life("a", 2), "h", 9),
         b"\x08\x01\x82\x02\x0e\x0a\x05\x0a\x01a\x10\x02\x12\x05\x0a\x01h\x10\x09",
     );
 }

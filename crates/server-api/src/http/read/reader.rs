@@ -31,6 +31,8 @@ const MODEST_BYTES: usize = 16 * 1024;
 /// One client's read. Partitions are named by their index in its position. All its waits are cancel safe.
 pub(super) struct Reader {
     source: Arc<Source>,
+    /// Whether the client has named no partition.
+    wants_all: bool,
     position: Position,
     writer: ItemWriter,
     meter: Meter,
@@ -93,6 +95,7 @@ impl Reader {
             refused,
             _slot: slot,
             source,
+            wants_all: request.partition.is_none(),
             writer,
             whole_reads: Arc::clone(&api.whole_reads),
             whole_read: None,
@@ -172,6 +175,11 @@ impl Reader {
     /// Waits until an item is at hand.
     pub(super) async fn wait(&mut self) -> Result<(), Refusal> {
         (&mut self.refused).now_or_never().map_or(Ok(()), Err)?;
+        if self.wants_all && self.source.caller.broker.has_grown(&self.source.stream) {
+            return Err(Refusal::unavailable(
+                "the stream has more partitions now: connect again with the last position",
+            ));
+        }
         loop {
             // A partition with news gets its turn also while others never reach their end.
             while let Some(Some(index)) = self.waiting.next().now_or_never() {

@@ -36,7 +36,7 @@ struct Bridge {
 /// Copies until `options` say that it is done. Returns the number of records that it has copied.
 ///
 /// # Errors
-/// When a cluster cannot be reached at the start, or something cannot be copied. Another run goes on where this one was.
+/// When a cluster cannot be reached at the start, or something cannot be copied. Another run goes on from there.
 pub async fn run(
     (source, target): (Cluster, Cluster),
     options: BridgeOptions,
@@ -58,10 +58,10 @@ pub async fn run(
     }
     let topics = bridge.topics.lock().clone();
     for Topic { route, .. } in topics.values().filter(|_| shared.options.until == Until::Finished) {
+        shared.persist(|| route.lease.end(&shared.target), || None).await?;
         if route.is_mirror {
             shared.persist(|| topics::end_mirror(&shared.target, &route.target), || None).await?;
         }
-        shared.persist(|| route.lease.end(&shared.target), || None).await?;
     }
     Ok(topics.values().flat_map(|topic| &topic.partitions).map(|it| it.progress.lock().copied_count).sum())
 }
@@ -125,9 +125,9 @@ impl Bridge {
         let known = self.topics.lock().get(name).cloned();
         let mut topic = match known {
             Some(known) => known,
-            None => Topic {
-                route: Arc::new(self.open_route(name, of_source, source_cluster).await?),
-                partitions: Vec::new(),
+            None => match self.open_route(name, of_source, source_cluster).await? {
+                Some(route) => Topic { route: Arc::new(route), partitions: Vec::new() },
+                None => return Ok(()),
             },
         };
         let (route, count) = (Arc::clone(&topic.route), of_source.partitions.len());
@@ -155,13 +155,14 @@ impl Bridge {
         Ok(())
     }
 
-    /// Creates the topic in the target, or checks that the bridge may write to it.
+    /// Creates the topic in the target, or checks that the bridge may write to it. `None` if it was a mirror, and an
+    /// earlier run has already finished it.
     async fn open_route(
         &self,
         name: &str,
         of_source: &MetadataResponseTopic,
         source_cluster: &str,
-    ) -> Result<Route, Trouble> {
+    ) -> Result<Option<Route>, Trouble> {
         let Shared { source, target, options, .. } = &*self.shared;
         let copy = format!("{}{name}", options.prefix);
         let found = target.metadata(Some(&[&copy])).await?;
@@ -183,23 +184,32 @@ impl Bridge {
         let (of_target, configs) = (target.topic(&copy).await?, topics::configs(target, &copy).await?);
         let is_mirror = topics::is_mirror(&configs);
         let group = group_name(&copy, (!is_mirror).then_some(source_cluster));
-        if checkpoints(target, &group, &copy).await?.is_empty() {
+        let stored = checkpoints(target, &group, &copy).await?;
+        if stored.iter().all(|(_, checkpoint)| checkpoint.is_finished) {
             self.check_no_loop(name, &of_target, &target_cluster).await?;
-            if !is_mirror && !options.appends {
+        }
+        if stored.is_empty() && !is_mirror && !(options.appends && options.skips_existing) {
+            let as_mirror = checkpoints(target, &group_name(&copy, None), &copy).await?;
+            if as_mirror.iter().any(|(_, checkpoint)| checkpoint.topic_id == of_source.topic_id) {
+                let text =
+                    format!("`{copy}` is no mirror any more: to add later records, use --append --skip-existing");
+                return if options.until == Until::Finished { Ok(None) } else { Err(Trouble::lasting(text)) };
+            }
+            if !options.appends {
                 self.check_empty(&copy, &of_target).await?;
             }
         }
         let batch_bytes_max =
             configs.get("max.message.bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or(usize::MAX);
         let lease = Lease::new(group, copy.clone());
-        Ok(Route {
+        Ok(Some(Route {
             source: name.to_owned(),
             topic_id: of_source.topic_id,
             target: copy,
             is_mirror,
             batch_bytes_max,
             lease,
-        })
+        }))
     }
 
     /// Two bridges between the same two topics would copy each record for ever.
@@ -218,7 +228,7 @@ impl Bridge {
             if checkpoints(source, group, name)
                 .await?
                 .iter()
-                .any(|(_, checkpoint)| checkpoint.topic_id == of_target.topic_id)
+                .any(|(_, checkpoint)| checkpoint.topic_id == of_target.topic_id && !checkpoint.is_finished)
             {
                 return Err(Trouble::lasting(format!(
                     "another bridge copies the target back into `{name}`: end that one with --finish, or choose a --prefix"

@@ -135,12 +135,15 @@ impl Copying {
         }
         let (held, stored) = route.lease.take(&shared.target, *partition).await?;
         let stored = match stored {
-            Some(stored) => route.check_source(stored.topic_id).map(|()| stored)?,
+            Some(stored) => {
+                route.check_source(stored.topic_id).map(|()| Checkpoint { is_finished: false, ..stored })?
+            }
             None => Checkpoint {
                 next: self.beginning(&source, &target).await?,
                 topic_id: route.topic_id,
                 run: None,
                 sending: None,
+                is_finished: false,
             },
         };
         let mut attempt =

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::join_group::{self, JoinGroupRequestProtocol};
 use liftbridge_kafka_codec::messages::leave_group::{self, MemberIdentity};
-use liftbridge_kafka_codec::messages::{delete_groups, sync_group};
+use liftbridge_kafka_codec::messages::sync_group;
 use liftbridge_types::HostPort;
 use tokio::sync::Mutex;
 
@@ -102,19 +102,15 @@ impl Lease {
         Ok(Membership { member_id: sync.member_id, instance_id: sync.group_instance_id, generation: generation_id })
     }
 
-    /// Deletes the group with its checkpoints.
+    /// Marks the checkpoints as finished and leaves the group. The target removes the group after its retention.
     pub(crate) async fn end(&self, target: &Cluster) -> Result<(), Trouble> {
-        let coordinator = target.coordinator(&self.group).await?;
-        let members = vec![MemberIdentity { group_instance_id: Some(NAME.to_owned()), ..Default::default() }];
-        target
-            .call(&coordinator, &leave_group::Request { group_id: self.group.clone(), members, ..Default::default() })
-            .await?;
-        let deleted =
-            target.call(&coordinator, &delete_groups::Request { groups_names: vec![self.group.clone()] }).await?;
-        match Trouble::only(deleted.results)?.error_code {
-            ErrorCode::GROUP_ID_NOT_FOUND => Ok(()),
-            code => Trouble::check(&format!("delete the group `{}`", self.group), code, None),
+        for (partition, checkpoint) in checkpoints(target, &self.group, &self.topic).await? {
+            let (held, _) = self.take(target, partition).await?;
+            held.store(target, &Checkpoint { is_finished: true, ..checkpoint }).await?;
         }
+        let members = vec![MemberIdentity { group_instance_id: Some(NAME.to_owned()), ..Default::default() }];
+        let leave = leave_group::Request { group_id: self.group.clone(), members, ..Default::default() };
+        target.call(&target.coordinator(&self.group).await?, &leave).await.map(drop)
     }
 }
 

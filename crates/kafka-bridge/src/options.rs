@@ -9,7 +9,7 @@ pub enum Until {
     Stopped,
     /// When it has copied everything that the source had at its start.
     CaughtUp,
-    /// The same, and then it makes mirrors writable and forgets its position.
+    /// The same, and then it makes mirrors writable.
     Finished,
 }
 

@@ -26,6 +26,8 @@ pub(crate) struct Progress {
     pub(crate) next: Option<i64>,
     /// The number of records that this process has copied.
     pub(crate) copied_count: u64,
+    /// Where the partition in the target began when the position was read.
+    pub(crate) target_start: Option<i64>,
     /// Ascending. A mirror has none.
     runs: VecDeque<Run>,
 }
@@ -56,7 +58,7 @@ impl Progress {
         if is_mirror {
             return self.next.map(|next| offset.min(next));
         }
-        let run = self.runs.iter().rfind(|run| run.source.start <= offset)?;
+        let Some(run) = self.runs.iter().rfind(|run| run.source.start <= offset) else { return self.target_start };
         Some(match offset - run.source.start {
             _ if offset >= run.source.end => run.target.end,
             distance if run.is_dense() => run.target.start + distance,
@@ -71,12 +73,12 @@ mod tests {
 
     #[test]
     fn an_offset_is_translated_exactly_or_to_an_earlier_record() {
-        let mut progress = Progress::default();
+        let mut progress = Progress { target_start: Some(0), ..Progress::default() };
         for (source, target) in [(100..110, 0..10), (110..120, 10..20), (120..150, 20..25), (150..160, 40..50)] {
             progress.note_run(Run { source, target });
         }
         let translated = [99, 100, 117, 120, 149, 150, 155, 900].map(|offset| progress.translate(offset, false));
-        assert_eq!(translated, [None, Some(0), Some(17), Some(20), Some(20), Some(40), Some(45), Some(50)]);
+        assert_eq!(translated, [Some(0), Some(0), Some(17), Some(20), Some(20), Some(40), Some(45), Some(50)]);
         assert_eq!(progress.runs.len(), 3, "dense runs in a row are one");
         progress.next = Some(160);
         assert_eq!([155, 900].map(|offset| progress.translate(offset, true)), [Some(155), Some(160)]);

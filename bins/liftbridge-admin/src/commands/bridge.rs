@@ -56,7 +56,7 @@ pub(crate) struct BridgeArguments {
     /// End when everything is copied that the source has now. Another run goes on from there.
     #[arg(long)]
     once: bool,
-    /// Like --once, and then let producers write to the mirrors, and forget the position. Stop the source's producers first.
+    /// Like --once, then make the mirrors writable. Stop the source's producers first.
     #[arg(long, conflicts_with = "once")]
     finish: bool,
 }

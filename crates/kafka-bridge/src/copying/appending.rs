@@ -67,6 +67,8 @@ fn gather(batch: &KafkaBatch, end: i64, bytes_max: usize, pieces: &mut Vec<Piece
 
 impl Attempt<'_> {
     pub(super) async fn append(&mut self) -> Result<(), Trouble> {
+        let target_start = self.target.start().await?;
+        self.copying.progress.lock().target_start = Some(target_start);
         self.stored.run.clone().into_iter().for_each(|run| self.copying.progress.lock().note_run(run));
         let mut next = match self.stored.sending {
             Some(sending) => self.send_again(sending).await?,
@@ -99,7 +101,7 @@ impl Attempt<'_> {
     }
 
     fn checkpoint(&self, next: i64, sending: Option<Sending>) -> Checkpoint {
-        Checkpoint { next, topic_id: self.stored.topic_id, run: self.copying.progress.lock().newest_run(), sending }
+        Checkpoint { next, run: self.copying.progress.lock().newest_run(), sending, ..self.stored }
     }
 
     /// Returns the offset of the source at which to go on.

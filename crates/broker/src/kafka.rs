@@ -7,5 +7,4 @@ mod led_partition;
 
 pub use cluster::{AdvertiseError, KafkaNode};
 pub use group_log::{GroupLog, GroupLogError};
-pub use groups::{KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError, KafkaGroupsFuture, KafkaMember};
 pub use led_partition::{LedPartition, NotLed};

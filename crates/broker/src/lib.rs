@@ -27,6 +27,7 @@ mod config;
 mod errors;
 mod follow;
 mod kafka;
+mod kafka_groups;
 mod node;
 mod peers;
 mod publish;
@@ -55,10 +56,8 @@ pub use errors::{
     RemoveMemberError, StartError, TrimError,
 };
 pub use follow::RequestedChange;
-pub use kafka::{
-    AdvertiseError, GroupLog, GroupLogError, KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError,
-    KafkaGroupsFuture, KafkaMember, KafkaNode, LedPartition, NotLed,
-};
+pub use kafka::{AdvertiseError, GroupLog, GroupLogError, KafkaNode, LedPartition, NotLed};
+pub use kafka_groups::{KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError, KafkaGroupsFuture, KafkaMember};
 pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, ChangeKeys, Copies, Delivery, Duplicate, EventTimes, GoOn, LeaseChange,
     MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, ProducerLimits,

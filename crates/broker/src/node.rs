@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use crate::access_follower::AccessNews;
 use crate::cluster::ClusterMember;
 use crate::config::{GroupTimeouts, KeySource};
-use crate::kafka::KafkaGroups;
+use crate::kafka_groups::KafkaGroups;
 use crate::peers::PartitionExtent;
 use crate::publish::{Audience, LateRelay};
 use crate::read::{Coordinator, Cursors, GroupReaders};

@@ -17,7 +17,7 @@ pub use audit::AuditStreamError;
 pub(crate) use change_streams::check_minimum;
 pub(crate) use local_replicas::{LocalReplicas, assignment, replica_assignment, route};
 pub(crate) use local_streams::{Entering, LocalPartition, LocalStream, LocalStreams, Purpose, ReplicaAssignment};
-pub(crate) use own_streams::{make_own_stream, own_subject, wait_for_own_stream};
+pub(crate) use own_streams::{make_own_stream, own_subject, table_settings, wait_for_own_stream};
 pub(crate) use reserved::{ACTIVITY, CURSORS, is_reserved};
 pub(crate) use resume_flag::ResumeAll;
 pub(crate) use subjects::{Attachment, Served, Subjects};

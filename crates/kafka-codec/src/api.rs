@@ -2,7 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-use crate::field::{Field, Form};
+use crate::field::Field;
+use crate::form::Form;
 
 /// One kind of request.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use crate::api::{Api, Call};
-use crate::field::{Field, Form};
+use crate::field::Field;
+use crate::form::Form;
 use crate::frame::Frame;
 use crate::messages::api_versions;
 use crate::reader::{DecodeError, Reader};

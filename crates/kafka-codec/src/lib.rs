@@ -7,21 +7,24 @@ mod api;
 pub mod consumer_protocol;
 mod error_code;
 mod field;
+mod form;
 mod frame;
 mod header;
 pub mod messages;
 mod reader;
 mod records;
+mod schema;
 #[cfg(test)]
 mod tests;
 mod writer;
 
 pub use api::{Api, Call};
 pub use error_code::ErrorCode;
-pub use field::{Field, Form, Uuid};
+pub use field::{Field, Uuid};
+pub use form::Form;
 pub use frame::{Frame, read_body, read_length};
 pub use header::{RequestHeader, decode_response};
 pub use messages::APIS;
 pub use reader::{DecodeError, Reader};
-pub use records::{COPY_EPOCH, MIRROR_CONFIG, Records};
+pub use records::{COPY_EPOCH, Records};
 pub use writer::Writer;

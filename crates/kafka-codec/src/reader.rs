@@ -3,7 +3,7 @@
 use bytes::{Buf as _, Bytes};
 use thiserror::Error;
 
-use crate::field::Form;
+use crate::form::Form;
 
 /// The most elements of all arrays of one message. An element can take one byte in a frame, and a hundred in memory.
 const ELEMENTS_MAX: usize = 500_000;

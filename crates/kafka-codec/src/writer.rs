@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::field::Form;
+use crate::form::Form;
 use crate::reader::TEXT_BYTES_MAX;
 
 /// Fewer bytes than this are copied, because a slice of their own in a write would cost more.

@@ -2,27 +2,24 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::Record;
 use liftbridge_metadata_raft::{CreateStream, ReplicaCount, Stream};
 use liftbridge_partition::{GoOn, Publish, PublishOutcome, PublishReply, StartPosition, StopPosition, SubscriptionEnd};
-use liftbridge_types::{AckPolicy, KAFKA_GROUPS, Message, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{AckPolicy, KAFKA_GROUPS, Message, StreamName, Subject};
 use thiserror::Error;
 use tokio::sync::oneshot;
 
 use super::led_partition::{LedPartition, NotLed};
 use crate::broker::KafkaCalls;
 use crate::publish::Burst;
-use crate::streams::make_own_stream;
+use crate::streams::{make_own_stream, table_settings};
 
 /// The number of partitions. It decides which server coordinates a group, so it is fixed when the stream is created.
 const PARTITIONS: u32 = 8;
 /// In a smaller cluster, every server has a replica.
 const REPLICAS: u32 = 3;
-/// Segments are small, because a new leader reads the whole partition, and only sealed segments are compacted.
-const SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Why groups have no log.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -56,16 +53,7 @@ impl KafkaCalls<'_> {
             group: None,
             partitions: PARTITIONS,
             replicas: ReplicaCount::UpTo(REPLICAS),
-            overrides: SettingOverrides {
-                retention_max_bytes: Some(0),
-                retention_max_messages: Some(0),
-                retention_max_age: Some(Duration::ZERO),
-                segment_max_bytes: Some(SEGMENT_BYTES),
-                compact_enabled: Some(true),
-                auto_pause_time: Some(Duration::ZERO),
-                optimistic_concurrency_control: Some(false),
-                ..SettingOverrides::default()
-            },
+            overrides: table_settings(),
             at: self.now(),
         };
         make_own_stream(self.node, stream).await.map_err(|error| GroupLogError::Unavailable(error.to_string()))?;
@@ -125,8 +113,8 @@ impl GroupLog {
         }
     }
 
-    /// Hands messages to the partition, in their order. Each is refused unless this leadership still lasts. The outcomes
-    /// come with the commits.
+    /// Hands messages to the partition, in their order. Each is refused unless this leadership still lasts. The
+    /// outcomes come with the commits.
     pub async fn append(&self, messages: Vec<Message>) -> Vec<oneshot::Receiver<PublishOutcome>> {
         let LedPartition { broker, target, epoch, .. } = &self.0;
         let (stream, mut outcomes) = (Arc::<str>::from(KAFKA_GROUPS), Vec::with_capacity(messages.len()));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::{TimeGoal, TimedOffset};
 use liftbridge_partition::{Partition, PartitionStatus, PublishError, ReadBatches, ReadFailure, SubscribeError};
-use liftbridge_types::{LeaderEpoch, Offset};
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId};
 use tokio::sync::futures::Notified;
 
 use crate::broker::{Broker, KafkaCalls};
@@ -52,6 +52,11 @@ impl KafkaCalls<'_> {
 }
 
 impl LedPartition {
+    /// Its stream and its number.
+    pub fn id(&self) -> (StreamId, PartitionId) {
+        (self.target.stream.id, self.target.id)
+    }
+
     /// Whether this server still leads the partition under the same epoch, and no other server can.
     pub fn is_still_led(&self) -> bool {
         let Target { stream, partition, .. } = &self.target;

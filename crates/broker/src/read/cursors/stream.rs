@@ -5,14 +5,12 @@ use std::time::Duration;
 
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{Part, ReplicaCount};
-use liftbridge_types::{SettingOverrides, StreamName, Subject};
+use liftbridge_types::{StreamName, Subject};
 
 use crate::config::CursorsConfig;
 use crate::node::Node;
-use crate::streams::{CURSORS, make_own_stream};
+use crate::streams::{CURSORS, make_own_stream, table_settings};
 
-/// Segments are small, because a new leader reads the whole partition, and only sealed segments are compacted.
-const SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
 /// The pause after a failed attempt to create the stream.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -37,16 +35,7 @@ fn stream(node: &Node, config: CursorsConfig, subject: Subject) -> metadata::Cre
         group: None,
         partitions: config.partitions,
         replicas: ReplicaCount::UpTo(config.replicas),
-        overrides: SettingOverrides {
-            retention_max_bytes: Some(0),
-            retention_max_messages: Some(0),
-            retention_max_age: Some(Duration::ZERO),
-            segment_max_bytes: Some(SEGMENT_BYTES),
-            compact_enabled: Some(true),
-            auto_pause_time: Some(Duration::ZERO),
-            optimistic_concurrency_control: Some(false),
-            ..SettingOverrides::default()
-        },
+        overrides: table_settings(),
         at: node.replicas.clock.now(),
     }
 }

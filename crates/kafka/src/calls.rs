@@ -31,8 +31,18 @@ pub(crate) use sequences::Sequences;
 pub(crate) enum Reply {
     /// With the batches that count against the memory for reads until it is written.
     Now(Frame, Vec<ReadBatches>),
-    /// `None` if the client wants no response.
-    Later(BoxFuture<'static, Result<Option<Frame>, Closing>>),
+    /// `None` if the client wants no response. With the bytes that it takes while it waits.
+    Later(BoxFuture<'static, Result<Option<Frame>, Closing>>, usize),
+}
+
+impl Reply {
+    /// About how much memory it takes.
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Now(frame, _) => frame.bytes(),
+            Self::Later(_, bytes) => *bytes,
+        }
+    }
 }
 
 impl From<Frame> for Reply {

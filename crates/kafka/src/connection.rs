@@ -26,6 +26,8 @@ const TRANSFER_TIME_MAX: Duration = Duration::from_mins(2);
 const WAITING_REPLIES_MAX: usize = 64;
 /// Smaller requests take no share of the memory for requests, so heartbeats never wait for it.
 const SMALL_REQUEST_BYTES: usize = 64 * 1024;
+/// Clients send no more by default. Larger requests share other memory, so a few slow ones delay no usual producer.
+const USUAL_REQUEST_BYTES: usize = 2 * 1024 * 1024;
 /// The most bytes of a request before the client may do anything. Kafka has the same limit.
 const STRANGER_REQUEST_BYTES_MAX: usize = 512 * 1024;
 const READ_BUFFER_BYTES: usize = 8 * 1024;
@@ -74,7 +76,7 @@ async fn read_requests(
         let reply =
             tokio::select! { biased; reply = calls::answer(session, frame) => reply?, () = gone => return Ok(()) };
         // A client that does not read must not pile up large responses.
-        let is_large = matches!(&reply, Reply::Now(frame, _) if frame.bytes() > SMALL_REQUEST_BYTES);
+        let is_large = reply.bytes() > SMALL_REQUEST_BYTES;
         if replies.send(reply).await.is_err() {
             return Ok(());
         }
@@ -101,8 +103,9 @@ async fn read_frame<'a>(
         };
         return Err(Closing::new("size", text));
     }
+    let memory = if length > USUAL_REQUEST_BYTES { &context.huge_request_room } else { &context.request_room };
     let room = match length > SMALL_REQUEST_BYTES {
-        true => context.request_room.acquire_many(u32::try_from(length).unwrap_or(u32::MAX)).await.ok(),
+        true => memory.acquire_many(u32::try_from(length).unwrap_or(u32::MAX)).await.ok(),
         false => None,
     };
     let body = timeout(TRANSFER_TIME_MAX, read_body(source, length)).await;
@@ -123,10 +126,10 @@ async fn write_replies(mut target: impl AsyncWrite + Unpin, mut waiting: mpsc::R
                     frames.push(frame);
                     held.extend(batches);
                 }
-                Reply::Later(frame) if frames.is_empty() => frames.extend(frame.await?),
-                Reply::Later(mut frame) => match (&mut frame).now_or_never() {
+                Reply::Later(frame, _) if frames.is_empty() => frames.extend(frame.await?),
+                Reply::Later(mut frame, bytes) => match (&mut frame).now_or_never() {
                     Some(ready) => frames.extend(ready?),
-                    None => next = Some(Reply::Later(frame)),
+                    None => next = Some(Reply::Later(frame, bytes)),
                 },
             }
             let has_room = next.is_none() && frames.iter().map(Frame::bytes).sum::<usize>() < SMALL_REQUEST_BYTES;

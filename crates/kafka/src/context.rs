@@ -22,6 +22,8 @@ pub(crate) struct Context {
     pub(crate) metrics: Metrics,
     /// One permit for each byte of the large requests that may be in memory.
     pub(crate) request_room: Semaphore,
+    /// The same for requests that are much larger than usual.
+    pub(crate) huge_request_room: Semaphore,
     /// Cancelled when connections have to take no more requests.
     pub(crate) stopping: CancellationToken,
 }

@@ -32,8 +32,8 @@ const ADVERTISE_RETRY: Duration = Duration::from_millis(200);
 /// How long the start of the server waits until the cluster knows the listeners.
 const START_PATIENCE: Duration = Duration::from_secs(3);
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
-/// The memory for large requests of all connections, unless one request may be larger.
-const REQUEST_ROOM_BYTES: usize = 256 * 1024 * 1024;
+/// The memory for usual requests of all connections. Huge ones have as much again, unless one may be larger.
+const REQUEST_ROOM_BYTES: usize = 128 * 1024 * 1024;
 
 /// An address cannot be listened on.
 #[derive(Debug, Error)]
@@ -88,7 +88,8 @@ impl KafkaListener {
             coordinator: Coordinator::start(broker.clone(), self.config.groups.clone(), self.stopping.clone()),
             topic_ids: TopicIds::of_cluster(&broker.cluster_id()),
             metrics: Metrics::new(),
-            request_room: Semaphore::new(self.config.request_bytes_max.max(REQUEST_ROOM_BYTES)),
+            request_room: Semaphore::new(REQUEST_ROOM_BYTES),
+            huge_request_room: Semaphore::new(self.config.request_bytes_max.max(REQUEST_ROOM_BYTES)),
             config: self.config.clone(),
             broker: broker.clone(),
             gate,

@@ -103,7 +103,7 @@ fn listeners(settings: &Settings, around: Surroundings<'_>) -> Result<Vec<Listen
             HostPort::new(if is_wildcard(&bind.host) { around.advertised_host } else { &bind.host }, bind.port);
         let told = match advertised.get(position) {
             Some(text) => bind_address(text, derived).map_err(KafkaError::Advertise)?,
-            // Containers on one machine are reached at `localhost` with different ports, but only if the operator says so.
+            // Containers on one machine can share `localhost`, but only if the operator says so.
             None if around.has_remote_peers && is_loopback(&derived.host) => {
                 return Err(KafkaError::Loopback(derived.host));
             }

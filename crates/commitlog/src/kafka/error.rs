@@ -45,7 +45,7 @@ pub enum KafkaBatchError {
         codec: Codec,
     },
     /// The records are too large or too many.
-    #[error("the records of the batch exceed {limit} {unit}: put fewer records into a batch")]
+    #[error("the batch has more than {limit} {unit}")]
     TooLarge {
         /// The limit.
         limit: usize,

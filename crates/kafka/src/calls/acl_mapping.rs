@@ -22,34 +22,33 @@ const ALL: i8 = 2;
 const CLUSTER_NAME: &str = "kafka-cluster";
 const WILDCARD: &str = "*";
 
-/// Kafka's operation, the kind of resource, the actions that it allows, and the one that stands for it.
-const OPERATIONS: &[(i8, Kind, &str, Action)] = &[
-    (3, Kind::Stream, "read", Action::Subscribe),
-    (4, Kind::Stream, "write", Action::Publish),
-    (5, Kind::Stream, "CreateStream", Action::CreateStream),
-    (6, Kind::Stream, "DeleteStream,TrimPartition", Action::DeleteStream),
-    (7, Kind::Stream, "AlterStream,PreferLeader,MoveReplicas", Action::AlterStream),
-    (8, Kind::Stream, "FetchMetadata,FetchPartitionMetadata", Action::FetchPartitionMetadata),
-    (10, Kind::Stream, "FetchMetadata", Action::FetchMetadata),
-    (11, Kind::Stream, "AlterStream", Action::AlterStream),
-    (3, Kind::Group, "read", Action::JoinConsumerGroup),
-    (6, Kind::Group, "LeaveConsumerGroup,DescribeConsumerGroups", Action::LeaveConsumerGroup),
-    (8, Kind::Group, "DescribeConsumerGroups", Action::DescribeConsumerGroups),
-    (7, Kind::Cluster, "ManageAccess,ViewAccess", Action::ManageAccess),
-    (8, Kind::Cluster, "ClusterStatus,ViewAccess", Action::ViewAccess),
-    (10, Kind::Cluster, "ClusterStatus", Action::ClusterStatus),
+/// Kafka's operation, the kind of resource, its actions, those that allowing it implies, and the action that stands for
+/// it.
+const OPERATIONS: &[(i8, Kind, &str, &str, Action)] = &[
+    (3, Kind::Stream, "Subscribe", "read", Action::Subscribe),
+    (4, Kind::Stream, "Publish", "write", Action::Publish),
+    (5, Kind::Stream, "CreateStream", "", Action::CreateStream),
+    (6, Kind::Stream, "DeleteStream,TrimPartition", "", Action::DeleteStream),
+    (7, Kind::Stream, "AlterStream,PreferLeader,MoveReplicas", "", Action::AlterStream),
+    (8, Kind::Stream, "FetchPartitionMetadata,FetchMetadata", "", Action::FetchPartitionMetadata),
+    (10, Kind::Stream, "FetchMetadata", "", Action::FetchMetadata),
+    (11, Kind::Stream, "AlterStream", "", Action::AlterStream),
+    (3, Kind::Group, "JoinConsumerGroup", "read", Action::JoinConsumerGroup),
+    (6, Kind::Group, "LeaveConsumerGroup", "DescribeConsumerGroups", Action::LeaveConsumerGroup),
+    (8, Kind::Group, "DescribeConsumerGroups", "", Action::DescribeConsumerGroups),
+    (7, Kind::Cluster, "ManageAccess", "ViewAccess", Action::ManageAccess),
+    (8, Kind::Cluster, "ViewAccess", "ClusterStatus", Action::ViewAccess),
+    (10, Kind::Cluster, "ClusterStatus", "", Action::ClusterStatus),
 ];
 
 /// The operations on this kind of resource, each with the actions of its rule.
 fn operations(kind: Kind, denies: bool) -> impl Iterator<Item = (i8, ActionSet)> {
     let of_kind = OPERATIONS.iter().filter(move |(_, of, ..)| *of == kind);
-    // Allowing an operation also allows describing its resource. Denying it does not deny that.
     let named =
-        of_kind.map(move |(operation, _, allowed, own)| (*operation, if denies { own.name() } else { *allowed }));
-    [(ALL, "all")]
-        .into_iter()
-        .chain(named)
-        .filter_map(|(operation, names)| Some((operation, ActionSet::named(names.split(',')).ok()?)))
+        of_kind.map(move |(operation, _, own, implied, _)| (*operation, *own, if denies { "" } else { *implied }));
+    [(ALL, "all", "")].into_iter().chain(named).filter_map(|(operation, own, implied)| {
+        Some((operation, ActionSet::named(own.split(',').chain(implied.split_terminator(','))).ok()?))
+    })
 }
 
 /// One bit for each operation that the client may do. Kafka's value for "not asked" otherwise.
@@ -57,9 +56,9 @@ pub(super) fn authorized_operations(client: &Client, resource: Resource<'_>, is_
     if !is_asked {
         return i32::MIN;
     }
-    let allowed = OPERATIONS
-        .iter()
-        .filter(|(_, kind, _, action)| *kind == resource.kind && client.caller.may(Need { action: *action, resource }));
+    let allowed = OPERATIONS.iter().filter(|(_, kind, .., action)| {
+        *kind == resource.kind && client.caller.may(Need { action: *action, resource })
+    });
     allowed.fold(0, |bits, (operation, ..)| bits | 1 << operation)
 }
 
@@ -130,7 +129,7 @@ pub(super) fn acls_of(rule: &Rule) -> (Vec<AclCreation>, bool) {
     if !whole.is_empty() {
         return (whole, true);
     }
-    let included = OPERATIONS.iter().filter(|(_, of, _, action)| *of == kind && rule.actions.includes(*action));
+    let included = OPERATIONS.iter().filter(|(_, of, .., action)| *of == kind && rule.actions.includes(*action));
     (included.map(|(operation, ..)| acl(*operation)).collect(), false)
 }
 

@@ -2,6 +2,7 @@
 
 use liftbridge_auth::{Action, Kind};
 use liftbridge_broker::AlterStream;
+use liftbridge_gate::Need;
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::describe_configs::{
     self, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -35,7 +36,9 @@ pub(super) async fn describe(
     let result = |DescribeConfigsResource { resource_type, resource_name, configuration_keys }| {
         let found = match resource_type {
             TOPIC => of_topic(client, &resource_name, request.include_synonyms),
-            BROKER if !resource_name.is_empty() => Ok(of_broker(client, &resource_name)),
+            BROKER if !resource_name.is_empty() => {
+                client.ask_for(Need::on_cluster(Action::ClusterStatus)).map(|_| of_broker(client, &resource_name))
+            }
             _ => Ok(Vec::new()),
         };
         let (error_code, error_message) = Failure::fields(&found);
@@ -48,6 +51,7 @@ pub(super) async fn describe(
 }
 
 fn of_topic(client: &Client, name: &str, with_synonyms: bool) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
+    client.ask(Action::FetchMetadata, name)?;
     let stream = client.topic(name)?;
     let described = topic_configs::describe(
         &stream.overrides,
@@ -138,7 +142,9 @@ pub(super) async fn alter(
                 other => Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("there is no operation {other}"))),
             })
         });
-        let (error_code, error_message) = Failure::fields(&altering.await);
+        // Kafka's tool deletes the throttles of all brokers after a reassignment. None has any.
+        let is_void = resource_type == BROKER && configs.iter().all(|it| it.config_operation == DELETE);
+        let (error_code, error_message) = Failure::fields(&if is_void { Ok(()) } else { altering.await });
         responses.push(incremental_alter_configs::AlterConfigsResourceResponse {
             error_code,
             error_message,
@@ -163,7 +169,7 @@ async fn change(
     }
     client
         .caller
-        .confirm(&liftbridge_gate::Need::on(Action::AlterStream, name))
+        .confirm(&Need::on(Action::AlterStream, name))
         .map_err(|refusal| Failure::refused(Kind::Stream, &refusal))?;
     let before = OwnConfigs::of(&client.topic(name)?.overrides, client.broker().kafka().stream_defaults());
     let mut after = before.clone();

@@ -3,6 +3,7 @@
 //! There are no fetch sessions. Every response has the session id 0 and all requested partitions, which every client
 //! accepts.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use futures_util::future::select_all;
@@ -58,12 +59,14 @@ pub(super) async fn fetch(client: &mut Client, request: Request, version: i16) -
         return (Response { error_code: ErrorCode::FETCH_SESSION_ID_NOT_FOUND, ..Response::default() }, Vec::new());
     }
     let (mut names, mut readings, mut leaders) = (Vec::new(), Vec::new(), Vec::new());
+    let mut named = HashSet::new();
     for (position, topic) in request.topics.iter().enumerate() {
         let admitted =
             name_of(client, topic, version).and_then(|name| Ok((client.ask(Action::Subscribe, &name)?, name)));
         for partition in &topic.partitions {
             let led = admitted.as_ref().map_err(|code| *code).and_then(|(admitted, name)| {
-                led_under(client, admitted, (name, partition.partition), partition.current_leader_epoch)
+                let led = led_under(client, admitted, (name, partition.partition), partition.current_leader_epoch)?;
+                named.insert(led.id()).then_some(led).ok_or(ErrorCode::INVALID_REQUEST)
             });
             readings.push(Reading::new(position, partition, &led));
             leaders.push(led.ok());

@@ -19,11 +19,13 @@ const TRANSACTION_KEY: i8 = 1;
 const KEYS_VERSION: i16 = 4;
 /// From this version on, `LeaveGroup` has a list of members.
 const MEMBERS_VERSION: i16 = 3;
+/// The longest id of a group. The record of each offset repeats it.
+const GROUP_BYTES_MAX: usize = 1024;
 
 /// Lets a request of a member pass.
 pub(super) fn admit_member(client: &Client, group: &str) -> Result<(), ErrorCode> {
     client.ask(Action::JoinConsumerGroup, group)?;
-    if group.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { Ok(()) }
+    if (1..=GROUP_BYTES_MAX).contains(&group.len()) { Ok(()) } else { Err(ErrorCode::INVALID_GROUP_ID) }
 }
 
 /// Lets a question about a group pass, from a member or from a monitor.

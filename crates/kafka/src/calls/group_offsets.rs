@@ -1,6 +1,6 @@
 //! `OffsetCommit`, `OffsetFetch` and `OffsetDelete`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use liftbridge_auth::Action;
@@ -52,12 +52,14 @@ fn fill_in<'a>(codes: impl Iterator<Item = &'a mut ErrorCode>, outcome: Result<V
 
 pub(super) async fn commit(client: &Client, request: offset_commit::Request, version: i16) -> offset_commit::Response {
     let (group, admitted) = (&request.group_id, admit_member(client, &request.group_id));
-    let (mut topics, mut offsets) = (Vec::new(), Vec::new());
+    let (mut topics, mut offsets, mut named) = (Vec::new(), Vec::new(), HashSet::new());
     for topic in request.topics {
         let id = (version >= IDS_VERSION).then_some(topic.topic_id);
         let (stream, mut partitions) = (admitted.and_then(|()| readable_topic(client, &topic.name, id)), Vec::new());
         for asked in topic.partitions {
-            let place = place_in(&stream, asked.partition_index);
+            let place = place_in(&stream, asked.partition_index).and_then(|(stream, place)| {
+                named.insert((stream.id, place.1)).then_some((stream, place)).ok_or(ErrorCode::INVALID_REQUEST)
+            });
             partitions.push(OffsetCommitResponsePartition {
                 partition_index: asked.partition_index,
                 error_code: ErrorCode::of(&place),

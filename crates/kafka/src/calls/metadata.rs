@@ -69,7 +69,9 @@ async fn find_all(
 ) -> Vec<Result<Arc<AgreedStream>, MetadataResponseTopic>> {
     let mut creations_left = if may_create && client.context.config.topics.is_auto_created { CREATED_MAX } else { 0 };
     let mut all = Vec::new();
-    for MetadataRequestTopic { topic_id, name } in distinct(topics, |topic| (topic.topic_id, topic.name.clone())) {
+    let name_or_id =
+        |topic: &MetadataRequestTopic| topic.name.clone().filter(|it| !it.is_empty()).ok_or(topic.topic_id);
+    for MetadataRequestTopic { topic_id, name } in distinct(topics, name_or_id) {
         // Java names a topic by its id with an empty name, and others with none.
         let name = name.filter(|name| !name.is_empty() || topic_id.0 == 0);
         let mut found = match &name {

@@ -21,6 +21,7 @@ use super::sequences::Stored;
 use crate::failure::Failure;
 use crate::session::{Client, Closing};
 use crate::topic_configs::ProduceRules;
+use crate::topics::topic_name;
 
 /// Older producers cannot know whether their consumers read Zstandard.
 const ZSTD_VERSION: i16 = 7;
@@ -29,6 +30,10 @@ const ZSTD_VERSION: i16 = 7;
 const PATIENCE_MS: (i32, i32) = (1000, 5 * 60 * 1000);
 /// The most records that a refusal names.
 const RECORD_ERRORS_MAX: usize = 1000;
+/// How many refusals of one response have a text. Otherwise a small request could ask for a huge response.
+const EXPLAINED_MAX: usize = 16;
+/// How long the batches of one request are checked before other connections get a turn.
+const TURN: Duration = Duration::from_millis(1);
 pub(super) const NO_TRANSACTIONS: &str = "transactions are not supported: remove `transactional.id` from the producer";
 
 /// The batches for one partition, after they were handed over.
@@ -44,6 +49,7 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
     let end = Instant::now()
         + Duration::from_millis(request.timeout_ms.clamp(PATIENCE_MS.0, PATIENCE_MS.1).unsigned_abs().into());
     let (mut topics, mut bytes) = (Vec::with_capacity(request.topic_data.len()), 0);
+    let (mut partition_count, mut refused_count, mut turn_began) = (0, 0, Instant::now());
     for topic in request.topic_data {
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for partition in topic.partition_data {
@@ -51,13 +57,21 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
             bytes += records.len();
             let handing = hand_over(client, (&topic.name, partition.index), records, (request.acks, header.version));
             let handed = timeout_at(end, handing).await.unwrap_or_else(|_| Err(ErrorCode::REQUEST_TIMED_OUT.into()));
-            partitions.push((partition.index, handed));
+            refused_count += usize::from(handed.is_err());
+            let shortened =
+                |failure: Failure| if refused_count > EXPLAINED_MAX { failure.code.into() } else { failure };
+            partitions.push((partition.index, handed.map_err(shortened)));
+            if turn_began.elapsed() > TURN {
+                tokio::task::yield_now().await;
+                turn_began = Instant::now();
+            }
         }
+        partition_count += partitions.len();
         topics.push((topic.name, partitions));
     }
     let delay = client.pass.spend(bytes);
     let (throttle_time_ms, wants_response) = (client.throttle(delay), request.acks != 0);
-    Reply::Later(Box::pin(async move {
+    let response = async move {
         let mut responses = Vec::with_capacity(topics.len());
         for (name, partitions) in topics {
             let mut partition_responses = Vec::with_capacity(partitions.len());
@@ -74,7 +88,8 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
             responses.push(TopicProduceResponse { name, partition_responses });
         }
         Ok(wants_response.then(|| header.response::<Request>(&Response { responses, throttle_time_ms })))
-    }))
+    };
+    Reply::Later(Box::pin(response), partition_count * size_of::<Result<Handed, Failure>>())
 }
 
 async fn hand_over(
@@ -86,6 +101,7 @@ async fn hand_over(
     if !(-1..=1).contains(&acks) {
         return Err(ErrorCode::INVALID_REQUIRED_ACKS.into());
     }
+    topic_name(topic)?;
     let ack_policy = if acks == -1 { AckPolicy::All } else { AckPolicy::Leader };
     let admitted = client.pass.admit(AppendBatches { stream: topic.to_owned(), partition, ack_policy });
     let admitted = admitted.map_err(|refusal| Failure::refused(Kind::Stream, &refusal))?;

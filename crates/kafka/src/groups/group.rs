@@ -292,7 +292,7 @@ impl Group {
         self.members = members.into_iter().map(member).collect();
         self.phase = if self.members.is_empty() { Phase::Empty } else { Phase::Stable };
         // A leader without members: they did not fit into the record, and may still be there.
-        self.used_at = self.used_at.max(if leader.is_some() { now } else { at });
+        self.used_at = if leader.is_some() { now } else { at };
         (self.protocol_type, self.generation, self.protocol, self.leader) =
             (protocol_type, generation, protocol, leader);
     }

@@ -46,8 +46,10 @@ impl Loaded {
     fn settle(&mut self) -> u64 {
         let position = self.taken + self.groups.effects.records.len() as u64;
         for (ticket, answer) in self.groups.effects.answers.drain(..) {
-            // The client may be gone.
-            self.waiting.remove(&ticket).map(|waiting| waiting.send((answer, position)));
+            if let Some(waiting) = self.waiting.remove(&ticket) {
+                // The client may be gone.
+                let _ = waiting.send((answer, position));
+            }
         }
         position
     }
@@ -134,7 +136,7 @@ impl Shard {
                 let _ = timeout(Duration::from_millis(wait), news).await;
                 continue;
             }
-            // Wait for every outcome, also after a failure: the next state must not be loaded while records are on their way.
+            // Also after a failure: the next state must not be loaded while records are on their way.
             let mut failure = None;
             for outcome in self.log.append(records).await {
                 let refusal =

@@ -5,6 +5,8 @@ import os
 import signal
 import subprocess
 
+import httpx
+
 from parts import Part, free_port, launch
 from server import Server, reserve_port, run, wait_until
 
@@ -47,6 +49,10 @@ class Liftbridge(Server):
     def shown(self, *arguments):
         """The result of a command of `liftbridge-admin`."""
         return json.loads(self.admin(*arguments, "--format", "json"))
+
+    def publish_by_http(self, stream, **parameters):
+        url, headers = f"{self.url}/v1/streams/{stream}/publish", {"Content-Type": "application/octet-stream"}
+        httpx.post(url, content=b"by http", headers=headers, params=parameters).raise_for_status()
 
     def partition_directory(self, stream):
         [directory] = self.directory.glob(f"data/streams/*-{stream}/0")

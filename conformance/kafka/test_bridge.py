@@ -61,6 +61,8 @@ def test_a_migration_keeps_offsets_configs_and_groups(kafka, server, bridge, top
     assert contents(server, topic) == contents(kafka, topic)
     assert (Admin(server).configs(topic)["retention.ms"], committed(server, topic, topic)) == ("123456789", 5)
     assert code_of(lambda: produce(server, topic, ["too early"])) == "POLICY_VIOLATION"
+    server.admin("streams", "alter", topic, "--optimistic-concurrency-control", "false")
+    assert "readonly" in fail([server.programs / "liftbridge-admin", "-a", server.grpc, "publish", topic, "too early"])
 
     result(admin.create_partitions([NewPartitions(topic, 2)]))
     wait_until(lambda: len(admin.partitions(topic)) == 2, "the new partition")
@@ -68,7 +70,8 @@ def test_a_migration_keeps_offsets_configs_and_groups(kafka, server, bridge, top
     assert "copied: 1 records" in succeed(bridge(kafka, server, "--finish"))
     assert values(server, topic, 1) == [b"last"]
     assert produce(server, topic, ["moved"])[0].offset() == 10
-    assert [group["id"] for group in server.shown("groups", "list")] == [topic]
+    assert "copied: 0 records" in succeed(bridge(kafka, server, "--finish"))
+    assert "no mirror any more" in fail(bridge(kafka, server, "--append"))
 
 
 @pytest.mark.parametrize("options", [[], ["--append"]], ids=["mirror", "append"])
@@ -137,6 +140,18 @@ def test_native_messages_and_a_group_move_to_kafka(kafka, server, bridge, topic)
     succeed(bridge(server, kafka, "--once"))
     assert (values(kafka, topic), committed(kafka, topic, topic)) == (numbered(range(2, 6)), 3)
     assert "copies the target back" in fail(bridge(kafka, server, "--once", "--append"))
+
+
+def test_a_group_behind_the_known_offsets_skips_nothing(kafka, server, bridge, topic):
+    Admin(kafka).create(topic)
+    for _ in range(2):
+        produce(kafka, topic, numbered(range(4)))
+        succeed(bridge(kafka, server, "--append", "--once"))
+        produce(server, topic, ["of another writer"])
+    commit(kafka, topic, topic, 2)
+    for _ in range(2):
+        succeed(bridge(kafka, server, "--append", "--finish"))
+    assert (committed(server, topic, topic), len(values(server, topic))) == (0, 10)
 
 
 def test_the_bridge_stops_at_lost_records_and_at_another_topic_of_the_same_name(kafka, server, bridge, topic):

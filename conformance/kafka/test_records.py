@@ -1,8 +1,6 @@
 """What a partition does with records: other listeners, compaction, encryption, limits and times."""
 
-import json
 import socket
-import struct
 import time
 from contextlib import closing
 
@@ -10,19 +8,14 @@ import httpx
 import pytest
 from confluent_kafka import TIMESTAMP_LOG_APPEND_TIME, KafkaException, Producer, TopicPartition
 
-from clients import Admin, code_of, config, consumer, numbered, produce, read, values
+from clients import Admin, code_of, config, consumer, produce, read, values
 from server import DEADLINE, wait_until
-
-
-def publish_by_http(server, stream, **parameters):
-    url, headers = f"{server.url}/v1/streams/{stream}/publish", {"Content-Type": "application/octet-stream"}
-    httpx.post(url, content=b"by http", headers=headers, params=parameters).raise_for_status()
 
 
 def test_grpc_and_http_readers_see_kafka_records_and_the_reverse(server):
     server.create("mixed")
     server.admin("publish", "mixed", "by grpc", "--key", "k", "--header", "h=1")
-    publish_by_http(server, "mixed")
+    server.publish_by_http("mixed")
     by_kafka = {"key": "k", "value": "by kafka", "timestamp": 1234, "headers": [("h", "1"), ("h", "2")]}
     produce(server, "mixed", [by_kafka, {"key": "gone", "value": None}], compression_type="zstd")
 
@@ -102,33 +95,3 @@ def test_a_transactional_producer_fails_at_once(server):
     producer = Producer(config(server, transactional_id="x"))
     with pytest.raises(KafkaException, match="transactions are not supported"):
         producer.init_transactions(DEADLINE)
-
-
-@pytest.mark.parametrize(
-    ("frame", "line"),
-    [
-        (b"GET / HTTP/1.1\r\n\r\n", "kafka.request.max.bytes"),
-        (b"\x16\x03\x01\x02\x00\x01", "seems to begin TLS"),
-        (struct.pack(">ihhih", 10, 999, 0, 1, -1), "key 999"),
-        (struct.pack(">ihhihi", 14, 3, 1, 1, -1, 2**31 - 1), "`Metadata` of version 1"),
-    ],
-)
-def test_the_log_says_why_a_connection_was_closed(server, frame, line):
-    with socket.create_connection(("127.0.0.1", int(server.address.split(":")[1])), DEADLINE) as connection:
-        connection.sendall(frame)
-        assert connection.recv(1) == b""
-    wait_until(lambda: line in server.log.read_text(), "a line in the log")
-    assert [it.offset() for it in produce(server, "t", numbered(range(2)))] == [0, 1]
-
-
-def test_every_listener_uses_added_partitions(server):
-    server.create("grown")
-    server.admin("streams", "alter", "grown", "--partitions", "3")
-    server.admin("publish", "grown", "by grpc", "--partition", "2")
-    publish_by_http(server, "grown", partition=2)
-    produce(server, "grown", [{"value": "by kafka", "partition": 2}])
-    server.kill()
-    server.start()
-    assert values(server, "grown", 2) == [b"by grpc", b"by http", b"by kafka"]
-    shown = server.admin("subscribe", "grown", "--format", "json").splitlines()
-    assert [json.loads(line)["partition"] for line in shown] == [2, 2, 2]

@@ -5,12 +5,12 @@ from contextlib import closing
 
 import kafka
 import pytest
-from confluent_kafka import Producer
-from confluent_kafka.admin import AclBinding, AclBindingFilter
+from confluent_kafka import Producer, TopicPartition
+from confluent_kafka.admin import AclBinding, AclBindingFilter, ConfigResource
 
 from brokers import tool, write_properties
 from certificates import write_certificates
-from clients import Admin, code_of, commit, config, produce, result, values
+from clients import Admin, code_of, commit, config, consumer, produce, result, values
 from server import DEADLINE, run, wait_until
 
 
@@ -81,9 +81,12 @@ def test_rules_decide_about_topics_and_groups(server):
     for topic in ["secret", "missing"]:
         assert code_of(lambda: produce(server, topic, ["v"], **ada)) == "TOPIC_AUTHORIZATION_FAILED"
         assert code_of(lambda: Admin(server, **ada).configs(topic)) == "TOPIC_AUTHORIZATION_FAILED"
+    local(server, "acl", "add", "ada", "--allow", "write", "--stream", "secret")
     assert code_of(lambda: values(server, "secret", **ada)) == "TOPIC_AUTHORIZATION_FAILED"
     assert code_of(lambda: Admin(server, **ada).create("new")) == "TOPIC_AUTHORIZATION_FAILED"
-    assert code_of(lambda: commit(server, "billing", "orders", 0, **ada)) == "GROUP_AUTHORIZATION_FAILED"
+    with closing(consumer(server, "billing", **ada)) as member:
+        member.subscribe(["orders"])
+        assert member.poll(DEADLINE).error().name() == "GROUP_AUTHORIZATION_FAILED"
     local(server, "acl", "add", "ada", "--allow", "read", "--group", "billing")
     commit(server, "billing", "orders", 0, **ada)
 
@@ -99,6 +102,16 @@ def test_an_acl_is_a_rule(server):
     assert root.describe_acls(matching).result(DEADLINE) == [AclBinding(*fields)]
     assert result(root.delete_acls([AclBindingFilter(*fields)])) == [AclBinding(*fields)]
     assert code_of(lambda: produce(server, "secret", ["v"], **login(server))) == "TOPIC_AUTHORIZATION_FAILED"
+
+
+def test_a_denied_operation_is_denied_whole(server):
+    ada, root = Admin(server, **login(server)), Admin(server, **login(server, "root"))
+    produce(server, "orders", ["v"], **login(server))
+    for operation, permission in [("all", "allow"), ("delete", "deny")]:
+        result(root.create_acls([AclBinding("topic", "orders", "literal", "User:ada", "*", operation, permission)]))
+    cut = [TopicPartition("orders", 0, 1)]
+    assert code_of(lambda: result(ada.delete_records(cut))) == "TOPIC_AUTHORIZATION_FAILED"
+    assert code_of(lambda: result(ada.describe_configs([ConfigResource("broker", "1")]))) == "CLUSTER_AUTHORIZATION_FAILED"
 
 
 def test_java_and_kcat_log_in(server, tmp_path):

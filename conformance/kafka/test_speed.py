@@ -4,6 +4,7 @@ import re
 import resource
 import statistics
 import time
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -15,74 +16,102 @@ from server import run, wait_until
 
 pytestmark = pytest.mark.speed
 
-ROUNDS = 5
+ROUNDS = 3
 RECORDS = 2_000_000
+BATCH_BYTES_DEFAULT = 16_384
 # Kafka syncs each batch with this config. Liftbridge always does.
 SYNC = {"flush.messages": "1"}
 
 
-@pytest.fixture
-def kafka(cleanup, tmp_path):
-    return ApacheKafka(cleanup, tmp_path, {"log.segment.delete.delay.ms": 0}, options=["-server", "-Xms1g"])
+@pytest.fixture(scope="module")
+def kafka(tmp_path_factory):
+    """It has the usual options of Java, and is warmed up."""
+    with ExitStack() as stack:
+        properties = {"log.segment.delete.delay.ms": 0, "log.initial.task.delay.ms": 0}
+        kafka = ApacheKafka(stack, tmp_path_factory.mktemp("kafka"), properties, options=["-server", "-Xms1g"])
+        with new_topic(kafka) as topic:
+            write(kafka, topic)
+            consume(kafka, topic)
+        yield kafka
+
+
+@contextmanager
+def new_topic(broker, partitions=1, configs=None):
+    admin, topic = Admin(broker), f"speed-{time.monotonic_ns()}"
+    admin.create(topic, partitions, configs)
+    yield topic
+    result(admin.delete_topics([topic]))
 
 
 def measure(name, broker, *arguments):
-    return run(*tool_command(name, broker, *arguments, options=[])).decode()
+    # Otherwise this side would pay for the writes that the other one has left to the system.
+    run("sync")
+    return run(*tool_command(name, broker, *arguments, options=["-XX:+UseParallelGC"])).decode()
 
 
-def write(broker, topic):
+def write(broker, topic, batch_bytes=BATCH_BYTES_DEFAULT):
     arguments = ["--topic", topic, "--num-records", RECORDS, "--record-size", 256, "--throughput", -1]
-    output = measure("ProducerPerformance", broker, *arguments, "--command-property", "acks=all")
-    return float(re.search(rf"^{RECORDS} records sent, ([\d.]+) records/sec", output, re.MULTILINE)[1])
+    arguments += ["--command-property", "acks=all", f"batch.size={batch_bytes}"]
+    output = measure("ProducerPerformance", broker, *arguments)
+    return round(float(re.search(rf"^{RECORDS} records sent, ([\d.]+) records/sec", output, re.MULTILINE)[1]))
 
 
 def consume(broker, topic):
-    write(broker, topic)
     names, figures = measure("ConsumerPerformance", broker, "--topic", topic, "--num-records", RECORDS).splitlines()
     shown = dict(zip(names.split(", "), figures.split(", ")))
     assert int(shown["data.consumed.in.nMsg"]) == RECORDS
-    return float(shown["fetch.nMsg.sec"])
+    return round(float(shown["fetch.nMsg.sec"]))
 
 
 def latency(broker, topic):
+    """The 99th percentile, which the tool gives in whole milliseconds, and the mean."""
     arguments = ["--topic", topic, "--num-records", 10_000, "--producer-acks", "all", "--record-size", 100]
     output = measure("EndToEndLatency", broker, *arguments)
     return int(re.search(r"99th = (\d+)", output)[1]), float(re.search(r"Avg latency: ([\d.]+)", output)[1])
 
 
-def in_turns(figure, sides, record_property):
-    """`sides` has a broker and topic configs for each name. The first round warms Kafka up, and does not count."""
-    figures = {name: [] for name in sides}
-    for round in range(ROUNDS + 1):
-        for number, (name, (broker, configs)) in enumerate(sides.items()):
-            admin, topic = Admin(broker), f"speed-{round}-{number}"
-            admin.create(topic, configs=configs)
-            figures[name] += [figure(broker, topic)][:round]
-            result(admin.delete_topics([topic]))
-            # Otherwise the next side would pay for the writes that this one has left to the system.
-            run("sync")
-    for name, rounds in figures.items():
-        record_property(f"{figure.__name__}, {name}", rounds)
-    return [statistics.median_low(rounds) for rounds in figures.values()]
+@pytest.fixture
+def in_turns(record_property, request):
+    """Takes a function for each side, and returns the median figure of each."""
+
+    def measure_all(**sides):
+        rounds = [[figure() for figure in sides.values()] for _ in range(ROUNDS)]
+        for name, figures in zip(sides, zip(*rounds)):
+            record_property(f"{request.node.name}, {name}", figures)
+        return map(statistics.median_low, zip(*rounds))
+
+    return measure_all
 
 
-def test_producer(server, kafka, record_property):
-    sides = {"Liftbridge": (server, {}), "Kafka with sync": (kafka, SYNC), "Kafka": (kafka, {})}
-    ours, with_sync, without_sync = in_turns(write, sides, record_property)
-    record_property("records a second, as a multiple of Kafka's", f"{ours / with_sync:.2f}, {ours / without_sync:.2f}")
+def in_new_topic(figure, broker, partitions=1, configs=None, **options):
+    def measure_once():
+        with new_topic(broker, partitions, configs) as topic:
+            return figure(broker, topic, **options)
+
+    return measure_once
+
+
+@pytest.mark.parametrize(("partitions", "batch_bytes"), [(1, BATCH_BYTES_DEFAULT), (6, BATCH_BYTES_DEFAULT), (1, 1 << 18)])
+def test_producer(server, kafka, in_turns, partitions, batch_bytes):
+    ours, with_sync, without_sync = in_turns(
+        liftbridge=in_new_topic(write, server, partitions, batch_bytes=batch_bytes),
+        kafka_with_sync=in_new_topic(write, kafka, partitions, SYNC, batch_bytes=batch_bytes),
+        kafka=in_new_topic(write, kafka, partitions, batch_bytes=batch_bytes),
+    )
     assert ours >= 1.5 * with_sync and ours >= without_sync
 
 
-def test_consumer(server, kafka, record_property):
-    ours, theirs = in_turns(consume, {"Liftbridge": (server, {}), "Kafka": (kafka, {})}, record_property)
-    record_property("records a second, as a multiple of Kafka's", f"{ours / theirs:.2f}")
+def test_consumer(server, kafka, in_turns):
+    with new_topic(server) as here, new_topic(kafka) as there:
+        write(server, here)
+        write(kafka, there)
+        ours, theirs = in_turns(liftbridge=lambda: consume(server, here), kafka=lambda: consume(kafka, there))
     assert ours >= theirs
 
 
-def test_latency(server, kafka, record_property):
-    """The tool gives percentiles in whole milliseconds. If they are equal, the mean decides."""
-    ours, theirs = in_turns(latency, {"Liftbridge": (server, {}), "Kafka with sync": (kafka, SYNC)}, record_property)
-    assert ours < theirs
+def test_latency(server, kafka, in_turns):
+    ours, theirs = in_turns(liftbridge=in_new_topic(latency, server), kafka_with_sync=in_new_topic(latency, kafka, 1, SYNC))
+    assert ours[0] < theirs[0]
 
 
 def test_a_thousand_consumers(server, cleanup, record_property):

@@ -68,6 +68,20 @@ async fn rules_users_and_quotas_of_level_5_can_be_read_from_a_snapshot_and_from_
     }
 }
 
+#[tokio::test]
+async fn kafka_batches_added_partitions_and_groups_of_level_7_can_be_read() {
+    let directory = TempDir::new().unwrap();
+    damage::copy_tree(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/kafka-v7"), directory.path());
+    // The offsets of the fixture must not expire, however old it gets.
+    let options = Options::default().with_config("kafka: {listen: '127.0.0.1:0', groups.offsets.retention: 876000h}");
+    let server = Server::start_with(directory.path(), &options).await;
+    let values = admin(&server, &["subscribe", "orders", "--values"]).await.succeeded();
+    assert_eq!(values, format!("{}\n\ntwo\n", "one ".repeat(20)));
+    let lag = admin(&server, &["groups", "lag", "billing"]).await.succeeded();
+    let first = lag.lines().nth(1).unwrap().split_whitespace();
+    assert_eq!(Vec::from_iter(first), ["orders", "0", "1", "2", "1", "-"], "{lag}");
+}
+
 /// The feature level of each snapshot of the metadata. Commit `bde62f2` starts from a snapshot of level 2 or less.
 fn snapshot_levels(data: &Path) -> BTreeSet<u32> {
     let level = |file: PathBuf| {

@@ -90,7 +90,7 @@ async fn a_group_without_members_is_moved_as_a_whole_or_not_at_all_and_resumes_n
     };
     let seek = "groups seek billing --stream orders --to";
     run(&server, &format!("{seek} offset:2")).await;
-    assert_eq!(run(&server, "groups list").await, "GROUP MEMBERS COORDINATOR EPOCH\nbilling 0 - -");
+    assert_eq!(run(&server, "groups list").await, "GROUP MEMBERS COORDINATOR EPOCH PROTOCOL\nbilling 0 - - liftbridge");
     client.pause_stream("orders", &Partitions::All, false).await.unwrap();
 
     let lag = "STREAM PARTITION POSITION END LAG CONSUMER\norders 0 2 3 1 -\norders 1 2 5 3 -";
@@ -125,7 +125,7 @@ async fn a_position_in_a_stream_that_is_gone_can_be_forgotten() {
     run(&server, "groups seek billing --stream orders --partition 1 --to new").await;
     let client = Client::builder([server.grpc.to_string()]).connect().await.unwrap();
     client.delete_stream("orders").await.unwrap();
-    assert_eq!(run(&server, "groups list").await, "GROUP MEMBERS COORDINATOR EPOCH\nbilling 0 - -");
+    assert_eq!(run(&server, "groups list").await, "GROUP MEMBERS COORDINATOR EPOCH PROTOCOL\nbilling 0 - - liftbridge");
     let deleted = "STREAM PARTITION FROM TO\norders 1 2 -";
     assert_eq!(run(&server, "groups delete billing --stream orders").await, deleted);
     assert_eq!(run(&server, "groups list").await, "GROUP MEMBERS COORDINATOR EPOCH");

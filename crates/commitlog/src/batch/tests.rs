@@ -226,7 +226,7 @@ fn unsupported_features_are_named() {
     check(7, "a codec of a later version");
     check(1 << 4, "transactions");
     check(1 << 5, "control records");
-    check(1 << 7, "a flag of a later version");
+    check(1 << 9, "a flag of a later version");
     check(1 << 15, "a flag of a later version");
 }
 

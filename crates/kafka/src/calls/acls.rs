@@ -24,7 +24,7 @@ fn check_mode(client: &Client) -> Result<(), Failure> {
     match client.context.gate.mode() {
         AccessMode::Open => Err(Failure::new(
             ErrorCode::SECURITY_DISABLED,
-            "the access mode is `open`: see `liftbridge-admin cluster access`",
+            "the access mode is `open`: see `liftbridge-admin acl mode`",
         )),
         AccessMode::Observe | AccessMode::Enforce => Ok(()),
     }

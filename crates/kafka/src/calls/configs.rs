@@ -81,7 +81,11 @@ fn of_broker(client: &Client, number: &str) -> Vec<DescribeConfigsResourceResult
     let replicas = kafka.nodes().len().min(config.topics.replicas as usize);
     let of_topics = topic_configs::describe(&SettingOverrides::default(), kafka.stream_defaults(), replicas);
     let of_topics = of_topics.into_iter().filter_map(|it| Some((it.broker_name?, it.value_type, it.default)));
+    let node = kafka.nodes().into_iter().find(|node| node.number.to_string() == number);
+    let addresses = node.iter().flat_map(|node| &node.addresses).zip(0..);
+    let listeners = Vec::from_iter(addresses.map(|(address, position)| format!("LISTENER{position}://{address}")));
     let own = [
+        ("advertised.listeners", ValueType::Text, listeners.join(",")),
         ("auto.create.topics.enable", ValueType::Boolean, config.topics.is_auto_created.to_string()),
         ("broker.id", ValueType::Int, number.to_owned()),
         ("default.replication.factor", ValueType::Int, replicas.to_string()),

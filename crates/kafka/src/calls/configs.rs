@@ -138,17 +138,20 @@ pub(super) async fn alter(
 ) -> incremental_alter_configs::Response {
     let mut responses = Vec::new();
     for incremental_alter_configs::AlterConfigsResource { resource_type, resource_name, configs } in request.resources {
-        let altering = change(client, (resource_type, &resource_name), request.validate_only, |own| {
+        let apply = |own: &mut OwnConfigs| {
             configs.iter().try_for_each(|it| match it.config_operation {
                 SET => own.set(&it.name, it.value.as_deref()),
                 DELETE => own.delete(&it.name),
                 APPEND | SUBTRACT => own.change_list(&it.name, it.value.as_deref(), it.config_operation == APPEND),
                 other => Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("there is no operation {other}"))),
             })
-        });
+        };
         // Kafka's tool deletes the throttles of all brokers after a reassignment. None has any.
-        let is_void = resource_type == BROKER && configs.iter().all(|it| it.config_operation == DELETE);
-        let (error_code, error_message) = Failure::fields(&if is_void { Ok(()) } else { altering.await });
+        let altered = match resource_type == BROKER && configs.iter().all(|it| it.config_operation == DELETE) {
+            true => Ok(()),
+            false => change(client, (resource_type, &resource_name), request.validate_only, apply).await,
+        };
+        let (error_code, error_message) = Failure::fields(&altered);
         responses.push(incremental_alter_configs::AlterConfigsResourceResponse {
             error_code,
             error_message,

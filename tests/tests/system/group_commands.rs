@@ -112,7 +112,7 @@ async fn a_group_without_members_is_moved_as_a_whole_or_not_at_all_and_resumes_n
         run(&server, "groups delete billing --stream orders").await,
         "STREAM PARTITION FROM TO\norders 0 0 -\norders 1 0 -"
     );
-    assert_eq!(run(&server, "groups list").await, "GROUP MEMBERS COORDINATOR EPOCH");
+    assert_eq!(run(&server, "groups list").await, "GROUP MEMBERS COORDINATOR EPOCH PROTOCOL");
 }
 
 #[tokio::test]
@@ -128,7 +128,7 @@ async fn a_position_in_a_stream_that_is_gone_can_be_forgotten() {
     assert_eq!(run(&server, "groups list").await, "GROUP MEMBERS COORDINATOR EPOCH PROTOCOL\nbilling 0 - - liftbridge");
     let deleted = "STREAM PARTITION FROM TO\norders 1 2 -";
     assert_eq!(run(&server, "groups delete billing --stream orders").await, deleted);
-    assert_eq!(run(&server, "groups list").await, "GROUP MEMBERS COORDINATOR EPOCH");
+    assert_eq!(run(&server, "groups list").await, "GROUP MEMBERS COORDINATOR EPOCH PROTOCOL");
 }
 
 #[tokio::test]

@@ -30,7 +30,8 @@ def test_every_listener_uses_added_partitions(server):
 def test_running_publishers_and_readers_find_added_partitions(server, cleanup, tmp_path):
     server.create("grown")
     admin, shown = [server.programs / "liftbridge-admin", "-a", server.grpc], tmp_path / "shown"
-    publisher = subprocess.Popen([*admin, "publish", "grown", "--stdin", "--key", "K"], stdin=subprocess.PIPE, bufsize=0)
+    command = [*admin, "publish", "grown", "--stdin", "--key", "K"]
+    publisher = subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0)
     cleanup.callback(publisher.kill)
     publisher.stdin.write(b"first\n")
     background(cleanup, [*admin, "subscribe", "grown", "--follow", "--format", "json"], shown, "first")

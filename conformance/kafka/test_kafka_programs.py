@@ -43,6 +43,7 @@ def transcript(broker, tmp_path):
     parsing = ["parse.key=true", "parse.headers=true", "null.marker=NULL"]
     printing = ["print.key=true", "print.headers=true", "print.offset=true"]
     each = lambda option, all: [word for it in all for word in [option, it]]  # noqa: E731
+    long_ago = "2020-01-01T00:00:00.000"
     lines = b"h:1,h:NULL\tk\tfirst\nNULL\tNULL\tsecond\nNULL\tk\tNULL\n"
     shown = [tool("TopicCommand", broker, "--create", *topic, "--config", "retention.ms=99999999")]
     shown.append(tool("ConsoleProducer", broker, *topic, *each("--reader-property", parsing), input=lines))
@@ -58,7 +59,7 @@ def transcript(broker, tmp_path):
         ["GetOffsetShell", *topic, "--time", "latest"],
         [groups, "--describe", "--group", "tools"],
         [groups, "--describe", "--group", "tools", "--state"],
-        [groups, "--reset-offsets", "--group", "tools", *topic, "--to-datetime", "2020-01-01T00:00:00.000", "--execute"],
+        [groups, "--reset-offsets", "--group", "tools", *topic, "--to-datetime", long_ago, "--execute"],
         [groups, "--delete-offsets", "--group", "tools", "--topic", "tools:1"],
         [groups, "--delete", "--group", "tools"],
         ["TopicCommand", "--delete", *topic],
@@ -132,12 +133,14 @@ def postgres(cleanup, tmp_path):
 def test_debezium_in_connect_goes_on_from_its_offsets_after_a_kill(server, postgres, cleanup, tmp_path):
     (port, sql), url = postgres, f"http://127.0.0.1:{free_port(cleanup)}"
     worker = {"bootstrap.servers": server.address, "group.id": "connect", "listeners": url}
-    worker |= {"offset.flush.interval.ms": 200, "plugin.discovery": "service_load", "scheduled.rebalance.max.delay.ms": 0}
+    worker |= {"offset.flush.interval.ms": 200, "plugin.discovery": "service_load"}
+    worker |= {"scheduled.rebalance.max.delay.ms": 0}
     worker |= {f"{part}.converter": "org.apache.kafka.connect.storage.StringConverter" for part in ["key", "value"]}
     for kind in ["config", "offset", "status"]:
         worker |= {f"{kind}.storage.topic": f"connect-{kind}", f"{kind}.storage.replication.factor": 1}
     worker["offset.storage.partitions"] = 1
-    command = java("org.apache.kafka.connect.cli.ConnectDistributed", write_properties(tmp_path / "w", worker), log="info")
+    properties = write_properties(tmp_path / "w", worker)
+    command = java("org.apache.kafka.connect.cli.ConnectDistributed", properties, log="info")
     start = lambda: background(cleanup, command, tmp_path / "connect.log", "Finished starting connectors")  # noqa: E731
     connector = {"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput"}
     connector |= {"database.hostname": "127.0.0.1", "database.port": port, "database.user": "shop"}

@@ -56,7 +56,10 @@ def test_a_partition_that_is_named_again_is_committed_and_read_once(server):
     produce(server, "t", ["v" * 1000])
     call(server, 10, 0, text("g"))
     topics = array([text("t") + array([struct.pack(">iq", 0, 1) + text("")] * 1000)])
-    commit = lambda group: call(server, 8, 2, text(group) + struct.pack(">i", -1) + text("") + bytes(8) + topics)  # noqa: E731
+
+    def commit(group):
+        return call(server, 8, 2, text(group) + struct.pack(">i", -1) + text("") + bytes(8) + topics)
+
     codes = lambda response: [code for _, code in struct.iter_unpack(">ih", response[11:])]  # noqa: E731
     wait_until(lambda: codes(commit("g")) == [0] + 999 * [42], "the coordinator")
     assert set(codes(commit("g" * 2000))) == {24}

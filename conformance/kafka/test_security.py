@@ -111,7 +111,8 @@ def test_a_denied_operation_is_denied_whole(server):
         result(root.create_acls([AclBinding("topic", "orders", "literal", "User:ada", "*", operation, permission)]))
     cut = [TopicPartition("orders", 0, 1)]
     assert code_of(lambda: result(ada.delete_records(cut))) == "TOPIC_AUTHORIZATION_FAILED"
-    assert code_of(lambda: result(ada.describe_configs([ConfigResource("broker", "1")]))) == "CLUSTER_AUTHORIZATION_FAILED"
+    broker = ConfigResource("broker", "1")
+    assert code_of(lambda: result(ada.describe_configs([broker]))) == "CLUSTER_AUTHORIZATION_FAILED"
 
 
 def test_java_and_kcat_log_in(server, tmp_path):

@@ -91,7 +91,9 @@ def in_new_topic(figure, broker, partitions=1, configs=None, **options):
     return measure_once
 
 
-@pytest.mark.parametrize(("partitions", "batch_bytes"), [(1, BATCH_BYTES_DEFAULT), (6, BATCH_BYTES_DEFAULT), (1, 1 << 18)])
+@pytest.mark.parametrize(
+    ("partitions", "batch_bytes"), [(1, BATCH_BYTES_DEFAULT), (6, BATCH_BYTES_DEFAULT), (1, 1 << 18)]
+)
 def test_producer(server, kafka, in_turns, partitions, batch_bytes):
     ours, with_sync, without_sync = in_turns(
         liftbridge=in_new_topic(write, server, partitions, batch_bytes=batch_bytes),
@@ -110,7 +112,9 @@ def test_consumer(server, kafka, in_turns):
 
 
 def test_latency(server, kafka, in_turns):
-    ours, theirs = in_turns(liftbridge=in_new_topic(latency, server), kafka_with_sync=in_new_topic(latency, kafka, 1, SYNC))
+    ours, theirs = in_turns(
+        liftbridge=in_new_topic(latency, server), kafka_with_sync=in_new_topic(latency, kafka, 1, SYNC)
+    )
     assert ours[0] < theirs[0]
 
 

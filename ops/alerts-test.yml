@@ -1,0 +1,206 @@
+# Run with `promtool test rules ops/alerts-test.yml`.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: a healthy cluster has no alert, also during a restart and an import
+    interval: 1m
+    input_series:
+      - {series: 'up{job="liftbridge", instance="a"}', values: 1+0x60}
+      - {series: 'up{job="liftbridge", instance="b"}', values: 1+0x10 0 1+0x48}
+      - {series: 'up{job="other", instance="x"}', values: 0+0x60}
+      - {series: 'liftbridge_controller{job="liftbridge", instance="a"}', values: 0+0x10 0 1+0x48}
+      - {series: 'liftbridge_controller{job="liftbridge", instance="b"}', values: 1+0x10 stale 0+0x48}
+      - {series: 'liftbridge_partitions_leaderless{job="liftbridge", instance="a"}', values: 0+0x10 3 0+0x48}
+      - {series: 'liftbridge_partitions_under_replicated{job="liftbridge", instance="a"}', values: 0+0x10 9+0x5 0+0x43}
+      - {series: 'liftbridge_partitions_offline{job="liftbridge", instance="a"}', values: 0+0x60}
+      - {series: 'liftbridge_partitions_damaged{job="liftbridge", instance="a"}', values: 0+0x60}
+      - {series: 'liftbridge_disk_full{job="liftbridge", instance="a"}', values: 0+0x60}
+      - {series: 'liftbridge_disk_size_bytes{job="liftbridge", instance="a"}', values: 1000+0x60}
+      - {series: 'liftbridge_disk_free_bytes{job="liftbridge", instance="a"}', values: 1000-10x20 800+0x39}
+      - series: 'liftbridge_request_latency_seconds_count{job="liftbridge", rpc="Publish", code="ok"}'
+        values: 0+1000x60
+      - series: 'liftbridge_request_latency_seconds_count{job="liftbridge", rpc="Publish", code="unavailable"}'
+        values: 0+5x60
+      - series: 'liftbridge_request_latency_seconds_count{job="liftbridge", rpc="Publish", code="not_found"}'
+        values: 0+100x60
+      - series: 'liftbridge_consumer_group_lag_seconds{job="liftbridge", group="billing", stream="orders"}'
+        values: 0+60x10 5+0x49
+      - {series: 'liftbridge_certificate_expiry_timestamp_seconds{job="liftbridge"}', values: 1382400+0x60}
+      - {series: 'liftbridge_config_reload_success{job="liftbridge", instance="a"}', values: 1+0x20 0 0 1+0x37}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[2h])', eval_time: 60m, exp_samples: []}
+
+  - name: one server is down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="liftbridge", instance="a"}', values: 1+0x5}
+      - {series: 'up{job="liftbridge", instance="b"}', values: 0+0x5}
+    alert_rule_test:
+      - {alertname: LiftbridgeNoController, eval_time: 2m, exp_alerts: []}
+      - alertname: LiftbridgeServerDown
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: liftbridge, instance: b}
+            exp_annotations:
+              summary: A Liftbridge server does not answer.
+              description: "Prometheus cannot scrape b: `up` is 0."
+              runbook_url: docs/alerts.md#liftbridgeserverdown
+
+  - name: one cluster has no controller, one is down, and a healthy one hides neither
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_controller{job="liftbridge", instance="a"}', values: 1+0x5}
+      - {series: 'liftbridge_controller{job="liftbridge-east", instance="b"}', values: 0+0x5}
+      - {series: 'up{job="liftbridge-west", instance="c"}', values: 0+0x5}
+    alert_rule_test:
+      - alertname: LiftbridgeNoController
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: page, job: liftbridge-east}
+            exp_annotations:
+              summary: A Liftbridge cluster cannot replace leaders or change streams.
+              description: liftbridge-east has 0 controllers.
+              runbook_url: docs/alerts.md#liftbridgenocontroller
+          - exp_labels: {severity: page, job: liftbridge-west}
+            exp_annotations:
+              summary: A Liftbridge cluster cannot replace leaders or change streams.
+              description: liftbridge-west has 0 controllers.
+              runbook_url: docs/alerts.md#liftbridgenocontroller
+
+  - name: partitions lack leaders and replicas
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_partitions_leaderless{job="liftbridge", instance="a"}', values: 2+0x10}
+      - {series: 'liftbridge_partitions_under_replicated{job="liftbridge", instance="a"}', values: 3+0x10}
+      - {series: 'liftbridge_partitions_under_replicated{job="liftbridge", instance="b"}', values: 4+0x10}
+    alert_rule_test:
+      - alertname: LiftbridgeNoLeader
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: page, job: liftbridge}
+            exp_annotations:
+              summary: Partitions can be neither written nor read.
+              description: 2 partitions of liftbridge have no leader.
+              runbook_url: docs/alerts.md#liftbridgenoleader
+      - alertname: LiftbridgeReplicasMissing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: liftbridge}
+            exp_annotations:
+              summary: Messages have fewer copies than their streams ask for.
+              description: 7 partitions of liftbridge lack in-sync replicas.
+              runbook_url: docs/alerts.md#liftbridgereplicasmissing
+
+  - name: a disk refuses messages, one is nearly full, one fills, and one is steady
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_disk_full{instance="a"}', values: 1+0x20}
+      - {series: 'liftbridge_disk_free_bytes{instance="a"}', values: 200+0x20}
+      - {series: 'liftbridge_disk_free_bytes{instance="b"}', values: 50+0x20}
+      - {series: 'liftbridge_disk_free_bytes{instance="c"}', values: 420-1x20}
+      - {series: 'liftbridge_disk_free_bytes{instance="d"}', values: 200+0x20}
+      - {series: 'liftbridge_disk_size_bytes{instance="a"}', values: 1000+0x20}
+      - {series: 'liftbridge_disk_size_bytes{instance="b"}', values: 1000+0x20}
+      - {series: 'liftbridge_disk_size_bytes{instance="c"}', values: 1000+0x20}
+      - {series: 'liftbridge_disk_size_bytes{instance="d"}', values: 1000+0x20}
+    alert_rule_test:
+      - alertname: LiftbridgeDiskFills
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a}
+            exp_annotations:
+              summary: A disk is nearly full, or will be full within a day.
+              description: 20% of the disk of a is free.
+              runbook_url: docs/alerts.md#liftbridgediskfills
+          - exp_labels: {severity: page, instance: b}
+            exp_annotations:
+              summary: A disk is nearly full, or will be full within a day.
+              description: 5% of the disk of b is free.
+              runbook_url: docs/alerts.md#liftbridgediskfills
+          - exp_labels: {severity: page, instance: c}
+            exp_annotations:
+              summary: A disk is nearly full, or will be full within a day.
+              description: 40% of the disk of c is free.
+              runbook_url: docs/alerts.md#liftbridgediskfills
+
+  - name: replicas are offline on one server and damaged on another
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_partitions_offline{instance="a"}', values: 0 2}
+      - {series: 'liftbridge_partitions_damaged{instance="a"}', values: 0 0}
+      - {series: 'liftbridge_partitions_offline{instance="b"}', values: 0 0}
+      - {series: 'liftbridge_partitions_damaged{instance="b"}', values: 0 3}
+    alert_rule_test:
+      - alertname: LiftbridgeStorageFault
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a}
+            exp_annotations:
+              summary: A server cannot write or read some of its files.
+              description: 2 replicas on a are offline or damaged.
+              runbook_url: docs/alerts.md#liftbridgestoragefault
+          - exp_labels: {severity: page, instance: b}
+            exp_annotations:
+              summary: A server cannot write or read some of its files.
+              description: 3 replicas on b are offline or damaged.
+              runbook_url: docs/alerts.md#liftbridgestoragefault
+
+  - name: single messages and batches fail
+    interval: 1m
+    input_series:
+      - series: 'liftbridge_request_latency_seconds_count{job="liftbridge", rpc="PublishAsync", code="ok"}'
+        values: 0+950x10
+      - series: 'liftbridge_request_latency_seconds_count{job="liftbridge", rpc="Publish", code="unavailable"}'
+        values: 0+20x10
+      - series: 'liftbridge_request_latency_seconds_count{job="liftbridge", rpc="Append", code="resource_exhausted"}'
+        values: 0+30x10
+    alert_rule_test:
+      - alertname: LiftbridgePublishFails
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: page, job: liftbridge}
+            exp_annotations:
+              summary: Publishes fail.
+              description: 5% of the gRPC publishes to liftbridge fail.
+              runbook_url: docs/alerts.md#liftbridgepublishfails
+
+  - name: a group has stopped, and two servers keep its positions
+    interval: 1m
+    input_series:
+      - series: liftbridge_consumer_group_lag_seconds{instance="a", group="billing", protocol="kafka", stream="orders"}
+        values: 0+60x20
+      - series: liftbridge_consumer_group_lag_seconds{instance="b", group="billing", protocol="kafka", stream="orders"}
+        values: 0+0x20
+    alert_rule_test:
+      - alertname: LiftbridgeGroupBehind
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, group: billing, protocol: kafka, stream: orders}
+            exp_annotations:
+              summary: A consumer group does not keep up.
+              description: billing is 16m 0s behind in orders.
+              runbook_url: docs/alerts.md#liftbridgegroupbehind
+
+  - name: a certificate has ten days left, and the reload with the new one was refused
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_certificate_expiry_timestamp_seconds{instance="a", use="peer"}', values: 864000+0x5}
+      - {series: 'liftbridge_config_reload_success{instance="a"}', values: 0+0x5}
+    alert_rule_test:
+      - alertname: LiftbridgeCertificateExpires
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, use: peer}
+            exp_annotations:
+              summary: A certificate expires within 14 days.
+              description: The peer certificate of a has 10.0 days left.
+              runbook_url: docs/alerts.md#liftbridgecertificateexpires
+      - alertname: LiftbridgeReloadRefused
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: A server has refused its new settings or files. It may fail at its next start.
+              description: "`liftbridge_config_reload_success` is 0 on a."
+              runbook_url: docs/alerts.md#liftbridgereloadrefused

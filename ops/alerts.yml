@@ -1,0 +1,110 @@
+# Prometheus rules for Liftbridge. docs/alerts.md says what to do about each alert.
+# Scrape each cluster as a job of its own, with a name that begins with `liftbridge`.
+groups:
+  - name: liftbridge
+    rules:
+      - alert: LiftbridgeServerDown
+        expr: up{job=~"liftbridge.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A Liftbridge server does not answer.
+          description: "Prometheus cannot scrape {{ $labels.instance }}: `up` is {{ $value }}."
+          runbook_url: docs/alerts.md#liftbridgeserverdown
+
+      # If all servers are down, `liftbridge_controller` has no series. The second line covers that.
+      - alert: LiftbridgeNoController
+        expr: >-
+          sum by (job) (liftbridge_controller) == 0
+          or max by (job) (up{job=~"liftbridge.*"}) == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: A Liftbridge cluster cannot replace leaders or change streams.
+          description: "{{ $labels.job }} has {{ $value }} controllers."
+          runbook_url: docs/alerts.md#liftbridgenocontroller
+
+      - alert: LiftbridgeNoLeader
+        expr: sum by (job) (liftbridge_partitions_leaderless) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: Partitions can be neither written nor read.
+          description: "{{ $value }} partitions of {{ $labels.job }} have no leader."
+          runbook_url: docs/alerts.md#liftbridgenoleader
+
+      - alert: LiftbridgeReplicasMissing
+        expr: sum by (job) (liftbridge_partitions_under_replicated) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Messages have fewer copies than their streams ask for.
+          description: "{{ $value }} partitions of {{ $labels.job }} lack in-sync replicas."
+          runbook_url: docs/alerts.md#liftbridgereplicasmissing
+
+      # The forecast counts only for a disk that is half full. Otherwise each import into a new server would page.
+      - alert: LiftbridgeDiskFills
+        expr: >-
+          liftbridge_disk_free_bytes / liftbridge_disk_size_bytes and (
+            liftbridge_disk_full == 1
+            or liftbridge_disk_free_bytes / liftbridge_disk_size_bytes < 0.1
+            or liftbridge_disk_free_bytes / liftbridge_disk_size_bytes < 0.5
+              and predict_linear(liftbridge_disk_free_bytes[6h], 86400) < 0
+          )
+        for: 15m
+        labels: {severity: page}
+        annotations:
+          summary: A disk is nearly full, or will be full within a day.
+          description: "{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free."
+          runbook_url: docs/alerts.md#liftbridgediskfills
+
+      - alert: LiftbridgeStorageFault
+        expr: liftbridge_partitions_offline + liftbridge_partitions_damaged > 0
+        labels: {severity: page}
+        annotations:
+          summary: A server cannot write or read some of its files.
+          description: "{{ $value }} replicas on {{ $labels.instance }} are offline or damaged."
+          runbook_url: docs/alerts.md#liftbridgestoragefault
+
+      # Codes such as `not_found` are mistakes of a client, so they do not count.
+      - alert: LiftbridgePublishFails
+        expr: >-
+          sum by (job) (rate(liftbridge_request_latency_seconds_count{
+            rpc=~"Publish.*|Append",
+            code=~"unavailable|internal|deadline_exceeded|resource_exhausted|data_loss|unknown"
+          }[5m]))
+          / sum by (job) (rate(liftbridge_request_latency_seconds_count{rpc=~"Publish.*|Append"}[5m]))
+          > 0.01
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: Publishes fail.
+          description: "{{ $value | humanizePercentage }} of the gRPC publishes to {{ $labels.job }} fail."
+          runbook_url: docs/alerts.md#liftbridgepublishfails
+
+      - alert: LiftbridgeGroupBehind
+        expr: max by (job, group, protocol, stream) (liftbridge_consumer_group_lag_seconds) > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A consumer group does not keep up.
+          description: "{{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.stream }}."
+          runbook_url: docs/alerts.md#liftbridgegroupbehind
+
+      - alert: LiftbridgeCertificateExpires
+        expr: (liftbridge_certificate_expiry_timestamp_seconds - time()) / 86400 < 14
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate expires within 14 days.
+          description: >-
+            The {{ $labels.use }} certificate of {{ $labels.instance }} has {{ $value | printf "%.1f" }} days left.
+          runbook_url: docs/alerts.md#liftbridgecertificateexpires
+
+      - alert: LiftbridgeReloadRefused
+        expr: liftbridge_config_reload_success == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A server has refused its new settings or files. It may fail at its next start.
+          description: "`liftbridge_config_reload_success` is {{ $value }} on {{ $labels.instance }}."
+          runbook_url: docs/alerts.md#liftbridgereloadrefused

@@ -9,6 +9,7 @@ mod ci;
 mod circles;
 mod cluster_test;
 mod conformance;
+mod dist;
 mod install;
 mod layers;
 mod packages;
@@ -39,6 +40,8 @@ enum Command {
     Layers,
     /// Makes the packages of the crates that are published, without building them.
     Packages,
+    /// Makes the files of a release: archive, Debian package, image, Helm chart, list of parts and checksums.
+    Dist(dist::DistArguments),
     /// Checks the conventions that no lint knows: module docs, sizes, sleeps in tests, impure calls in pure crates.
     Tidy,
     /// Measures the server, as ratios to baselines of the same run. Builds in release mode.
@@ -66,6 +69,7 @@ fn main() -> ExitCode {
         Command::CiBackground => ci::background(),
         Command::Layers => layers::run(),
         Command::Packages => packages::run(),
+        Command::Dist(arguments) => dist::run(&arguments),
         Command::Tidy => tidy::run(),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Sim(arguments) => sim::run(&arguments),

@@ -1,0 +1,120 @@
+//! Makes the files of a release: archive, Debian package, image, Helm chart, list of parts and checksums.
+//!
+//! The same commit and the same tools give the same bytes. So every file has the time of the commit, and every archive
+//! has a fixed order and owner.
+
+mod chart;
+mod deb;
+mod files;
+mod image;
+mod parts;
+mod programs;
+mod release;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::workspace::{Failure, root};
+use files::{copy, copy_tree, create_folder, failed, names_in, output_of, remove_folder, write};
+use release::{Release, VERSION};
+
+/// The programs that the packing starts, and where each comes from.
+const TOOLS: &[(&str, &str)] = &[
+    ("git", "Debian's package `git`"),
+    ("tar", "Debian's package `tar`"),
+    ("gzip", "Debian's package `gzip`"),
+    ("sha256sum", "Debian's package `coreutils`"),
+    ("cc", "Debian's package `gcc`"),
+    ("strip", "Debian's package `binutils`"),
+    ("readelf", "Debian's package `binutils`"),
+    ("dpkg-deb", "Debian's package `dpkg`"),
+    ("buildah", "Debian's package `buildah`"),
+    ("helm", "conda-forge's package `kubernetes-helm`"),
+];
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct DistArguments {
+    /// Pack the three programs in this folder, and build none.
+    #[arg(long, value_name = "DIRECTORY")]
+    programs: Option<PathBuf>,
+    /// Write to this folder, which must be new or empty. Without it, `dist/` is replaced.
+    #[arg(long, value_name = "DIRECTORY")]
+    out: Option<PathBuf>,
+}
+
+/// Builds the programs and packs them.
+pub(crate) fn run(arguments: &DistArguments) -> Result<(), Failure> {
+    // The build is long, so everything that can fail early comes before it.
+    check_tools()?;
+    let release = Release::of_checkout(empty_output_folder(arguments.out.as_deref())?)?;
+    let parts = parts::find()?;
+    let chart_files = chart::pack(&release)?;
+    let built = match &arguments.programs {
+        Some(folder) => folder.clone(),
+        None => programs::build(&release)?,
+    };
+
+    let usr = release.work().join("usr");
+    let is_static = programs::install(&built, &usr)?;
+    if !is_static {
+        eprintln!("warning: the programs need shared libraries, so they do not start in the image");
+    }
+    write(&usr.join("share/doc/liftbridge/third-party-licenses.txt"), parts::licenses(&parts, is_static)?)?;
+
+    let mut names = vec![
+        pack_archive(&release, &usr)?,
+        deb::pack(&release, &usr, is_static)?,
+        image::pack(&release, &usr)?,
+        parts::write_list(&release, &parts, is_static)?,
+    ];
+    names.extend(chart_files);
+    names.sort();
+    let sums = output_of(Command::new("sha256sum").args(&names).current_dir(&release.out))?;
+    write(&release.out.join("SHA256SUMS"), &sums)?;
+    remove_folder(&release.work())?;
+    print!("{}:\n{sums}", release.out.display());
+    Ok(())
+}
+
+/// Names all missing tools at once.
+fn check_tools() -> Result<(), Failure> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_missing = |tool: &str| !std::env::split_paths(&path).any(|folder| folder.join(tool).is_file());
+    let mut missing: Vec<_> = TOOLS.iter().copied().filter(|(tool, _)| is_missing(tool)).collect();
+    if !Path::new(image::AUTHORITIES).is_dir() {
+        missing.push((image::AUTHORITIES, "Debian's package `ca-certificates`"));
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let lines: Vec<_> = missing.iter().map(|(tool, source)| format!("`{tool}` is missing: install {source}")).collect();
+    Err(Failure(lines.join("\n       ")))
+}
+
+/// Only `dist/` is emptied. A folder that the user names may hold other files.
+fn empty_output_folder(given: Option<&Path>) -> Result<PathBuf, Failure> {
+    let folder = given.map_or_else(|| root().join("dist"), Path::to_owned);
+    if given.is_none() && folder.exists() {
+        remove_folder(&folder)?;
+    }
+    create_folder(&folder)?;
+    if !names_in(&folder)?.is_empty() {
+        return Err(Failure(format!("`{}` is not empty: give `--out` a new or empty folder", folder.display())));
+    }
+    fs::canonicalize(&folder).map_err(failed("find", &folder))
+}
+
+/// The archive has the layout of `/usr/local`.
+fn pack_archive(release: &Release, usr: &Path) -> Result<String, Failure> {
+    let top = format!("liftbridge-{VERSION}-linux-amd64");
+    let folder = release.work().join("archive");
+    let documents = folder.join(&top).join("share/doc/liftbridge");
+    copy_tree(usr, &folder.join(&top))?;
+    for source in ["LICENSE", "ops/liftbridge.service", "ops/deb/liftbridge.yaml"].map(|path| root().join(path)) {
+        copy(&source, &documents.join(source.file_name().unwrap_or_default()))?;
+    }
+    let name = format!("{top}.tar.gz");
+    release.tar(&folder, &name)?;
+    Ok(name)
+}

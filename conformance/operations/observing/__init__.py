@@ -1,0 +1,1 @@
+"""Clients and tools for the tests of metrics and tracing."""

@@ -129,6 +129,10 @@ impl Peer for Receiver {
         not_served()
     }
 
+    async fn report(&self, _: Request<v1::ReportRequest>) -> Result<Response<v1::ServerReport>, Status> {
+        not_served()
+    }
+
     async fn tell_unread(&self, _: Request<v1::UnreadPartitions>) -> Result<Response<v1::UnreadAnswer>, Status> {
         not_served()
     }

@@ -32,6 +32,16 @@ const LAYERS: &[Layer] = &[
     Layer { name: "liftbridge-proto", may_use: MayUse::Only(&[]), never: &["axum"] },
     Layer { name: "liftbridge-tls", may_use: MayUse::Only(&[]), never: &["tokio", "tonic", "axum", "hyper"] },
     Layer {
+        name: "liftbridge-trace",
+        may_use: MayUse::Only(&["liftbridge-types"]),
+        never: &["tokio", "prost", "tonic", "hyper"],
+    },
+    Layer {
+        name: "liftbridge-otlp",
+        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-tls", "liftbridge-trace"]),
+        never: &["axum", "raft"],
+    },
+    Layer {
         name: "liftbridge-commitlog",
         may_use: MayUse::Only(&["liftbridge-types"]),
         never: &["tokio", "prost", "tonic", "raft"],
@@ -84,7 +94,12 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "liftbridge-partition",
-        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-commitlog", "liftbridge-replication"]),
+        may_use: MayUse::Only(&[
+            "liftbridge-types",
+            "liftbridge-trace",
+            "liftbridge-commitlog",
+            "liftbridge-replication",
+        ]),
         never: &["tonic", "prost", "axum", "hyper", "raft", "rand"],
     },
     Layer {
@@ -157,6 +172,7 @@ const LAYERS: &[Layer] = &[
             "liftbridge-access-wire",
             "liftbridge-gate",
             "liftbridge-ingest-formats",
+            "liftbridge-trace",
             "liftbridge-types",
             "liftbridge-proto",
             "liftbridge-tls",
@@ -181,6 +197,8 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridged",
         may_use: MayUse::Only(&[
+            "liftbridge-trace",
+            "liftbridge-otlp",
             "liftbridge-types",
             "liftbridge-auth",
             "liftbridge-commitlog",

@@ -8,7 +8,9 @@ mod bridge;
 mod changed;
 mod cluster;
 mod completions;
+mod config;
 mod cursors;
+mod debug;
 mod groups;
 mod keys;
 mod log;
@@ -18,6 +20,7 @@ mod publish;
 mod quotas;
 mod replica_moves;
 mod roles;
+mod servers;
 mod streams;
 mod subscribe;
 mod users;
@@ -89,6 +92,12 @@ pub(crate) enum Command {
     /// Inspect and repair partitions' files without a server.
     #[command(subcommand)]
     Log(log::LogCommand),
+    /// Show the settings of a running server.
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
+    /// Change log levels for a while, and collect everything about a cluster for a report.
+    #[command(subcommand)]
+    Debug(debug::DebugCommand),
     /// Print a completion script for a shell.
     Completions(completions::CompletionsArguments),
 }
@@ -116,6 +125,8 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Bridge(command) => bridge::run(*command, &mut output).await,
         Command::Bench(command) => bench::run(command, &connection, &mut output).await,
         Command::Log(command) => log::run(&command, &connection, &mut output).await,
+        Command::Config(command) => config::run(&command, &connection.connect().await?, &mut output).await,
+        Command::Debug(command) => debug::run(&command, &connection.connect().await?, &mut output).await,
         Command::Completions(command) => completions::run(&command, program, &mut output),
     }
 }

@@ -54,6 +54,14 @@ pub(crate) enum Failure {
          streams kept by fewer"
     )]
     NotDrained { server: String, partitions: u32 },
+    #[error("there is no server `{id}`: the cluster has `{known}`")]
+    NoSuchServer { id: String, known: String },
+    #[error(
+        "`{server}` still has {partitions} leaderships to hand over, and none moves: see `liftbridge-admin cluster health`"
+    )]
+    NotHandedOver { server: String, partitions: u32 },
+    #[error("the upgrade is {state}")]
+    UpgradeOpen { state: &'static str, is_blocked: bool },
     #[error(transparent)]
     ElectLeader(#[from] ElectLeaderError),
     #[error(transparent)]
@@ -150,6 +158,8 @@ pub(crate) enum Failure {
     Denied,
     #[error("the list is not complete: {troubles}")]
     Incomplete { troubles: String },
+    #[error("no server has sent its part of the bundle")]
+    EmptyBundle,
     #[error("nothing was imported: {reason}")]
     NotImported { reason: String },
     #[error("cannot write to standard output: {0}")]
@@ -173,7 +183,7 @@ impl Failure {
             Self::Connect(_) => EXIT_UNREACHABLE,
             Self::Bridge(trouble) if trouble.is_passing() => EXIT_UNREACHABLE,
             Self::Degraded { .. } => EXIT_DEGRADED,
-            Self::Unavailable { .. } => EXIT_UNAVAILABLE,
+            Self::Unavailable { .. } | Self::UpgradeOpen { is_blocked: true, .. } => EXIT_UNAVAILABLE,
             _ => EXIT_FAILED,
         }
     }

@@ -22,12 +22,40 @@ pub(crate) enum Format {
 #[derive(Debug)]
 pub(crate) struct Output {
     format: Format,
-    stdout: BufWriter<Stdout>,
+    stdout: BufWriter<Target>,
+}
+
+#[derive(Debug)]
+enum Target {
+    Stdout(Stdout),
+    Memory(Vec<u8>),
+}
+
+impl Write for Target {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Stdout(stdout) => stdout.write(bytes),
+            Self::Memory(memory) => memory.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if let Self::Stdout(stdout) = self { stdout.flush() } else { Ok(()) }
+    }
 }
 
 impl Output {
     pub(crate) fn new(format: Format) -> Self {
-        Self { format, stdout: BufWriter::with_capacity(64 * 1024, io::stdout()) }
+        Self { format, stdout: BufWriter::with_capacity(64 * 1024, Target::Stdout(io::stdout())) }
+    }
+
+    /// An output that keeps JSON for [`Output::into_bytes`].
+    pub(crate) fn in_memory() -> Self {
+        Self { format: Format::Json, stdout: BufWriter::new(Target::Memory(Vec::new())) }
+    }
+
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        if let Ok(Target::Memory(bytes)) = self.stdout.into_inner() { bytes } else { Vec::new() }
     }
 
     pub(crate) fn format(&self) -> Format {

@@ -1,6 +1,7 @@
 //! One program for all of Liftbridge. `liftbridge admin` has the commands of `liftbridge-admin`, and `liftbridge
 //! server` starts `liftbridged`.
 
+mod manuals;
 mod server;
 // `liftbridged` parses its flags itself. This program only needs them for completion scripts.
 #[path = "../../liftbridged/src/flags.rs"]
@@ -27,6 +28,12 @@ enum Command {
     Admin(Box<Arguments>),
     /// Start a server: `liftbridged` with the same flags.
     Server(ServerArguments),
+    /// Write the man pages and completion scripts of all three programs, for a package.
+    #[command(hide = true)]
+    Manuals {
+        /// The folder that stands for `/usr/share`.
+        share: std::path::PathBuf,
+    },
 }
 
 /// What a user types before the commands of `liftbridge-admin`.
@@ -39,6 +46,10 @@ fn main() -> ExitCode {
             liftbridge_admin::run(*arguments, Program { name: ADMIN, command_line: completed_command_line })
         }
         Command::Server(arguments) => server::start(&arguments),
+        Command::Manuals { share } => {
+            let admin = commands_behind("liftbridge-admin", Arguments::command());
+            manuals::write(&share, command_line(), server_flags::Arguments::command(), admin)
+        }
     }
 }
 

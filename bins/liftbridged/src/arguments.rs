@@ -2,7 +2,7 @@
 
 use clap::CommandFactory as _;
 
-use crate::config::Raw;
+use crate::config::{Config, ConfigError, Listed, Raw, Settings};
 pub(crate) use crate::flags::Arguments;
 
 impl Arguments {
@@ -31,6 +31,16 @@ impl Arguments {
             ("--embedded-nats-config", "nats.embedded.config", text(&self.embedded_nats_config)),
         ];
         given.into_iter().filter_map(|(flag, name, raw)| Some((flag, name, raw?))).collect()
+    }
+
+    /// Reads the whole configuration. If that fails, there is at least one mistake.
+    pub(crate) fn configure(&self) -> Result<(Config, Listed), Vec<ConfigError>> {
+        let mut settings = Settings::collect_all(self.config.as_deref(), std::env::vars_os(), self.given());
+        let (mistakes, listed) = (settings.take_mistakes().into_iter().map(ConfigError::from), settings.listed());
+        match Config::new(settings, |name| std::env::var_os(name)) {
+            Ok(config) if mistakes.len() == 0 => Ok((config, listed)),
+            outcome => Err(mistakes.chain(outcome.err()).collect()),
+        }
     }
 }
 

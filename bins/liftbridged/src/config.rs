@@ -12,12 +12,14 @@ mod file;
 mod kafka;
 mod key;
 mod keys;
+mod listed;
 mod malformed;
 mod master_keys;
 mod nats;
 mod nats_file;
 mod nats_syntax;
 mod nearest;
+mod operations;
 mod policy_file;
 mod settings;
 mod user_stores;
@@ -28,7 +30,7 @@ use std::time::Duration;
 
 use liftbridge_broker::{CursorsConfig, GroupTimeouts, ProducerLimits, ScrubConfig, StreamMetrics};
 use liftbridge_nats::AttachmentConfig;
-use liftbridge_server_api::{ClientAuthorities, HttpApiConfig, HttpTls, InvalidOrigin, TlsFiles};
+use liftbridge_server_api::{ClientAuthorities, ConsoleConfig, HttpApiConfig, HttpTls, InvalidOrigin, TlsFiles};
 use liftbridge_types::{AckPolicy, BrokerId, InvalidName, StreamSettings};
 use thiserror::Error;
 
@@ -39,9 +41,11 @@ pub(crate) use clustering::{Clustering, ClusteringError, PeerListening, SecretSo
 pub(crate) use documentation::Documentation;
 pub(crate) use embedded_nats::{EmbeddedNats, EmbeddedNatsError};
 use kafka::{Kafka, KafkaError, Surroundings};
+pub(crate) use listed::Listed;
 pub(crate) use master_keys::{KEY_VARIABLE, MasterKeySources};
 pub(crate) use nats::NatsError;
 pub(crate) use nats_file::NatsFile;
+pub(crate) use operations::{Logging, Stopping};
 pub(crate) use settings::{SettingError, Settings};
 pub(crate) use value::Raw;
 
@@ -63,10 +67,15 @@ pub(crate) struct Config {
     pub(crate) http_tls: HttpTls,
     /// `None` = the HTTP listener serves only health and metrics.
     pub(crate) http_api: Option<HttpApiConfig>,
+    /// `None` = there is no web console.
+    pub(crate) console: Option<ConsoleConfig>,
     pub(crate) data_directory: PathBuf,
     /// `None` = a random id.
     pub(crate) server_id: Option<BrokerId>,
     pub(crate) logging: Logging,
+    pub(crate) stopping: Stopping,
+    /// `None` = tracing is off.
+    pub(crate) tracing: Option<liftbridge_otlp::Tracing>,
     pub(crate) tls: Option<TlsFiles>,
     pub(crate) access: Access,
     /// `None` = the server does not check its files for damage in the background.
@@ -115,15 +124,6 @@ pub(crate) struct Activity {
 /// keys.
 const COMPACTORS_MAX: usize = 64;
 
-/// The settings for logging.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Logging {
-    pub(crate) level: String,
-    pub(crate) recovery: bool,
-    pub(crate) raft: bool,
-    pub(crate) nats: bool,
-}
-
 /// Settings that contradict each other. Every error text is one line that tells the user what to do.
 #[derive(Debug, PartialEq, Eq, Error)]
 pub(crate) enum ConfigError {
@@ -139,6 +139,8 @@ pub(crate) enum ConfigError {
     Kafka(#[from] KafkaError),
     #[error(transparent)]
     Access(#[from] AccessError),
+    #[error(transparent)]
+    Tracing(#[from] operations::TracingError),
     #[error("`listen`: {0}")]
     Listen(AddressError),
     #[error("`host`: {0}")]
@@ -205,17 +207,21 @@ impl Config {
         }
         let tls = tls(&settings)?;
         let first_user = variable(FIRST_USER_VARIABLE);
-        let data_directory = settings.path("data.dir").unwrap_or_else(|| data_directory::default(&namespace, variable));
+        let data_directory =
+            settings.path("data.dir").unwrap_or_else(|| data_directory::default(&namespace, &variable));
         Self {
             access: Access::new(&settings, &data_directory, first_user, &mut warnings)?,
             kafka: kafka(&settings, &addresses, &clustering, tls.is_some())?,
+            console: console(&settings, &addresses)?,
             addresses,
             http: http(&settings)?,
             http_api: http_api(&settings)?,
             http_tls: http_tls(&settings, tls.as_ref())?,
             data_directory,
             server_id,
-            logging: logging(&settings),
+            logging: operations::logging(&settings),
+            stopping: operations::stopping(&settings),
+            tracing: operations::tracing(&settings, &variable, &mut warnings)?,
             tls,
             scrub: scrub(&settings),
             batch_messages_max: size(&settings, "batch.max.messages"),
@@ -246,7 +252,7 @@ impl Config {
 
     fn with_safe_listeners(self) -> Result<Self, ConfigError> {
         self.access.check_listener("listen", &self.addresses.bind.host, self.tls.is_some())?;
-        if let Some(http) = self.http.as_ref().filter(|_| self.http_api.is_some()) {
+        if let Some(http) = self.http.as_ref().filter(|_| self.http_api.is_some() || self.console.is_some()) {
             self.access.check_listener("http.listen", &http.host, self.http_tls != HttpTls::None)?;
         }
         if let Some(Kafka { config, has_tls }) = &self.kafka {
@@ -339,6 +345,17 @@ fn http_api(settings: &Settings) -> Result<Option<HttpApiConfig>, ConfigError> {
     Ok(http(settings)?.is_some_and(is_on).then_some(config))
 }
 
+/// The console can change as much as the API, so it is not on by itself where the API is off.
+fn console(settings: &Settings, addresses: &Addresses) -> Result<Option<ConsoleConfig>, ConfigError> {
+    let is_on = match (http(settings)?, settings.is_given("console.enabled")) {
+        (None, _) => false,
+        (Some(_), true) => settings.flag("console.enabled"),
+        (Some(address), false) => liftbridge_types::is_loopback(&address.host) && http_api(settings)?.is_some(),
+    };
+    let hosts = [settings.list("console.hosts"), vec![addresses.advertised_host.clone()]].concat();
+    Ok(is_on.then_some(ConsoleConfig { hosts }))
+}
+
 /// How the HTTP listener uses the certificates from `tls`: like the API, unless the settings say otherwise.
 fn http_tls(settings: &Settings, tls: Option<&TlsFiles>) -> Result<HttpTls, ConfigError> {
     let has_authorities = tls.is_some_and(|files| files.client_authorities.is_some());
@@ -366,15 +383,6 @@ fn server_id(settings: &Settings) -> Result<Option<BrokerId>, ConfigError> {
 
 fn check_name(key: &'static str, name: &str) -> Result<BrokerId, ConfigError> {
     BrokerId::new(name).map_err(|reason| ConfigError::Name { key, reason })
-}
-
-fn logging(settings: &Settings) -> Logging {
-    Logging {
-        level: settings.text("logging.level").unwrap_or_default(),
-        recovery: settings.flag("logging.recovery"),
-        raft: settings.flag("logging.raft"),
-        nats: settings.flag("logging.nats"),
-    }
 }
 
 fn tls(settings: &Settings) -> Result<Option<TlsFiles>, ConfigError> {

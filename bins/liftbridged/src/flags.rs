@@ -65,6 +65,9 @@ pub(crate) struct Arguments {
     /// `nats.embedded.config`: configuration of that service, in the syntax of nats-server.
     #[arg(long, visible_alias = "nc", value_name = "FILE")]
     pub(crate) embedded_nats_config: Option<String>,
+    /// Check the settings and the files that they name, list all mistakes, and exit. Nothing is started or written.
+    #[arg(long)]
+    pub(crate) check_config: bool,
     /// Print every setting with its default and its meaning.
     #[arg(long)]
     pub(crate) settings: bool,

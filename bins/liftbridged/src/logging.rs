@@ -1,69 +1,113 @@
-//! Logs to standard error, and decides which parts of the server log at which level.
+//! Logs to standard error as text or JSON, and keeps the newest lines. Format and levels can change while it runs.
 
+mod levels;
+mod ring;
+
+use std::fmt;
 use std::io::IsTerminal;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use tracing::Level;
-use tracing::level_filters::LevelFilter;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::format::{Writer, format};
+use tracing_subscriber::fmt::writer::MakeWriterExt as _;
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, layer};
 use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{Registry, reload};
 
 use crate::config::Logging;
+use levels::Levels;
+use ring::Ring;
 
-/// Libraries that log more than an operator of this server needs.
-const CHATTY: &[&str] = &["h2", "hyper", "hyper_util", "rustls", "tonic", "tower"];
-/// The crates and modules that open partitions.
-const RECOVERY: &[&str] = &["liftbridge_commitlog", "liftbridge_broker::partition"];
-/// The crates that agree on metadata.
-const RAFT: &[&str] = &["liftbridge_metadata_raft", "raft"];
+static IS_JSON: AtomicBool = AtomicBool::new(false);
 
-/// The crates that connect streams with NATS.
-const NATS: &[&str] = &["liftbridge_nats", "async_nats"];
-
-/// Starts logging.
-pub(crate) fn start(logging: &Logging) {
-    let to_stderr =
-        tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
-    tracing_subscriber::registry().with(to_stderr).with(targets(logging)).init();
+/// Whether every line on standard error must be a JSON object.
+pub(crate) fn is_json() -> bool {
+    IS_JSON.load(Ordering::Relaxed)
 }
 
-fn targets(logging: &Logging) -> Targets {
-    let level = logging.level.parse().unwrap_or(Level::INFO);
-    let mut targets = Targets::new().with_default(level);
-    targets = targets.with_targets(CHATTY.iter().map(|target| (*target, level.min(Level::INFO))));
-    // `liftbridge_nats` logs more about each of these events, and does not repeat it every two seconds.
-    targets = targets.with_target("async_nats", LevelFilter::OFF);
-    // Raft logs every message. Only the setting `logging.raft` turns that on, whatever the general level is.
-    targets = targets.with_targets(RAFT.iter().map(|target| (*target, level.min(Level::INFO))));
-    for (wanted, parts) in [(logging.recovery, RECOVERY), (logging.raft, RAFT), (logging.nats, NATS)] {
-        if wanted {
-            targets = targets.with_targets(parts.iter().map(|target| (*target, Level::DEBUG)));
+/// The log of the process.
+#[derive(Debug)]
+pub(crate) struct Log {
+    filter: reload::Handle<Targets, Registry>,
+    levels: Mutex<Levels>,
+    changed: Notify,
+    ring: Arc<Ring>,
+}
+
+impl Log {
+    /// Starts logging.
+    pub(crate) fn start(logging: &Logging) -> Arc<Self> {
+        let ((filter, handle), ring) = (reload::Layer::new(Targets::new()), Arc::new(Ring::default()));
+        // The journal of systemd has the time of each line already.
+        let lines = Lines { has_time: std::env::var_os("JOURNAL_STREAM").is_none() };
+        let to_stderr =
+            layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal()).event_format(lines);
+        let to_ring = layer().with_writer(Arc::clone(&ring).with_max_level(Level::INFO)).with_ansi(false);
+        tracing_subscriber::registry().with(filter).with(to_stderr).with(to_ring).init();
+        let usual = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| if is_json() { tracing::error!("{panic}") } else { usual(panic) }));
+        let log = Self { filter: handle, levels: Mutex::default(), changed: Notify::new(), ring };
+        log.configure(logging);
+        Arc::new(log)
+    }
+
+    /// Applies the settings. Changes of levels that are in force stay.
+    pub(crate) fn configure(&self, logging: &Logging) {
+        IS_JSON.store(logging.is_json, Ordering::Relaxed);
+        liftbridge_trace::slow::set_limit(logging.slow_from);
+        self.with_levels(|levels| levels.configured = logging.clone());
+    }
+
+    /// Changes levels for some time, see [`Levels::change`].
+    pub(crate) fn change_levels(&self, written: &[String], time: Duration) -> Result<(), String> {
+        self.with_levels(|levels| levels.change(written, time, Instant::now()))?;
+        self.changed.notify_one();
+        Ok(())
+    }
+
+    /// Ends each change at its time.
+    pub(crate) async fn end_changes(self: Arc<Self>) {
+        loop {
+            match self.with_levels(|levels| levels.expire(Instant::now())) {
+                Some(next) => drop(tokio::time::timeout_at(next.into(), self.changed.notified()).await),
+                None => self.changed.notified().await,
+            }
         }
     }
-    targets
+
+    /// The lines of the last `time`, from `info` up.
+    pub(crate) fn of_last(&self, time: Duration) -> String {
+        self.ring.of_last(time)
+    }
+
+    fn with_levels<T>(&self, change: impl FnOnce(&mut Levels) -> T) -> T {
+        let mut levels = self.levels.lock();
+        let outcome = change(&mut levels);
+        // This fails only when the subscriber is gone, and it lives as long as the process.
+        let _ = self.filter.reload(levels.targets());
+        outcome
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// The format of the lines on standard error.
+struct Lines {
+    has_time: bool,
+}
 
-    fn logging(level: &str, raft: bool) -> Targets {
-        targets(&Logging { level: level.to_owned(), recovery: false, raft, nats: false })
-    }
-
-    #[test]
-    fn the_level_applies_to_the_server_and_debug_not_to_its_libraries() {
-        assert!(logging("debug", false).would_enable("liftbridge_broker", &Level::DEBUG));
-        assert!(!logging("debug", false).would_enable("h2", &Level::DEBUG));
-        assert!(!logging("error", false).would_enable("h2", &Level::INFO));
-        assert!(!logging("warn", false).would_enable("liftbridge_broker", &Level::INFO));
-    }
-
-    #[test]
-    fn one_part_can_be_heard_in_detail() {
-        assert!(logging("info", true).would_enable("liftbridge_metadata_raft::raft_node", &Level::DEBUG));
-        assert!(!logging("info", false).would_enable("liftbridge_metadata_raft::raft_node", &Level::DEBUG));
-        assert!(!logging("debug", false).would_enable("raft", &Level::DEBUG));
-        assert!(logging("debug", false).would_enable("raft", &Level::INFO));
+impl<S: Subscriber + for<'a> LookupSpan<'a>, F: for<'a> FormatFields<'a> + 'static> FormatEvent<S, F> for Lines {
+    fn format_event(&self, context: &FmtContext<'_, S, F>, writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
+        let json = || format().json().flatten_event(true).with_current_span(false).with_span_list(false);
+        match (is_json(), self.has_time) {
+            (true, _) => json().format_event(context, writer, event),
+            (false, true) => format().format_event(context, writer, event),
+            (false, false) => format().without_time().format_event(context, writer, event),
+        }
     }
 }

@@ -3,12 +3,15 @@
 mod arguments;
 mod config;
 mod descriptors;
+mod diagnostics;
 mod flags;
 mod logging;
 mod master_keys;
 mod process;
 mod signals;
+mod systemd;
 
+use std::fmt::Display;
 use std::io::Write as _;
 use std::process::ExitCode;
 
@@ -16,10 +19,12 @@ use clap::Parser as _;
 use clap::error::ErrorKind;
 
 use arguments::Arguments;
-use config::{Config, ConfigError, Documentation, Settings};
+use config::{Config, Documentation};
 
 /// Exit code for an invalid command line.
 const USAGE: u8 = 2;
+/// Exit code for a mistake that no restart mends. The service file tells systemd not to try again.
+const CONFIGURATION: u8 = 78;
 
 fn main() -> ExitCode {
     let arguments = match Arguments::try_parse() {
@@ -29,33 +34,43 @@ fn main() -> ExitCode {
     if arguments.settings {
         return print(&Documentation { flags: arguments::flags() });
     }
-    let config = match configure(&arguments) {
-        Ok(config) => config,
-        Err(error) => return fail(&error),
+    let (config, listed) = match arguments.configure() {
+        Ok(read) => read,
+        Err(mistakes) => {
+            return fail(&mistakes[..if arguments.check_config { mistakes.len() } else { 1 }], CONFIGURATION);
+        }
     };
-    match process::run(config) {
+    if arguments.check_config {
+        return check(&config);
+    }
+    match process::run(config, listed, arguments) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => fail(&error),
+        Err(error) => fail(&[&error], if error.is_lasting() { CONFIGURATION } else { 1 }),
     }
 }
 
-fn configure(arguments: &Arguments) -> Result<Config, ConfigError> {
-    let settings = Settings::collect(arguments.config.as_deref(), std::env::vars_os(), arguments.given())?;
-    Config::new(settings, |name| std::env::var_os(name))
+fn check(config: &Config) -> ExitCode {
+    config.warnings.iter().for_each(|warning| eprintln!("liftbridged: warning: {warning}"));
+    match process::check_files(config).as_slice() {
+        [] => print(&"the configuration is valid\n"),
+        mistakes => fail(mistakes, CONFIGURATION),
+    }
 }
 
 /// Prints the page. The reader may close the output before the end, which is no error.
-fn print(page: &Documentation) -> ExitCode {
+fn print(page: &impl Display) -> ExitCode {
     match write!(std::io::stdout(), "{page}") {
         Ok(()) => ExitCode::SUCCESS,
         Err(_) => ExitCode::FAILURE,
     }
 }
 
-/// Prints the error in one line.
-fn fail(error: &dyn std::error::Error) -> ExitCode {
-    eprintln!("liftbridged: {error}");
-    ExitCode::FAILURE
+/// Prints each error in one line.
+fn fail(errors: &[impl Display], code: u8) -> ExitCode {
+    for error in errors {
+        if logging::is_json() { tracing::error!("{error}") } else { eprintln!("liftbridged: {error}") }
+    }
+    ExitCode::from(code)
 }
 
 /// Prints what clap returned instead of arguments. Help and version go to standard output, because the user asked

@@ -3,12 +3,16 @@
 //! This module decides in which order the parts start and stop. Everything that can fail does so before the server
 //! prints its ready line, with its addresses, to standard output.
 
+mod check;
+mod edges;
 mod guard;
 mod nats_endpoint;
 mod nats_servers;
 mod numbered_zone;
 mod peer_listener;
+mod reload;
 mod start_error;
+mod stop;
 
 use std::fs;
 use std::io::Write as _;
@@ -16,7 +20,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_broker::{ActivityConfig, Broker, BrokerConfig, Shutdown};
+use liftbridge_broker::{ActivityConfig, Broker, BrokerConfig};
 use liftbridge_commitlog::{DirectoryLock, DiskVolume, KeyRing};
 use liftbridge_gate::Gate;
 use liftbridge_kafka::{CurrentTls, KafkaConfig, KafkaListener};
@@ -25,28 +29,29 @@ use liftbridge_types::BrokerId;
 use rand::RngExt as _;
 use rand::distr::Alphanumeric;
 use tokio::runtime::{Builder, Runtime};
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
-use crate::config::{Activity, Config};
+use crate::arguments::Arguments;
+use crate::config::{Activity, Config, Listed};
 use crate::descriptors::{self, ConnectionShares};
-use crate::logging;
+use crate::diagnostics::Process;
+use crate::logging::Log;
 use crate::master_keys::{self, MasterKeysError};
 use crate::signals::{Asked, Signals};
+use crate::systemd;
+pub(crate) use check::check_files;
+use edges::Edges;
 use guard::Guard;
 use nats_endpoint::NatsEndpoint;
 use nats_servers::NatsServers;
 use numbered_zone::bindable;
 use peer_listener::{PeerListener, cluster};
+use reload::Live;
 use start_error::StartError;
+use stop::{FAST_GRACE, stop};
 
 /// The socket of `liftbridge-admin --local`, in the data directory.
 const LOCAL_SOCKET: &str = "admin.sock";
-/// How long the server waits for accepted work when it is asked to stop.
-const GRACE: Duration = Duration::from_secs(10);
-/// How long clients may stay connected after that.
-const CLIENT_GRACE: Duration = Duration::from_secs(5);
-/// How long an immediate stop waits for work that cannot be interrupted.
-const FAST_GRACE: Duration = Duration::from_secs(2);
 /// The most threads for blocking calls, such as rendering the page with metrics. Partitions have their own threads.
 const BLOCKING_THREADS_MAX: usize = 32;
 /// The length of a random server id. Clients receive the id with each partition, so it is short. In clusters of 100
@@ -55,8 +60,8 @@ const BLOCKING_THREADS_MAX: usize = 32;
 const SERVER_ID_LENGTH: usize = 8;
 
 /// Runs the server until it is asked to stop.
-pub(crate) fn run(config: Config) -> Result<(), StartError> {
-    logging::start(&config.logging);
+pub(crate) fn run(config: Config, listed: Listed, arguments: Arguments) -> Result<(), StartError> {
+    let process = Process::new(Log::start(&config.logging), listed, config.data_directory.clone());
     for warning in &config.warnings {
         warn!("{warning}");
     }
@@ -67,9 +72,10 @@ pub(crate) fn run(config: Config) -> Result<(), StartError> {
     let keys = master_keys(&config)?;
     let runtime = runtime().map_err(StartError::Runtime)?;
     let limit = descriptors::raise_limit();
-    let shares = ConnectionShares::new(config.connections_max, config.http_api.is_some(), limit);
+    let shares =
+        ConnectionShares::new(config.connections_max, config.http_api.is_some() || config.console.is_some(), limit);
     let shares = if config.kafka.is_some() { shares.with_kafka(limit) } else { shares };
-    let outcome = runtime.block_on(start_and_serve(config, keys, shares));
+    let outcome = runtime.block_on(start_and_serve(config, (process, arguments), keys, shares));
     // The remaining tasks have no more work that matters to a client or another server.
     runtime.shutdown_timeout(FAST_GRACE);
     outcome
@@ -94,46 +100,22 @@ fn runtime() -> std::io::Result<Runtime> {
         .build()
 }
 
-/// The listeners around the broker.
-struct Edges {
-    server: Server,
-    peers: Option<PeerListener>,
-    nats: Option<NatsEndpoint>,
-    kafka: Option<KafkaListener>,
-    /// The certificates of the server's own listeners.
-    tls: Option<Arc<Tls>>,
-    guard: Guard,
-}
-
-impl Edges {
-    /// Stops all listeners. After `grace`, the remaining connections are closed. The connections to other servers
-    /// stay open until all messages to them are sent.
-    async fn stop(&self, grace: Duration) {
-        let nats = async {
-            if let Some(nats) = &self.nats {
-                nats.endpoint.stop(grace).await;
-            }
-        };
-        tokio::join!(self.server.stop(grace), nats, self.stop_kafka(grace));
-        if let Some(peers) = &self.peers {
-            peers.network.stop(grace).await;
-        }
-    }
-
-    async fn stop_kafka(&self, grace: Duration) {
-        if let Some(kafka) = &self.kafka {
-            kafka.stop(grace).await;
-        }
-    }
-}
-
-async fn start_and_serve(config: Config, keys: KeyRing, shares: ConnectionShares) -> Result<(), StartError> {
+async fn start_and_serve(
+    config: Config,
+    (process, arguments): (Arc<Process>, Arguments),
+    keys: KeyRing,
+    shares: ConnectionShares,
+) -> Result<(), StartError> {
     let mut signals = Signals::listen().map_err(StartError::Signals)?;
+    let starting = systemd::begin();
+    tokio::spawn(Arc::clone(&process.log).end_changes());
     let guard = Guard::open(&config)?;
     let mut lock = lock_data_directory(&config)?;
     let tls = config.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
     let peers = PeerListener::bind(&config, shares.peers).await?;
-    let server = Server::bind(server_config(&config, shares, tls.clone(), guard.gate.clone())?).await?;
+    process.watch_certificate("client", tls.clone());
+    process.watch_certificate("peer", peers.as_ref().and_then(PeerListener::tls));
+    let server = Server::bind(server_config(&config, shares, tls.clone(), guard.gate.clone(), &process)?).await?;
     let nats = NatsEndpoint::bind(&config, tls.clone(), shares.nats, peers.as_ref(), guard.gate.clone()).await?;
     let kafka = bind_kafka(&config, tls.clone(), shares.kafka).await?;
     let mut edges = Edges { server, peers, nats, kafka, tls, guard };
@@ -144,6 +126,8 @@ async fn start_and_serve(config: Config, keys: KeyRing, shares: ConnectionShares
     if let Some(configured) = config.server_id.as_ref().filter(|id| *id != broker.id()) {
         warn!(stored = %broker.id(), %configured, "using the server id stored in the data directory instead of the configured one");
     }
+    let mut live = Live::start(&config, arguments, process, broker.id().clone());
+    tokio::spawn(broker.admin().measure_rates());
     edges.guard.begin(&config).await?;
     if let Some(nats) = &mut edges.nats {
         nats.serve(&broker, &config.namespace, edges.peers.as_ref());
@@ -154,14 +138,22 @@ async fn start_and_serve(config: Config, keys: KeyRing, shares: ConnectionShares
     if let Some(kafka) = &mut edges.kafka {
         kafka.serve(&broker, edges.guard.gate.clone()).await;
     }
+    drop(starting);
     announce("ready", &config, &edges);
-    info!(id = %broker.id(), version = env!("CARGO_PKG_VERSION"), tls = config.tls.is_some(), "serving");
+    systemd::ready();
+    let threads = tokio::runtime::Handle::current().metrics().num_workers();
+    info!(id = %broker.id(), version = env!("CARGO_PKG_VERSION"), tls = config.tls.is_some(), threads, "serving");
+    let obeying = async {
+        while signals.next().await == Asked::Reload {
+            live.reload(&edges);
+        }
+    };
     let expelled = tokio::select! {
-        () = obey(&mut signals, &edges, broker.id()) => None,
+        () = obeying => None,
         reason = broker.expelled() => Some(reason),
     };
-    stop(&edges, nats_servers, &broker, &mut signals).await;
-    edges.guard.stop().await;
+    let deadline = stop(&edges, nats_servers, &broker, &mut signals, live.stopping).await;
+    tokio::join!(edges.guard.stop(), live.stop(deadline));
     expelled.map_or(Ok(()), |reason| Err(StartError::Expelled { reason }))
 }
 
@@ -191,6 +183,7 @@ async fn start_broker(
     edges.server.serve(broker.clone()).await;
     warn!(reason = broker.ready().err(), "not ready: only questions about the cluster are answered");
     announce("waiting", config, edges);
+    systemd::status(&broker.ready().err().unwrap_or_default());
     tokio::select! {
         finished = finished => Ok(finished.map(|()| Some(broker))?),
         () = signals.stop() => {
@@ -222,12 +215,15 @@ fn server_config(
     shares: ConnectionShares,
     tls: Option<Arc<Tls>>,
     gate: Gate,
+    process: &Arc<Process>,
 ) -> Result<ServerConfig, StartError> {
     Ok(ServerConfig {
         grpc_address: bindable(&config.addresses.bind),
         http_address: config.http.as_ref().map(bindable),
         http_connections_max: shares.http,
         http_api: config.http_api.clone(),
+        console: config.console.clone(),
+        diagnostics: Arc::clone(process) as _,
         tls,
         http_tls: config.http_tls,
         connections_max: shares.api,
@@ -293,58 +289,8 @@ fn announce(how: &str, config: &Config, edges: &Edges) {
         edges.kafka.iter().flat_map(KafkaListener::addresses).map(|it| format!(" kafka={it}")).collect();
     let (grpc, data) = (edges.server.grpc_address(), config.data_directory.display());
     let mut stdout = std::io::stdout();
-    let _ = writeln!(stdout, "liftbridged {how}: grpc={grpc} http={http}{peer}{nats}{kafka} data={data}");
+    let line = format!("{how}: grpc={grpc} http={http}{peer}{nats}{kafka} data={data}");
+    systemd::status(&line);
+    let _ = writeln!(stdout, "liftbridged {line}");
     let _ = stdout.flush();
-}
-
-/// Carries out the requests of signals until one asks the server to stop.
-async fn obey(signals: &mut Signals, edges: &Edges, id: &BrokerId) {
-    while signals.next().await == Asked::Reload {
-        let own = edges.tls.as_deref().map(|tls| tls.reload().map_err(StartError::Tls));
-        let peers = edges.peers.as_ref().and_then(|peers| peers.reload(id));
-        let nats = edges.nats.as_ref().and_then(NatsEndpoint::reload);
-        let files = edges.guard.reload();
-        if own.is_none() && peers.is_none() && nats.is_none() && files.is_empty() {
-            info!("asked to reload, but TLS is off and there is no NATS configuration file, users file or policy file");
-        }
-        let certificates = own.into_iter().chain(peers).map(|reload| ("certificates", reload));
-        for (what, reload) in certificates.chain(nats.map(|reload| ("NATS configuration", reload))).chain(files) {
-            match reload {
-                Ok(()) => info!("{what} reloaded"),
-                Err(reason) => error!(%reason, "{what} not reloaded, the previous version stays in use"),
-            }
-        }
-    }
-}
-
-/// Stops gracefully. A second signal makes the server stop at once.
-async fn stop(edges: &Edges, nats_servers: NatsServers, broker: &Broker, signals: &mut Signals) {
-    info!("stopping; a second signal stops at once");
-    let gracefully = async {
-        edges.server.begin_to_leave().await;
-        broker.transfer_leaderships().await;
-        edges.server.begin_stop().await;
-        // Messages that clients have already sent are stored before the broker stops.
-        let publishes_answered = tokio::time::timeout(CLIENT_GRACE, edges.server.publishes_answered());
-        let _ = tokio::join!(publishes_answered, edges.stop_kafka(CLIENT_GRACE));
-        if let Some(nats) = &edges.nats {
-            let _ = tokio::time::timeout(GRACE, nats.endpoint.begin_stop()).await;
-        }
-        broker.shutdown(Shutdown::Graceful(GRACE)).await;
-        nats_servers.stop(CLIENT_GRACE).await;
-        edges.stop(CLIENT_GRACE).await;
-    };
-    tokio::select! {
-        () = gracefully => info!("stopped"),
-        () = signals.stop() => {
-            warn!("stopping at once");
-            let at_once = async {
-                broker.shutdown(Shutdown::Fast).await;
-                edges.stop(Duration::ZERO).await;
-            };
-            if tokio::time::timeout(FAST_GRACE, at_once).await.is_err() {
-                warn!("not everything stopped in time");
-            }
-        }
-    }
 }

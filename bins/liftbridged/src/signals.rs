@@ -8,7 +8,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asked {
     Stop,
-    /// Read the certificates and the files of users and rules again.
+    /// Read the settings, the certificates and the files of users and rules again.
     Reload,
 }
 

@@ -28,8 +28,8 @@ pub enum ChangeAccessError {
     Rejected(AccessRejection),
     /// Some servers would not understand the change.
     #[error(
-        "rules, users and quotas need feature level {ACCESS_LEVEL} on all servers: upgrade `{}`, or set \
-         `clustering.upgrade.finalize: auto` there", .0.join("`, `")
+        "rules, users and quotas need feature level {ACCESS_LEVEL} on all servers: upgrade `{}`, if not done yet, \
+         and run `liftbridge-admin cluster upgrade finalize`", .0.join("`, `")
     )]
     OldServers(Vec<String>),
     /// The cluster cannot decide at the moment.

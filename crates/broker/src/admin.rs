@@ -5,12 +5,15 @@ mod describe;
 mod describe_cluster;
 mod elect_leader;
 mod explain_partition;
+mod group_lag;
 mod master_keys;
 mod measure;
 mod metrics;
 mod move_replicas;
+mod operations;
 mod partition_trouble;
 mod prefer_leader;
+mod report;
 mod storage_troubles;
 mod trim_partition;
 
@@ -21,3 +24,7 @@ pub use administration::{
 };
 pub use master_keys::{ChangeKeysError, KeysReport};
 pub use move_replicas::ReplicaMove;
+pub use operations::{
+    DescribedServer, DescribedServers, FinalizeUpgrade, OperationError, SetMaintenance, UpgradeState,
+};
+pub use report::Reported;

@@ -30,7 +30,10 @@ pub struct LevelNotReached {
 fn level_advice(old_servers: &[String]) -> String {
     match old_servers {
         [] => "try again in a moment".to_owned(),
-        old => format!("upgrade `{}`, or set `clustering.upgrade.finalize: auto` there", old.join("`, `")),
+        old => format!(
+            "upgrade `{}`, if not done yet, and run `liftbridge-admin cluster upgrade finalize`",
+            old.join("`, `")
+        ),
     }
 }
 

@@ -8,6 +8,7 @@ mod metadata_requests;
 mod new_replicas;
 mod paused_replicas;
 mod scrub_rounds;
+mod stepwise_handover;
 
 pub(crate) use follow_metadata::MetadataFollower;
 pub(crate) use full_disk::make_way_when_full;
@@ -17,3 +18,4 @@ pub use metadata_requests::RequestedChange;
 pub(crate) use metadata_requests::carry_out_requests;
 pub(crate) use paused_replicas::{PausedReplicas, complete_paused};
 pub(crate) use scrub_rounds::scrub_in_rounds;
+pub use stepwise_handover::TransferPace;

@@ -26,12 +26,14 @@ mod cluster_config;
 mod config;
 mod errors;
 mod follow;
+mod histories;
 mod kafka;
 mod kafka_groups;
 mod node;
 mod peers;
 mod publish;
 mod read;
+mod reports;
 mod requests;
 mod rules;
 mod simulation;
@@ -41,10 +43,10 @@ mod streams;
 pub use access::{ACCESS_PATIENCE, ChangeAccessError};
 pub use access_follower::{AccessFollower, AccessStanding};
 pub use admin::{
-    ChangeKeysError, ClusterDescription, ExplainedFollower, ExplainedLog, ExplainedReplica, KeysReport,
-    MemberDescription, MemberRegistration, MemberState, Obstacle, PartitionCounts, PartitionExplanation,
-    PartitionTrouble, RemoveMember, ReplicaMove, ReplicaStorage, StorageTroubles, TroubledPage, TroubledPartition,
-    TroubledReplica,
+    ChangeKeysError, ClusterDescription, DescribedServer, DescribedServers, ExplainedFollower, ExplainedLog,
+    ExplainedReplica, FinalizeUpgrade, KeysReport, MemberDescription, MemberRegistration, MemberState, Obstacle,
+    OperationError, PartitionCounts, PartitionExplanation, PartitionTrouble, RemoveMember, ReplicaMove, ReplicaStorage,
+    Reported, SetMaintenance, StorageTroubles, TroubledPage, TroubledPartition, TroubledReplica, UpgradeState,
 };
 pub use broker::{AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls};
 pub use cluster::{FrameInbox, PeerFrames};
@@ -55,7 +57,7 @@ pub use errors::{
     ExplainError, LevelNotReached, MinimumAboveReplicas, MoveReplicasError, OpenProducerError, PreferLeaderError,
     RemoveMemberError, StartError, TrimError,
 };
-pub use follow::RequestedChange;
+pub use follow::{RequestedChange, TransferPace};
 pub use kafka::{AdvertiseError, GroupLog, GroupLogError, KafkaNode, LedPartition, NotLed};
 pub use kafka_groups::{KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError, KafkaGroupsFuture, KafkaMember};
 pub use liftbridge_partition::{
@@ -79,6 +81,7 @@ pub use read::{
     GroupMemberDescription, GroupPlace, GroupReaders, JoinGroup, JoinGroupError, LeaveGroup, LeaveGroupError, LedLog,
     ReaderPlace, ReportCoordinator, ReportCoordinatorError, SetCursor, StreamOutline, Subscription,
 };
+pub use reports::{GroupLag, RATE_INTERVAL, RELEASE, ServerReport, StreamUse, TrafficRates};
 pub use requests::{
     AddPartitions, AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, ElectLeader, GroupReader,
     MoveReplicas, PartitionDescription, PauseStream, PreferLeader, PublishToSubject, ReplicaChange, ReplicationFactor,

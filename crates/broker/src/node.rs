@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use crate::access_follower::AccessNews;
 use crate::cluster::ClusterMember;
 use crate::config::{GroupTimeouts, KeySource};
+use crate::histories::Histories;
 use crate::kafka_groups::KafkaGroups;
 use crate::peers::PartitionExtent;
 use crate::publish::{Audience, LateRelay};
@@ -40,6 +41,7 @@ pub(crate) struct Node {
     pub(crate) kafka_groups: OnceLock<Arc<dyn KafkaGroups>>,
     pub(crate) access: AccessNews,
     pub(crate) late_relay: LateRelay,
+    pub(crate) histories: Histories,
     /// Whether this run of the server has founded its cluster.
     pub(crate) has_founded: bool,
 }

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use crate::access_follower::AccessStanding;
 use crate::read::{CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, SetCursor};
+use crate::reports::ServerReport;
 
 /// The future answer to a call to another server. Dropping it is always safe, but the other server may still do what
 /// it was asked.
@@ -233,6 +234,9 @@ pub trait Peers: PartitionLinks {
     /// Asks `to` what it decides access by. It answers when it uses this version, or after a few seconds.
     fn access_standing(&self, to: &BrokerId, version_min: u64) -> PeerCall<'_, AccessStanding>;
 
+    /// Asks `to` for its report. `None` = its release has no reports.
+    fn report(&self, to: &BrokerId, with_use: bool) -> PeerCall<'_, Option<ServerReport>>;
+
     /// Forwards a message to the broker that leads its partition. If that broker cannot be reached, the reply is
     /// `NotLeader`.
     fn publish(&self, to: &BrokerId, request: Publish, reply: PublishReply);
@@ -281,6 +285,9 @@ pub trait PeerInbox: Send + Sync + 'static {
 
     /// Another server asks what this one decides access by, and waits for this version.
     fn access_standing(&self, version_min: u64) -> PeerAnswer<'_, AccessStanding>;
+
+    /// Another server asks for this one's report. `None` = this server is stopping.
+    fn report(&self, with_use: bool) -> PeerAnswer<'_, Option<ServerReport>>;
 
     /// Another server asks this one to propose a command.
     fn propose(&self, command: Command) -> PeerAnswer<'_, ProposeAnswer>;
@@ -373,6 +380,10 @@ impl Peers for NoPeers {
     }
 
     fn access_standing(&self, to: &BrokerId, _version_min: u64) -> PeerCall<'_, AccessStanding> {
+        Self::unreachable(to.as_str())
+    }
+
+    fn report(&self, to: &BrokerId, _with_use: bool) -> PeerCall<'_, Option<ServerReport>> {
         Self::unreachable(to.as_str())
     }
 

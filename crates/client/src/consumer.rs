@@ -192,7 +192,8 @@ impl Consumer {
     /// When a position was not stored. Other positions may have been stored.
     pub async fn commit(&mut self) -> Result<(), ConsumerError> {
         self.finish_current();
-        self.commit_all().await
+        let span = crate::spans::begin_commit(&self.options.streams, self.id());
+        crate::spans::end(span, self.commit_all().await)
     }
 
     async fn commit_all(&mut self) -> Result<(), ConsumerError> {

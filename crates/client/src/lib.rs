@@ -31,6 +31,8 @@
 //!   ([`Outgoing::at_least_once`]).
 //! * **Login.** The client sends its [`Credentials`] with every call, and never over a network without TLS. It does
 //!   not repeat a call that was refused for its credentials or rights.
+//! * **Tracing.** If the program uses OpenTelemetry, a publish puts the current context into its message. See also
+//!   [`ReceivedMessage::process_span`].
 //! * **Limits.** Outstanding publishes, retries, waiting times, message sizes and caches are limited.
 //!   [`ClientBuilder`] sets the limits.
 
@@ -50,10 +52,12 @@ mod idempotence;
 mod kafka_groups;
 mod limits;
 mod master_keys;
+mod operations;
 mod produce;
 mod publish;
 mod replicas;
 mod retry;
+mod spans;
 mod streams;
 mod subscribe;
 mod trim;
@@ -95,6 +99,7 @@ pub use liftbridge_types::{
     SettingOverrides, StreamCompression, StreamSetting, SyncPolicy, Timestamp, group_of_cursor,
 };
 pub use master_keys::{KeysChange, ServerKeys};
+pub use operations::{DescribedServer, DescribedServers, Diagnosis, ServerCalls, ShownSetting, UpgradeState};
 pub use produce::{PendingAck, Record, Stored, StreamProducer, StreamProducerBuilder};
 pub use publish::{Ack, AckFuture, Outgoing, Partitioner, Producer, ProducerWindow, RoundRobin, partition_of_key};
 pub use replicas::{ReplicaChange, ReplicaMove};

@@ -42,6 +42,7 @@ pub use crate::limits::ProducerWindow;
 use crate::publish::doubt::Doubt;
 use crate::publish::publisher::Company;
 use crate::retry::Patience;
+use crate::spans;
 
 impl Client {
     /// Publishes one message and waits for its ack. Without a choice of partition ([`Outgoing::by_key`]) it goes to
@@ -56,7 +57,12 @@ impl Client {
     ///
     /// # Errors
     /// When the message was refused, was not acknowledged in time, or could not be sent.
-    pub async fn publish(&self, stream: &str, message: Outgoing) -> Result<Option<Ack>, PublishError> {
+    pub async fn publish(&self, stream: &str, mut message: Outgoing) -> Result<Option<Ack>, PublishError> {
+        let span = spans::begin_publish(stream, &mut message.headers);
+        spans::end(span, self.publish_repeatedly(stream, message).await)
+    }
+
+    async fn publish_repeatedly(&self, stream: &str, message: Outgoing) -> Result<Option<Ack>, PublishError> {
         let limits = self.router().limits();
         let mut tries = limits.tries(Patience::Full);
         let mut doubt = None;

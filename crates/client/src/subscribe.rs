@@ -6,6 +6,7 @@ mod batch_call;
 mod batch_reader;
 mod handshake;
 mod message_call;
+mod process_span;
 mod reading;
 mod received_message;
 mod request;

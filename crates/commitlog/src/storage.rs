@@ -63,6 +63,11 @@ pub trait Volume: Send + Sync + fmt::Debug {
     /// How many bytes can still be written. `None` if the medium cannot tell.
     fn free_bytes(&self) -> Option<u64>;
 
+    /// How many bytes the medium has in all. `None` if it cannot tell.
+    fn size_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// How many files can still be created. `None` if the medium has no limit or cannot tell.
     fn free_files(&self) -> Option<u64> {
         None

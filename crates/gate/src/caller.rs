@@ -68,6 +68,11 @@ impl Caller {
         &self.0.actor.identity
     }
 
+    /// The address from which it has connected. `None` on the local socket.
+    pub fn address(&self) -> Option<std::net::SocketAddr> {
+        self.0.actor.from
+    }
+
     /// Whether the client passes every rule.
     pub fn is_superuser(&self) -> bool {
         self.standing().is_superuser

@@ -5,9 +5,9 @@ use std::ops::Range;
 use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
     AddPartitions, AlterStream, AppendBatches, ChangeKeys, CreateStream, CursorName, DeleteStream, ElectLeader, Fetch,
-    FetchAssignments, FetchCursor, JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish,
-    PublishToSubject, RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, SetCursor, SetStreamReadonly,
-    SubjectMessage, Subscribe, TrimPartition, TrimPoint,
+    FetchAssignments, FetchCursor, FinalizeUpgrade, JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader,
+    Publish, PublishToSubject, RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, SetCursor,
+    SetMaintenance, SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
 };
 use liftbridge_types::{SettingOverrides, StreamSettings, Subject, TimeText, group_of_cursor};
 
@@ -81,6 +81,8 @@ governed! {
     Fetch: Subscribe on |it| it.stream.as_str();
     RemoveMember: RemoveMember on |_it| Resource::CLUSTER.name;
     ChangeKeys: MasterKeys on |_it| Resource::CLUSTER.name;
+    SetMaintenance: MaintainCluster on |_it| Resource::CLUSTER.name;
+    FinalizeUpgrade: MaintainCluster on |_it| Resource::CLUSTER.name;
     LeaveGroup: LeaveConsumerGroup on |it| it.group.as_str();
     FetchAssignments: FetchConsumerGroupAssignments on |it| it.group.as_str();
     ReportCoordinator: ReportConsumerGroupCoordinator on |it| it.group.as_str();
@@ -228,6 +230,8 @@ changes! {
         format!("{change} trial={}", it.is_trial)
     };
     RemoveMember: |it| format!("server={} forced={}", it.id, it.forced);
+    SetMaintenance: |it| format!("server={} maintenance={}", shortened(&it.server), it.is_on);
+    FinalizeUpgrade: |_it| "finalize upgrade".to_owned();
     // It has the name of a key at most.
     ChangeKeys: |it| format!("{it:?}");
 }

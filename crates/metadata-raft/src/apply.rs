@@ -7,6 +7,7 @@ mod groups;
 #[cfg(test)]
 mod happenings;
 mod membership;
+mod operations;
 mod partitions;
 mod producers;
 mod replicas;

@@ -1,7 +1,10 @@
-//! Finds partitions whose leadership should go back to the preferred leader, the first replica.
+//! Finds partitions whose leadership should go back to the preferred leader, the first replica, or leave a broker
+//! that stops or is in maintenance.
 //!
 //! Each leader gives back its own leaderships, because only the leader knows a moment when no write is under way. It
 //! gives back a few at a time, so that a broker that comes back does not get all of them at once.
+
+use std::collections::BTreeMap;
 
 use liftbridge_types::BrokerId;
 
@@ -13,17 +16,26 @@ use crate::state::{Brokers, Partition, Stream, Streams};
 pub(crate) const MOVES_AT_ONCE_MAX: usize = 32;
 
 impl ClusterState {
-    /// The next leaderships that this broker should give back, 32 at most.
+    /// The next leaderships that this broker should give away, 32 at most. None if it is stopping, because a stop has
+    /// its own pace.
     pub fn strayed_leaderships(&self, leader: &BrokerId) -> Vec<MoveLeader> {
-        let moves = self.streams.iter().flat_map(|stream| {
-            let led = stream.numbered_partitions().filter(|(_, partition)| partition.leader.as_ref() == Some(leader));
-            led.filter_map(|(id, partition)| {
-                let to = strayed_from(partition, &self.brokers)?;
-                let name = PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition: id };
-                Some(MoveLeader { partition: name, epoch: partition.epoch, to: to.clone(), leaves: false })
-            })
+        let is_stopping = self.brokers.get(leader).is_some_and(|broker| broker.is_stopping);
+        self.leaderships_to_move(leader, if is_stopping { 0 } else { MOVES_AT_ONCE_MAX })
+    }
+
+    /// The leaderships of this broker for which there is a better leader, `count_max` at most.
+    pub fn leaderships_to_move(&self, leader: &BrokerId, count_max: usize) -> Vec<MoveLeader> {
+        let partitions =
+            self.streams.iter().flat_map(|stream| stream.numbered_partitions().map(move |it| (stream, it)));
+        let led = partitions.filter(|(_, (_, partition))| partition.leader.as_ref() == Some(leader));
+        let mut given = BTreeMap::new();
+        let moves = led.filter_map(|(stream, (id, partition))| {
+            let to = better_leader(partition, &self.brokers, &given)?;
+            *given.entry(to).or_default() += 1;
+            let name = PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition: id };
+            Some(MoveLeader { partition: name, epoch: partition.epoch, to: to.clone(), leaves: false })
         });
-        moves.take(MOVES_AT_ONCE_MAX).collect()
+        moves.take(count_max).collect()
     }
 }
 
@@ -39,12 +51,21 @@ pub(crate) fn leaderless<'a>(streams: &'a Streams, brokers: &'a Brokers) -> impl
     streams.iter().flat_map(named).take(MOVES_AT_ONCE_MAX)
 }
 
-/// The preferred leader, if another replica leads and the preferred one can.
-fn strayed_from<'a>(partition: &'a Partition, brokers: &Brokers) -> Option<&'a BrokerId> {
-    let preferred = partition.replicas.first()?;
+/// The preferred leader, if another replica leads and the preferred one can. For a leader that is spared, any other
+/// replica that can. `given` counts the leaderships that each broker is about to get.
+fn better_leader<'a>(
+    partition: &'a Partition,
+    brokers: &Brokers,
+    given: &BTreeMap<&BrokerId, u32>,
+) -> Option<&'a BrokerId> {
     let leader = partition.leader.as_ref()?;
-    let can = partition.isr.contains(preferred) && brokers.is_serving(preferred);
-    (leader != preferred && can).then_some(preferred)
+    let can = |id: &&BrokerId| {
+        *id != leader && partition.isr.contains(id) && brokers.is_serving(id) && !brokers.is_spared(id)
+    };
+    partition.replicas.first().filter(can).or_else(|| {
+        let others = partition.replicas.iter().filter(|_| brokers.is_spared(leader)).filter(can);
+        others.min_by_key(|id| brokers.led_by(id) + given.get(id).copied().unwrap_or(0))
+    })
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use liftbridge_auth::AccessState;
 
 use crate::apply::activity_of_consumer;
 use crate::cluster_event::ClusterEvent;
-use crate::command::{Command, KAFKA_LEVEL};
+use crate::command::{Command, OPERATIONS_LEVEL};
 use crate::digest::Digest;
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
@@ -20,7 +20,8 @@ use crate::state::{ActivityBacklog, Brokers, Groups, Nodes, Producers, Streams};
 /// Level 1 is a cluster of one server. Level 2 allows several: members, fencing, and changes of the in-sync replicas.
 /// Level 3 is not used. Level 4 allows the journal. Level 5 allows rules, users and quotas. Level 6 allows
 /// idempotent producers, message ids and atomic batches. Level 7 allows Kafka's protocol and adding partitions.
-pub const FEATURE_LEVEL: u32 = KAFKA_LEVEL;
+/// Level 8 allows maintenance and stops in steps.
+pub const FEATURE_LEVEL: u32 = OPERATIONS_LEVEL;
 
 /// The feature level that a cluster of several servers needs. Every release supports it.
 pub const CLUSTER_LEVEL: u32 = 2;
@@ -177,6 +178,12 @@ impl ClusterState {
             Command::OpenProducer(command) => self.open_producer(command).map(|()| Vec::new()),
             Command::AddPartitions(command) => self.add_partitions(index, &command),
             Command::AdvertiseKafka(command) => self.advertise_kafka(command).map(|()| Vec::new()),
+            Command::FinalizeUpgrade(command) => self.finalize_upgrade(&command),
+            Command::SetMaintenance(command) => self.set_maintenance(&command).map(|()| Vec::new()),
+            Command::AnnounceStop(life) => self.announce_stop(&life).map(|()| Vec::new()),
+            Command::MoveLeaders(moves) => {
+                Ok(moves.into_iter().filter_map(|one| self.move_leader(index, one).ok()).flatten().collect())
+            }
             Command::ChangeAccess(change) => {
                 Arc::make_mut(&mut self.access).apply(index.get(), *change).map_err(Rejection::Access)?;
                 Ok(Vec::new())

@@ -5,6 +5,7 @@
 
 mod groups;
 mod kafka;
+mod operations;
 mod producers;
 mod replicas;
 
@@ -23,6 +24,7 @@ use crate::node_id::{DirectoryId, RaftId};
 
 pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
 pub use kafka::{AddPartitions, AdvertiseKafka, KAFKA_LEVEL};
+pub use operations::{FinalizeUpgrade, OPERATIONS_LEVEL, SetMaintenance};
 pub use producers::{OpenProducer, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL};
 pub use replicas::{AssignReplicas, DrainBroker, SetReplicaCount};
 
@@ -95,14 +97,23 @@ pub enum Command {
     AddPartitions(AddPartitions),
     /// A broker serves Kafka's clients.
     AdvertiseKafka(AdvertiseKafka),
+    /// An operator ends an upgrade.
+    FinalizeUpgrade(FinalizeUpgrade),
+    /// Begin or end the maintenance of a broker.
+    SetMaintenance(SetMaintenance),
+    /// A broker begins to stop. It gets no leaderships back from now on.
+    AnnounceStop(BrokerLife),
+    /// Several leaderships move. A move that is no longer possible is left out.
+    MoveLeaders(Vec<MoveLeader>),
 }
 
 impl Command {
     /// The feature level that the cluster must have reached before this command may be used.
     pub fn feature_level(&self) -> u32 {
         match self {
-            // This command raises the level. It is proposed only when every server understands the new one.
-            Self::SetFeatureLevel(_) => 1,
+            // These commands raise the level. They are proposed only when every server understands the new one.
+            Self::SetFeatureLevel(_) | Self::FinalizeUpgrade(_) => 1,
+            Self::SetMaintenance(_) | Self::AnnounceStop(_) | Self::MoveLeaders(_) => OPERATIONS_LEVEL,
             Self::AddPartitions(_) | Self::AdvertiseKafka(_) => KAFKA_LEVEL,
             Self::CreateStream(CreateStream { overrides, .. })
             | Self::AlterStream(AlterStream { changes: overrides, .. })

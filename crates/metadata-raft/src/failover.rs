@@ -176,5 +176,5 @@ pub(crate) fn all_but(brokers: &Arc<[BrokerId]>, without: &BrokerId) -> Arc<[Bro
 }
 
 fn least_leading<'a>(candidates: impl Iterator<Item = &'a BrokerId>, brokers: &Brokers) -> Option<BrokerId> {
-    candidates.min_by_key(|id| brokers.led_by(id)).cloned()
+    candidates.min_by_key(|id| (brokers.is_spared(id), brokers.led_by(id))).cloned()
 }

@@ -90,6 +90,13 @@ pub enum OpenMetadataError {
     },
 }
 
+impl OpenMetadataError {
+    /// Whether another try would certainly fail in the same way.
+    pub fn is_lasting(&self) -> bool {
+        matches!(self, Self::Decode(_) | Self::Member | Self::Missing | Self::Unreachable | Self::Forgetful)
+    }
+}
+
 /// Raft's storage, in memory and on the medium.
 #[derive(Debug)]
 pub(crate) struct RaftStorage {

@@ -173,6 +173,8 @@ mod tests {
                 raft_id: None,
                 drained: false,
                 kafka_addresses: Vec::new(),
+                is_in_maintenance: false,
+                is_stopping: false,
                 load: Load::default(),
             };
             brokers.insert(broker(id), entry);

@@ -18,7 +18,7 @@ use crate::requests::{PartitionRoute, Publish};
 use crate::state::{PartitionStatus, PublishedState, RunState};
 use crate::traffic::PartitionTraffic;
 use crate::turn::{Command, Event, PeerEvent};
-use crate::write::{AdmissionPermit, Proposal, PublishBatch, PublishReply, Terms};
+use crate::write::{AdmissionPermit, PartitionTracer, Proposal, PublishBatch, PublishReply, Terms};
 
 /// For this long, readers that meet new damage are only told that the leadership moved: usually another replica
 /// leads a moment later.
@@ -97,13 +97,15 @@ impl Partition {
         self.hand_over(self.terms().propose_batch(batch, reply, permit))
     }
 
-    fn terms(&self) -> Terms {
+    fn terms(&self) -> Terms<'_> {
         let server = &self.context.server;
         Terms {
             message_bytes_max: server.limits.message_bytes_max,
             batch_messages_max: server.limits.batch_messages_max,
             expects_offsets: self.expects_offsets,
             compares_ids: server.agreed_producers.read().compares_ids,
+            now: server.clock.elapsed(),
+            tracer: PartitionTracer::of(self.route()),
         }
     }
 

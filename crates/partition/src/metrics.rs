@@ -13,6 +13,9 @@ use crate::traffic::{NodeTraffic, StreamMetrics};
 
 const REPLICATION_LAG_MS: &str = "liftbridge_replication_lag_ms";
 const LOG_SYNC_SECONDS: &str = "liftbridge_log_sync_seconds";
+const PUBLISH_STAGE_SECONDS: &str = "liftbridge_publish_stage_seconds";
+const LEADER_CHANGES: &str = "liftbridge_leader_changes_total";
+const ISR_CHANGES: &str = "liftbridge_isr_changes_total";
 const JOURNALED_SYNCS: &str = "liftbridge_journaled_syncs_total";
 const APPEND_BATCH_MESSAGES: &str = "liftbridge_append_batch_messages";
 const DAMAGED_READS: &str = "liftbridge_damaged_reads_total";
@@ -40,6 +43,13 @@ pub struct Metrics {
     pub traffic: Arc<NodeTraffic>,
     /// How long forcing a log to the medium took.
     pub log_sync_seconds: Histogram,
+    pub(crate) stages: Stages,
+    /// Partitions that this server has begun to lead.
+    pub leader_changes: Counter,
+    /// Replicas that have left the in-sync set of a partition led here.
+    pub isr_left: Counter,
+    /// Replicas that have joined it.
+    pub isr_joined: Counter,
     /// Syncs of logs that went through the journal.
     pub journaled_syncs: Counter,
     /// How many messages shared an append.
@@ -74,6 +84,19 @@ pub struct Metrics {
     pub subscriptions: Gauge,
 }
 
+/// The time that batches spend in each stage of a publish.
+pub(crate) struct Stages {
+    pub(crate) queue: Histogram,
+    pub(crate) append: Histogram,
+    pub(crate) sync: Histogram,
+    pub(crate) commit: Histogram,
+}
+
+/// The histogram of one stage of a publish.
+pub(crate) fn stage(name: &'static str) -> Histogram {
+    metrics::histogram!(PUBLISH_STAGE_SECONDS, "stage" => name)
+}
+
 impl std::fmt::Debug for Metrics {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Metrics").finish_non_exhaustive()
@@ -87,6 +110,15 @@ impl Metrics {
         Self {
             traffic: NodeTraffic::new(streams),
             log_sync_seconds: metrics::histogram!(LOG_SYNC_SECONDS),
+            stages: Stages {
+                queue: stage("queue"),
+                append: stage("append"),
+                sync: stage("sync"),
+                commit: stage("commit"),
+            },
+            leader_changes: metrics::counter!(LEADER_CHANGES),
+            isr_left: metrics::counter!(ISR_CHANGES, "change" => "left"),
+            isr_joined: metrics::counter!(ISR_CHANGES, "change" => "joined"),
             journaled_syncs: metrics::counter!(JOURNALED_SYNCS),
             append_batch_messages: metrics::histogram!(APPEND_BATCH_MESSAGES),
             damaged_reads: metrics::counter!(DAMAGED_READS),
@@ -144,6 +176,15 @@ fn describe() {
     let lag = "Time from the append at the leader until a batch is committed, in milliseconds, by stream.";
     metrics::describe_histogram!(REPLICATION_LAG_MS, Unit::Milliseconds, lag);
     metrics::describe_histogram!(LOG_SYNC_SECONDS, Unit::Seconds, "Time to force one log's appends to the medium.");
+    let stages = "Time of a publish by stage: admission (only if it had to wait), queue, append, sync, and commit, which \
+                  includes the sync and the followers.";
+    metrics::describe_histogram!(PUBLISH_STAGE_SECONDS, Unit::Seconds, stages);
+    metrics::describe_counter!(LEADER_CHANGES, Unit::Count, "Partitions that this server took over as leader.");
+    metrics::describe_counter!(
+        ISR_CHANGES,
+        Unit::Count,
+        "Replicas that left or joined in-sync sets of partitions led here."
+    );
     metrics::describe_counter!(JOURNALED_SYNCS, Unit::Count, "Syncs of logs that went through the shared journal.");
     metrics::describe_histogram!(APPEND_BATCH_MESSAGES, Unit::Count, "Messages that shared one append.");
     metrics::describe_counter!(DAMAGED_READS, Unit::Count, "Reads that met bytes other than those written.");

@@ -6,7 +6,7 @@
 //! while the log still ends where it did when the follower asked.
 
 use bytes::Bytes;
-use liftbridge_types::{BrokerIncarnation, Damage, LeaderEpoch, Offset};
+use liftbridge_types::{BrokerIncarnation, Damage, LeaderEpoch, Offset, TraceContext};
 
 use crate::divergence::LogTail;
 
@@ -70,6 +70,8 @@ pub enum Body {
         /// For a follower whose log is empty: the [`Producers`](crate::Producers) before the batches, which it cannot
         /// learn from any batch. The driver fills this in.
         producers: Option<Bytes>,
+        /// The leader's spans of uncommitted batches, each with the end of its batch. The driver fills this in.
+        traces: Vec<(Offset, TraceContext)>,
     },
     /// Follower to leader: how much of the leader's log is on the follower's stable storage.
     Progress {

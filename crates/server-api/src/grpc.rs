@@ -19,6 +19,8 @@ mod flatbuffers;
 mod groups;
 mod kafka_groups;
 mod metadata;
+mod observed;
+mod operations;
 mod producers;
 mod publish;
 mod publish_async;

@@ -1,10 +1,11 @@
-//! The HTTP listener: health, readiness and metrics, and the API for publishing and reading.
+//! The HTTP listener: health, readiness and metrics, the API for publishing and reading, and the web console.
 //!
 //! It answers while the broker is still starting. So a slow start can be distinguished from a dead process.
 
 mod api;
 mod body_room;
 mod browsers;
+mod console;
 mod context;
 mod health;
 mod influx;
@@ -30,17 +31,19 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use liftbridge_broker::Broker;
 use liftbridge_gate::{Door, Gate, Visitor};
-use tokio::sync::{Semaphore, SetOnce};
+use tokio::sync::SetOnce;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 use tracing::debug;
 
 use crate::connection::Connection;
+use crate::diagnostics::Inspector;
 use crate::http2::Http2Bounds;
 use crate::lifetime::Lifetime;
 use crate::listener::Serve;
-use crate::metrics_page::MetricsPage;
 pub use browsers::{InvalidOrigin, Origin};
+pub(crate) use console::Console;
+pub use console::ConsoleConfig;
 pub(crate) use context::Api;
 pub use context::HttpApiConfig;
 use under_way::{ConnectionInUse, UnderWay};
@@ -87,11 +90,9 @@ pub(crate) struct HttpState {
     pub(crate) backend: Arc<SetOnce<Broker>>,
     pub(crate) lifetime: Lifetime,
     pub(crate) gate: Gate,
-    pub(crate) page: MetricsPage,
+    pub(crate) inspector: Arc<Inspector>,
     /// Whether the page needs no right.
     pub(crate) are_metrics_open: bool,
-    /// Only one metrics page is rendered at a time.
-    pub(crate) rendering: Arc<Semaphore>,
 }
 
 /// Serves the routes.
@@ -107,7 +108,7 @@ pub(crate) struct HttpServer {
 
 impl HttpServer {
     /// Routes that use `state`. `api` is `None` if publishing and reading are off.
-    pub(crate) fn new(state: HttpState, api: Option<Api>, tls: HttpTls) -> Self {
+    pub(crate) fn new(state: HttpState, api: Option<Api>, console: Option<Console>, tls: HttpTls) -> Self {
         let probes = Router::new()
             .route("/health", get(health::health))
             .route("/ready", get(health::ready))
@@ -121,7 +122,7 @@ impl HttpServer {
         let (probes, api) = (finished(probes), api.map(Arc::new));
         Self {
             gate: state.gate.clone(),
-            routes: probes.clone().merge(api::routes(api.clone())),
+            routes: probes.clone().merge(console::routes(console)).merge(api::routes(api.clone())),
             routes_when_full: probes.merge(api::routes_when_full(api)),
             routes_without_certificate: (tls == HttpTls::Mutual).then(|| finished(without_certificate)),
         }

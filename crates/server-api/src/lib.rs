@@ -6,6 +6,7 @@
 //! and commits metadata.
 
 mod connection;
+mod diagnostics;
 mod grpc;
 mod http;
 mod http2;
@@ -19,9 +20,11 @@ mod server;
 #[cfg(test)]
 mod testing;
 mod tls;
+mod trace_headers;
 
+pub use diagnostics::{Diagnostics, ShownSetting};
 pub use grpc::activity_event;
-pub use http::{HttpApiConfig, HttpTls, InvalidOrigin, Origin};
+pub use http::{ConsoleConfig, HttpApiConfig, HttpTls, InvalidOrigin, Origin};
 pub use listener::BindError;
 pub use metrics_page::{MetricsPage, RecorderInstalled};
 pub use peer::{ClusterSecret, PeerConfig, PeerNetwork, PeerTls, PeerTlsFiles, SECRET_BYTES_MIN, ShortSecret};

@@ -141,7 +141,8 @@ impl Drop for Counted {
     }
 }
 
-fn code_name(code: Code) -> &'static str {
+/// The name of a status code, in lower case.
+pub(crate) fn code_name(code: Code) -> &'static str {
     match code {
         Code::Ok => "ok",
         Code::Cancelled => "cancelled",

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use liftbridge_broker::Broker;
 use liftbridge_gate::Gate;
-use tokio::sync::{Semaphore, SetOnce};
+use tokio::sync::SetOnce;
 
+use crate::diagnostics::{Diagnostics, Inspector};
 use crate::grpc::{ApiService, GrpcServer};
-use crate::http::{self, Api, HttpApiConfig, HttpServer, HttpState, HttpTls};
+use crate::http::{self, Api, Console, ConsoleConfig, HttpApiConfig, HttpServer, HttpState, HttpTls};
 use crate::lifetime::Lifetime;
 use crate::listener::{BindError, Listener, ListenerConfig};
 use crate::local_socket::LocalSocket;
@@ -32,6 +33,8 @@ pub struct ServerConfig {
     pub http_connections_max: usize,
     /// Its routes for publishing and reading; `None` = it serves only health and metrics.
     pub http_api: Option<HttpApiConfig>,
+    /// Its web console; `None` = there is none.
+    pub console: Option<ConsoleConfig>,
     /// The certificates of both listeners; `None` = no encryption.
     pub tls: Option<Arc<Tls>>,
     /// How the HTTP listener uses them.
@@ -42,6 +45,8 @@ pub struct ServerConfig {
     pub message_bytes_max: usize,
     /// The metrics of the process.
     pub metrics: MetricsPage,
+    /// What else operators can learn about the process.
+    pub diagnostics: Arc<dyn Diagnostics>,
     /// Whether `/metrics` needs no right.
     pub are_metrics_open: bool,
     /// What every request passes. It must be attached to the broker before [`Server::serve`].
@@ -60,6 +65,7 @@ pub struct Server {
     grpc: Option<GrpcServer>,
     http_address: Option<SocketAddr>,
     backend: Arc<SetOnce<Broker>>,
+    inspector: Arc<Inspector>,
     lifetime: Lifetime,
 }
 
@@ -84,6 +90,7 @@ impl Server {
             grpc: None,
             http_address: None,
             backend: Arc::default(),
+            inspector: Inspector::new(config.metrics.clone(), Arc::clone(&config.diagnostics)),
             lifetime: Lifetime::default(),
             config,
         };
@@ -104,24 +111,29 @@ impl Server {
         let listener = Listener::bind(address, config).await?;
         self.http_address = Some(listener.address());
         let is_on_loopback = listener.address().ip().is_loopback();
-        let api = self.config.http_api.clone().map(|config| {
-            Api::new(
+        let (backend, lifetime) = (&self.backend, &self.lifetime);
+        let new_api = |config| {
+            Api::new(config, self.config.message_bytes_max, is_on_loopback, Arc::clone(backend), lifetime.clone())
+        };
+        let api = self.config.http_api.clone().map(new_api);
+        let console = self.config.console.clone().map(|config| {
+            let (api, is_encrypted) = (new_api(HttpApiConfig::default()), self.config.http_tls != HttpTls::None);
+            Console::new(
                 config,
-                self.config.message_bytes_max,
-                is_on_loopback,
-                Arc::clone(&self.backend),
-                self.lifetime.clone(),
+                api,
+                (is_on_loopback, is_encrypted),
+                self.config.gate.clone(),
+                Arc::clone(&self.inspector),
             )
         });
         let state = HttpState {
             backend: Arc::clone(&self.backend),
             lifetime: self.lifetime.clone(),
-            page: self.config.metrics.clone(),
+            inspector: Arc::clone(&self.inspector),
             gate: self.config.gate.clone(),
             are_metrics_open: self.config.are_metrics_open,
-            rendering: Arc::new(Semaphore::new(1)),
         };
-        let server = HttpServer::new(state, api, self.config.http_tls);
+        let server = HttpServer::new(state, api, console, self.config.http_tls);
         self.lifetime.tasks.spawn(listener.run(self.lifetime.clone(), server));
         Ok(())
     }
@@ -142,7 +154,8 @@ impl Server {
         let grpc = match self.grpc.take() {
             Some(grpc) => grpc,
             None => {
-                let service = ApiService::new(broker.clone(), self.config.gate.clone(), self.lifetime.clone());
+                let (gate, inspector) = (self.config.gate.clone(), Arc::clone(&self.inspector));
+                let service = ApiService::new(broker.clone(), gate, inspector, self.lifetime.clone());
                 GrpcServer::new(service, self.config.message_bytes_max).await
             }
         };

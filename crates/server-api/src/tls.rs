@@ -80,6 +80,7 @@ struct Acceptors {
     http2: Arc<ServerConfig>,
     /// For protocols without negotiation in TLS.
     other: Arc<ServerConfig>,
+    expires_at: Option<i64>,
 }
 
 /// The certificates in use. Open connections keep the certificates with which they started.
@@ -122,6 +123,11 @@ impl Tls {
     /// The current settings, for listeners outside this crate.
     pub fn current(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current.load().other)
+    }
+
+    /// When the certificate in use expires, in seconds since 1970.
+    pub fn expires_at(&self) -> Option<i64> {
+        self.current.load().expires_at
     }
 
     /// Whether clients have to show a certificate.
@@ -176,6 +182,7 @@ fn acceptors(files: &TlsFiles, credentials: &Credentials) -> Result<Acceptors, T
         http_with_certificates: config(Some(ClientCertificates::Optional), &[b"h2", b"http/1.1"])?,
         http2: config(Some(ClientCertificates::Required), &[b"h2"])?,
         other: config(Some(ClientCertificates::Required), &[])?,
+        expires_at: credentials.pair.expires_at(),
     })
 }
 

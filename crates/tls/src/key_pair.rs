@@ -97,6 +97,12 @@ impl KeyPair {
         &self.0.cert
     }
 
+    /// The earliest end of a certificate in the chain, in seconds since 1970.
+    pub fn expires_at(&self) -> Option<i64> {
+        let parsed = self.chain().iter().filter_map(|der| x509_parser::parse_x509_certificate(der).ok());
+        parsed.map(|(_, certificate)| certificate.validity().not_after.timestamp()).min()
+    }
+
     /// The pair in the form that TLS configurations take.
     pub fn certified_key(&self) -> Arc<CertifiedKey> {
         Arc::clone(&self.0)

@@ -25,6 +25,9 @@ mod time;
 mod time_text;
 mod time_to_live;
 mod topic_configs;
+mod trace_context;
+
+pub mod span_attributes;
 
 pub use ack_policy::AckPolicy;
 pub use compression::{Codec, Compression, InvalidCompression, InvalidStreamCompression, StreamCompression};
@@ -60,3 +63,4 @@ pub use time::Timestamp;
 pub use time_text::{InvalidTime, WrittenTime, parse as parse_time};
 pub use time_to_live::{InvalidTimeToLive, TIME_TO_LIVE_HEADER, time_to_live};
 pub use topic_configs::TopicConfigs;
+pub use trace_context::{TRACEPARENT, TRACESTATE, TraceContext, is_traceparent};

@@ -82,6 +82,16 @@ async fn kafka_batches_added_partitions_and_groups_of_level_7_can_be_read() {
     assert_eq!(Vec::from_iter(first), ["orders", "0", "1", "2", "1", "-"], "{lag}");
 }
 
+#[tokio::test]
+async fn maintenance_of_level_8_can_be_read() {
+    let directory = TempDir::new().unwrap();
+    damage::copy_tree(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/maintenance-v8"), directory.path());
+    let server = Server::start(directory.path()).await;
+    let shown = admin(&server, &["cluster", "maintenance", "status"]).await.succeeded();
+    let first = shown.lines().nth(1).unwrap().split_whitespace();
+    assert_eq!(Vec::from_iter(first.take(2)), ["a", "on"], "{shown}");
+}
+
 /// The feature level of each snapshot of the metadata. Commit `bde62f2` starts from a snapshot of level 2 or less.
 fn snapshot_levels(data: &Path) -> BTreeSet<u32> {
     let level = |file: PathBuf| {
@@ -115,21 +125,21 @@ async fn an_upgrade_stays_open_with_manual_and_becomes_final_with_auto() {
     assert_eq!(snapshot_levels(&data), [2].into());
 
     let server = Server::start_with(&data, &auto).await;
-    within("only snapshots of level 7", async {
-        while snapshot_levels(&data) != [7].into() {
+    within("only snapshots of level 8", async {
+        while snapshot_levels(&data) != [8].into() {
             next_check().await;
         }
     })
     .await;
     server.kill().await;
     let server = Server::start_with(&data, &manual).await;
-    assert!(status(&server).await.contains("feature level 7"), "the level never falls");
+    assert!(status(&server).await.contains("feature level 8"), "the level never falls");
     assert!(admin(&server, &["subscribe", "none", "--values"]).await.succeeded().ends_with("held\n"));
 }
 
 #[tokio::test]
 async fn a_new_cluster_is_founded_at_the_level_that_its_founder_offers() {
-    for (finalize, level) in [("manual", 2), ("auto", 7)] {
+    for (finalize, level) in [("manual", 2), ("auto", 8)] {
         let directory = TempDir::new().unwrap();
         let data = directory.path().join("data");
         let options = Options::default().with_config(format!("clustering.upgrade.finalize: {finalize}"));

@@ -3,11 +3,13 @@
 mod access;
 mod drain;
 mod health;
+mod maintenance;
 mod members;
 mod remove;
 mod servers;
 mod status;
 mod troubled;
+mod upgrade;
 
 use clap::Subcommand;
 use liftbridge_client::{Client, ReplicaChange};
@@ -42,6 +44,12 @@ pub(crate) enum ClusterCommand {
     Rebalance(MoveArguments),
     /// Remove a server that will never come back. Other servers take over its replicas.
     Remove(remove::RemoveArguments),
+    /// Move the leaderships off a server, while its replicas stay and keep up.
+    #[command(subcommand)]
+    Maintenance(maintenance::MaintenanceCommand),
+    /// See how far an upgrade has come, and make it final.
+    #[command(subcommand)]
+    Upgrade(upgrade::UpgradeCommand),
 }
 
 pub(crate) async fn run(command: &ClusterCommand, client: &Client, output: &mut Output) -> Result<(), Failure> {
@@ -54,5 +62,22 @@ pub(crate) async fn run(command: &ClusterCommand, client: &Client, output: &mut 
             replica_moves::run(ReplicaChange::Rebalance, arguments, client, output).await
         }
         ClusterCommand::Remove(arguments) => remove::run(arguments, client, output).await,
+        ClusterCommand::Maintenance(command) => maintenance::run(command, client, output).await,
+        ClusterCommand::Upgrade(command) => upgrade::run(*command, client, output).await,
     }
+}
+
+/// `cluster status` with as many partitions as a server lists.
+pub(super) async fn show_status(client: &Client, output: &mut Output) -> Result<(), Failure> {
+    status::run(&troubled::TroubledArguments::MOST, client, output).await
+}
+
+/// The same for `cluster health`.
+pub(super) async fn show_health(client: &Client, output: &mut Output) -> Result<(), Failure> {
+    health::run(&troubled::TroubledArguments::MOST, client, output).await
+}
+
+/// `cluster upgrade status`.
+pub(super) async fn show_upgrade(client: &Client, output: &mut Output) -> Result<(), Failure> {
+    upgrade::run(upgrade::UpgradeCommand::Status, client, output).await
 }

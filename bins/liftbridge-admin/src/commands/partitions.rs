@@ -11,6 +11,7 @@ use liftbridge_client::{Client, PartitionId, PartitionName};
 
 use crate::failure::Failure;
 use crate::output::Output;
+pub(super) use explain::explain_one;
 pub(super) use producers::ids_text;
 
 #[derive(Debug, Subcommand)]

@@ -65,9 +65,8 @@ liftbridge-admin --address localhost --tls-ca cert.pem streams list
 const SIGNALS: &str = "
 ## Signals
 
-SIGTERM and SIGINT stop the server: it takes nothing new, finishes what was accepted, and exits with 0; a second one stops
-it at once. SIGHUP reads `tls.cert`, `tls.key` and `tls.client.auth.ca` again, and those of `clustering.tls`, for connections
-to come, and in `nats.embedded.config` who is let in and `tls`; files that cannot be used change nothing and are logged.
+SIGTERM and SIGINT [stop the server](operations.md#stopping), and a second one stops it at once. SIGHUP
+[reloads](operations.md#changing-the-configuration) settings, certificates, and the files of users and rules.
 ";
 
 impl fmt::Display for Documentation {

@@ -89,6 +89,18 @@ impl Key {
     pub(crate) fn variable(&self) -> String {
         format!("{VARIABLE_PREFIX}{}", self.name.replace('.', "_").to_uppercase())
     }
+
+    /// Whether its value may hold a secret. This goes by the name, so that a new setting is not forgotten.
+    pub(crate) fn is_secret(&self) -> bool {
+        let last = self.name.rsplit('.').next().unwrap_or_default();
+        let is_text = matches!(self.kind, Kind::Text | Kind::List);
+        is_text && ["password", "secret", "token", "seed", "command", "url", "servers"].contains(&last)
+    }
+
+    /// Whether a reload applies it.
+    pub(crate) fn is_live(&self) -> bool {
+        ["logging.", "shutdown.", "tracing."].iter().any(|topic| self.name.starts_with(topic))
+    }
 }
 
 /// The prefix of every environment variable that is a setting.

@@ -11,6 +11,7 @@ mod declaration;
 mod kafka;
 mod logging;
 mod nats;
+mod operations;
 mod own_streams;
 mod storage;
 mod streams;
@@ -24,6 +25,7 @@ const TOPICS: &[&[Key]] = &[
     clients::KEYS,
     storage::KEYS,
     logging::KEYS,
+    operations::KEYS,
     tls::KEYS,
     access::KEYS,
     user_stores::KEYS,

@@ -14,6 +14,7 @@ use super::access::FIRST_USER_VARIABLE;
 use super::file;
 use super::key::{Key, Kind, VARIABLE_PREFIX};
 use super::keys::{KEYS, find};
+use super::listed::{Listed, ListedSetting};
 use super::malformed::Malformed;
 use super::master_keys::KEY_VARIABLE;
 use super::nearest::nearest;
@@ -96,71 +97,102 @@ fn suggestion(nearest: Option<&'static str>) -> String {
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
     values: BTreeMap<&'static str, Value>,
+    /// The same values as they were written, with their sources.
+    written: BTreeMap<&'static str, (String, Source)>,
+    /// What was refused, in the order in which it was found.
+    mistakes: Vec<SettingError>,
     /// Warnings for the operator. They do not keep the server from starting.
     pub(crate) warnings: Vec<String>,
 }
 
 impl Settings {
     /// Collects the settings from all sources. Flags override the environment, and the environment overrides the
-    /// file.
-    pub(crate) fn collect(
+    /// file. A setting with a mistake keeps its default, see [`Settings::take_mistakes`].
+    pub(crate) fn collect_all(
         file: Option<&Path>,
         environment: impl IntoIterator<Item = (std::ffi::OsString, std::ffi::OsString)>,
         flags: Vec<(&'static str, &'static str, Raw)>,
-    ) -> Result<Self, SettingError> {
+    ) -> Self {
         let mut settings = Self::default();
         if let Some(path) = file {
-            let failed = |reason| SettingError::File { path: path.to_owned(), reason };
-            let text = file::read(path).map_err(|error| failed(error.to_string()))?;
-            settings.add_file(path, &text)?;
+            match file::read(path) {
+                Ok(text) => settings.add_text(path, &text),
+                Err(error) => {
+                    settings.mistakes.push(SettingError::File { path: path.to_owned(), reason: error.to_string() })
+                }
+            }
         }
-        settings.add_environment(environment)?;
+        settings.add_environment(environment);
         for (flag, name, raw) in flags {
-            let key = find(name).expect("flags name keys of the table");
-            settings.set(key, Source::Flag(flag), &raw)?;
+            settings.add(find(name).expect("flags name keys of the table"), Source::Flag(flag), &raw);
         }
-        Ok(settings)
+        settings
     }
 
-    /// Adds the settings from a file.
-    pub(crate) fn add_file(&mut self, path: &Path, text: &str) -> Result<(), SettingError> {
-        let failed = |malformed| SettingError::Malformed { path: path.to_owned(), malformed };
-        let mut seen = Vec::new();
-        for (name, raw) in file::parse(text).map_err(failed)? {
-            let Some(key) = find(&name) else {
-                let nearest = nearest(&name, KEYS.iter().map(|key| key.name));
-                return Err(SettingError::Unknown { name, path: path.to_owned(), nearest });
+    /// Takes the mistakes that were found.
+    pub(crate) fn take_mistakes(&mut self) -> Vec<SettingError> {
+        std::mem::take(&mut self.mistakes)
+    }
+
+    /// Every setting with its text and its source.
+    pub(crate) fn listed(&self) -> Listed {
+        let listed = |key: &'static Key| {
+            let (text, source) = match self.written.get(key.name) {
+                Some((text, Source::File(_))) => (text.as_str(), "file"),
+                Some((text, Source::Variable(_))) => (text.as_str(), "variable"),
+                Some((text, Source::Flag(_))) => (text.as_str(), "flag"),
+                None => (key.default.unwrap_or_default(), "default"),
             };
+            ListedSetting { key, text: text.to_owned(), source }
+        };
+        Listed(KEYS.iter().map(listed).collect())
+    }
+
+    /// Adds the settings from the text of a file.
+    fn add_text(&mut self, path: &Path, text: &str) {
+        let entries = match file::parse(text) {
+            Ok(entries) => entries,
+            Err(malformed) => return self.mistakes.push(SettingError::Malformed { path: path.to_owned(), malformed }),
+        };
+        let mut seen = Vec::new();
+        for (name, raw) in entries {
             let source = Source::File(path.to_owned());
-            if seen.contains(&key.name) {
-                return Err(SettingError::Twice { place: SettingOrigin { key: key.name, source } });
+            match find(&name) {
+                None => {
+                    let nearest = nearest(&name, KEYS.iter().map(|key| key.name));
+                    self.mistakes.push(SettingError::Unknown { name, path: path.to_owned(), nearest });
+                }
+                Some(key) if seen.contains(&key.name) => {
+                    self.mistakes.push(SettingError::Twice { place: SettingOrigin { key: key.name, source } });
+                }
+                Some(key) => {
+                    seen.push(key.name);
+                    self.add(key, source, &raw);
+                }
             }
-            seen.push(key.name);
-            self.set(key, source, &raw)?;
         }
-        Ok(())
     }
 
     /// Adds the settings from the environment. An unknown variable only causes a warning, because container
     /// platforms set variables with this prefix by themselves. An empty variable counts as unset.
-    fn add_environment(
-        &mut self,
-        environment: impl IntoIterator<Item = (std::ffi::OsString, std::ffi::OsString)>,
-    ) -> Result<(), SettingError> {
+    fn add_environment(&mut self, environment: impl IntoIterator<Item = (std::ffi::OsString, std::ffi::OsString)>) {
         for (name, value) in environment {
             let Some(name) = name.to_str().filter(|name| name.starts_with(VARIABLE_PREFIX)) else { continue };
             let name = name.to_owned();
             if value.is_empty() || OTHER_VARIABLES.contains(&name.as_str()) {
                 continue;
             }
-            let Some(key) = KEYS.iter().find(|key| key.variable() == name) else {
-                self.warnings.push(unknown_variable(&name));
-                continue;
-            };
-            let Ok(text) = value.into_string() else { return Err(SettingError::NotText { name }) };
-            self.set(key, Source::Variable(name), &Raw::Text(text))?;
+            match (KEYS.iter().find(|key| key.variable() == name), value.into_string()) {
+                (None, _) => self.warnings.push(unknown_variable(&name)),
+                (Some(_), Err(_)) => self.mistakes.push(SettingError::NotText { name }),
+                (Some(key), Ok(text)) => self.add(key, Source::Variable(name), &Raw::Text(text)),
+            }
         }
-        Ok(())
+    }
+
+    fn add(&mut self, key: &'static Key, source: Source, raw: &Raw) {
+        let mistake = self.set(key, source, raw).err();
+        self.mistakes.extend(mistake);
     }
 
     fn set(&mut self, key: &'static Key, source: Source, raw: &Raw) -> Result<(), SettingError> {
@@ -185,6 +217,7 @@ impl Settings {
             }
         }
         self.values.insert(key.name, value);
+        self.written.insert(key.name, (raw.to_string(), place.source));
         Ok(())
     }
 
@@ -283,6 +316,25 @@ fn hint(raw: &Raw) -> &'static str {
             "; Kubernetes sets this for a service of that name: set `enableServiceLinks: false` for the pod"
         }
         Raw::Text(_) | Raw::List(_) => "",
+    }
+}
+
+#[cfg(test)]
+impl Settings {
+    /// Like [`Settings::collect_all`], and fails with the first mistake.
+    pub(crate) fn collect(
+        file: Option<&Path>,
+        environment: impl IntoIterator<Item = (std::ffi::OsString, std::ffi::OsString)>,
+        flags: Vec<(&'static str, &'static str, Raw)>,
+    ) -> Result<Self, SettingError> {
+        let mut settings = Self::collect_all(file, environment, flags);
+        settings.take_mistakes().into_iter().next().map_or(Ok(settings), Err)
+    }
+
+    /// Adds the settings from the text of a file, and fails with the first mistake.
+    pub(crate) fn add_file(&mut self, path: &Path, text: &str) -> Result<(), SettingError> {
+        self.add_text(path, text);
+        self.take_mistakes().into_iter().next().map_or(Ok(()), Err)
     }
 }
 

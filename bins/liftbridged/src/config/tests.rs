@@ -28,7 +28,8 @@ fn nothing_set_means_the_documented_defaults() {
     assert_eq!(config.read_bytes_max, 128 * 1024 * 1024);
     assert_eq!(config.scrub, Some(ScrubConfig::default()));
     assert_eq!((config.snapshot_threshold, config.snapshot_retain), (8192, 2));
-    assert_eq!(config.logging, Logging { level: "info".to_owned(), recovery: false, raft: false, nats: false });
+    let (level, slow_from) = ("info".to_owned(), Duration::from_secs(1));
+    assert_eq!(config.logging, Logging { level, recovery: false, raft: false, nats: false, is_json: false, slow_from });
     assert!(config.warnings.is_empty());
 }
 
@@ -75,7 +76,8 @@ clustering:
     assert_eq!((config.connections_max, config.subscriptions_max, config.admission_bytes_max), (5, 6, 1048576));
     let scrub = ScrubConfig { bytes_per_second: 1048576, interval: Duration::from_hours(12) };
     assert_eq!((config.read_bytes_max, config.scrub), (2097152, Some(scrub)));
-    assert_eq!(config.logging, Logging { level: "debug".to_owned(), recovery: true, raft: true, nats: true });
+    let (level, slow_from) = ("debug".to_owned(), Duration::from_secs(1));
+    assert_eq!(config.logging, Logging { level, recovery: true, raft: true, nats: true, is_json: false, slow_from });
     let tls = TlsFiles {
         certificate: "c.pem".into(),
         key: "k.pem".into(),

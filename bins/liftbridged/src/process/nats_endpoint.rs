@@ -150,6 +150,11 @@ fn address(embedded: &EmbeddedNats, file: &NatsFile) -> HostPort {
     }
 }
 
+/// Reads the file and its certificates, as a start would.
+pub(super) fn check(path: &Path, server_tls: Option<&Arc<Tls>>) -> Result<(), StartError> {
+    tls(&read(path)?, server_tls).map(drop)
+}
+
 fn read(path: &Path) -> Result<NatsFile, StartError> {
     let failed = |reason: String| StartError::NatsFile { path: path.to_owned(), reason };
     let text = read_text(path).map_err(|error| failed(error.to_string()))?;

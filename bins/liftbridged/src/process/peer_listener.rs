@@ -62,6 +62,11 @@ impl PeerListener {
         &self.advertised.host
     }
 
+    /// The certificates of the listener, if it has any.
+    pub(super) fn tls(&self) -> Option<Arc<liftbridge_server_api::Tls>> {
+        self.tls.as_deref().map(PeerTls::listening)
+    }
+
     /// Reads the certificates again. `None` if the listener has none.
     pub(super) fn reload(&self, id: &BrokerId) -> Option<Result<(), StartError>> {
         self.tls.as_deref().map(|tls| tls.reload(id).map_err(StartError::PeerTls))
@@ -93,7 +98,7 @@ pub(super) fn cluster(config: &Config, listener: Option<&PeerListener>) -> Clust
     }
 }
 
-fn read_secret(source: &SecretSource) -> Result<ClusterSecret, StartError> {
+pub(super) fn read_secret(source: &SecretSource) -> Result<ClusterSecret, StartError> {
     match source {
         SecretSource::Given(secret) => Ok(secret.clone()),
         SecretSource::File(path) => {

@@ -59,6 +59,26 @@ pub(crate) enum StartError {
     Broker(#[from] liftbridge_broker::StartError),
 }
 
+impl StartError {
+    /// Whether a restart would end in the same way. A port that is in use may be free a moment later.
+    pub(crate) fn is_lasting(&self) -> bool {
+        use liftbridge_broker::StartError::{Refused, Unreadable};
+        match self {
+            Self::Tls(_) | Self::PeerTls(_) | Self::NatsTls(_) | Self::SecretFile { .. } | Self::NatsFile { .. } => {
+                true
+            }
+            Self::Stores(_)
+            | Self::Policy(_)
+            | Self::Expelled { .. }
+            | Self::Broker(Refused { .. } | Unreadable { .. }) => true,
+            // A key command may ask a service that is away for a while.
+            Self::MasterKeys(error) => !matches!(error, MasterKeysError::Command { .. }),
+            Self::DataDirectory { error, .. } => error.kind() != io::ErrorKind::StorageFull,
+            _ => false,
+        }
+    }
+}
+
 fn way_out(error: &DirectoryLockError) -> &'static str {
     match error {
         DirectoryLockError::InUse { .. } => "stop it, or set `data.dir` or `--data-dir` to another directory",

@@ -107,6 +107,10 @@ actions! {
     ManageUsers on Cluster in ALL;
     /// Change rules, roles and the access mode. Its holder can give itself every other right.
     ManageAccess on Cluster in ALL;
+    /// See a server's settings, log and files, and change its log levels.
+    Diagnose on Cluster in MANAGE;
+    /// Begin and end the maintenance of a server, and finalize an upgrade.
+    MaintainCluster on Cluster in MANAGE;
 }
 
 impl Action {

@@ -143,6 +143,8 @@ pub struct MemberRegistration {
     pub led_count: u32,
     /// Whether it must keep no partitions.
     pub is_drained: bool,
+    /// Whether it is in maintenance.
+    pub is_in_maintenance: bool,
 }
 
 /// Partition counts of the cluster by state.

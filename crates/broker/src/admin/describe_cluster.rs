@@ -159,5 +159,6 @@ fn registration(broker: &metadata::Broker) -> MemberRegistration {
         hosted_count: broker.load.hosted,
         led_count: broker.load.led,
         is_drained: broker.drained,
+        is_in_maintenance: broker.is_in_maintenance,
     }
 }

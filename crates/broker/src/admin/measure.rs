@@ -14,7 +14,8 @@ use liftbridge_types::GroupId;
 
 use crate::admin::administration::PartitionTrouble;
 use crate::admin::metrics::{
-    NodeTroubles, StreamGauges, describe_streams, show_group, show_shortages, show_stream, show_traffic, show_troubles,
+    NodeTroubles, StreamGauges, describe_streams, show_group, show_lags, show_server, show_shortages, show_stream,
+    show_traffic, show_troubles,
 };
 use crate::broker::Broker;
 use crate::streams::LocalReplicas;
@@ -34,7 +35,10 @@ impl Broker {
         show_shortages(is_disk_full, &replicas.host.shortages());
         if replicas.host.metrics().traffic.names_streams() {
             replicas.show_streams(&agreed);
+            show_lags(&Arc::clone(&self.node.histories.lags.lock()));
         }
+        let feature_level = replicas.member.metadata.state().feature_level();
+        show_server(&*replicas.volume, feature_level);
     }
 }
 
@@ -106,6 +110,7 @@ impl LocalReplicas {
             uncommitted: statuses.map(|status| status.log_end.since(status.high_watermark)).sum(),
             isr_count: stream.partitions.iter().map(|partition| partition.isr.len()).min().unwrap_or(0),
             replication_lag: led.map(|replica| replica.replication_lag()).max().unwrap_or(Duration::ZERO),
+            stored_bytes: here.replicas().map(|replica| replica.published_state().stored_bytes()).sum(),
         })
     }
 }

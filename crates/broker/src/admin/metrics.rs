@@ -5,11 +5,15 @@
 //! group's id; `resource`, one of `space`, `inodes`, `files` and `memory`. Metrics with labels are shown anew for
 //! each scrape, so that no line of a deleted stream is left.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use liftbridge_commitlog::Volume;
 use liftbridge_partition::{ServerShortage, TrafficCounts, as_gauge};
 use liftbridge_types::{GroupId, PartitionId, StreamName};
 use metrics::{Label, Unit};
+
+use crate::reports::GroupLag;
 
 const MESSAGES_IN: &str = "liftbridge_messages_in_total";
 const BYTES_IN: &str = "liftbridge_bytes_in_total";
@@ -25,6 +29,12 @@ const OFFLINE: &str = "liftbridge_partitions_offline";
 const DAMAGED: &str = "liftbridge_partitions_damaged";
 const DISK_FULL: &str = "liftbridge_disk_full";
 const GROUP_MEMBERS: &str = "liftbridge_consumer_group_members";
+const GROUP_LAG: &str = "liftbridge_consumer_group_lag";
+const GROUP_LAG_SECONDS: &str = "liftbridge_consumer_group_lag_seconds";
+const STORED_BYTES: &str = "liftbridge_stored_bytes";
+const DISK_FREE: &str = "liftbridge_disk_free_bytes";
+const DISK_SIZE: &str = "liftbridge_disk_size_bytes";
+const FEATURE_LEVEL: &str = "liftbridge_feature_level";
 const SHORTAGE: &str = "liftbridge_shortage";
 const CONTROLLER: &str = "liftbridge_controller";
 
@@ -37,6 +47,8 @@ pub(crate) struct StreamGauges {
     pub(crate) isr_count: usize,
     /// How long an in-sync follower of a partition led here has been behind: the longest such time.
     pub(crate) replication_lag: Duration,
+    /// The bytes in its logs on this broker.
+    pub(crate) stored_bytes: u64,
 }
 
 /// The troubles that this server reports.
@@ -60,7 +72,12 @@ pub(crate) struct NodeTroubles {
 
 /// Describes the metrics of [`show_stream`], [`show_traffic`] and [`show_group`].
 pub(crate) fn describe_streams() {
-    metrics::describe_gauge!(PARTITION_LAG, Unit::Count, "Records written but not committed, by stream.");
+    metrics::describe_gauge!(
+        PARTITION_LAG,
+        Unit::Count,
+        "Records written but not committed, by stream. This is not the lag of consumers."
+    );
+    metrics::describe_gauge!(STORED_BYTES, Unit::Bytes, "Size of the logs on this server, by stream.");
     metrics::describe_gauge!(ISR_COUNT, Unit::Count, "In-sync replicas of the partition that has fewest, by stream.");
     let lag = "Time that an in-sync follower of a partition led here has been behind, the longest, by stream";
     metrics::describe_gauge!(REPLICATION_LAG_SECONDS, Unit::Seconds, format!("{lag}."));
@@ -68,7 +85,7 @@ pub(crate) fn describe_streams() {
     let bytes_in = "Keys, values and headers of the messages appended, by stream and partition.";
     metrics::describe_counter!(BYTES_IN, Unit::Bytes, bytes_in);
     metrics::describe_counter!(MESSAGES_OUT, Unit::Count, "Messages handed to subscribers, by stream and partition.");
-    let bytes_out = "Keys, values and headers of the messages handed out, by stream and partition.";
+    let bytes_out = "Keys, values and headers handed out, or whole batches as stored, by stream and partition.";
     metrics::describe_counter!(BYTES_OUT, Unit::Bytes, bytes_out);
     let members = "Consumers in a group, as the server says that coordinates it, by group.";
     metrics::describe_gauge!(GROUP_MEMBERS, Unit::Count, members);
@@ -113,6 +130,37 @@ pub(crate) fn show_stream(stream: &StreamName, gauges: &StreamGauges) {
     metrics::gauge!(PARTITION_LAG, "stream" => label()).set(as_gauge(gauges.uncommitted));
     metrics::gauge!(ISR_COUNT, "stream" => label()).set(as_gauge(gauges.isr_count as u64));
     metrics::gauge!(REPLICATION_LAG_SECONDS, "stream" => label()).set(lag_seconds);
+    metrics::gauge!(STORED_BYTES, "stream" => label()).set(as_gauge(gauges.stored_bytes));
+}
+
+/// Shows the lag of groups by stream, to the recorder of one scrape.
+pub(crate) fn show_lags(lags: &[GroupLag]) {
+    let messages = "Messages after the positions that this server keeps, by group and stream. Add up all servers.";
+    metrics::describe_gauge!(GROUP_LAG, Unit::Count, messages);
+    let seconds =
+        "For how long this server has known of the oldest of these messages. Take the largest of all servers.";
+    metrics::describe_gauge!(GROUP_LAG_SECONDS, Unit::Seconds, seconds);
+    let mut by_stream: BTreeMap<_, (u64, Duration)> = BTreeMap::new();
+    for lag in lags {
+        let (messages, time) = by_stream.entry((&lag.group, lag.protocol(), &lag.stream)).or_default();
+        (*messages, *time) = (*messages + lag.messages(), lag.behind_for.max(*time));
+    }
+    for ((group, protocol, stream), (messages, time)) in by_stream {
+        let labels = [("group", group.clone()), ("protocol", protocol.to_owned()), ("stream", stream.to_string())];
+        metrics::gauge!(GROUP_LAG, &labels).set(as_gauge(messages));
+        metrics::gauge!(GROUP_LAG_SECONDS, &labels).set(time.as_secs_f64());
+    }
+}
+
+/// Shows the disk and the feature level, to the recorder of one scrape.
+pub(crate) fn show_server(volume: &dyn Volume, feature_level: u32) {
+    metrics::describe_gauge!(DISK_FREE, Unit::Bytes, "Free space on the disk of the data directory.");
+    metrics::describe_gauge!(DISK_SIZE, Unit::Bytes, "Size of that disk.");
+    metrics::describe_gauge!(FEATURE_LEVEL, Unit::Count, "The cluster's feature level, as this server knows it.");
+    metrics::gauge!(FEATURE_LEVEL).set(feature_level);
+    for (name, bytes) in [(DISK_FREE, volume.free_bytes()), (DISK_SIZE, volume.size_bytes())] {
+        bytes.inspect(|bytes| metrics::gauge!(name).set(as_gauge(*bytes)));
+    }
 }
 
 /// Shows the troubles that were found just before a scrape.

@@ -24,6 +24,7 @@ use crate::peers::{
 };
 use crate::publish::CATCHING_UP_PATIENCE;
 use crate::read::{CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, SetCursor};
+use crate::reports::ServerReport;
 
 /// Receives the calls of other servers.
 #[derive(Debug)]
@@ -105,6 +106,10 @@ impl PeerInbox for Inbox {
                 None => AccessStanding::default(),
             }
         })
+    }
+
+    fn report(&self, with_use: bool) -> PeerAnswer<'_, Option<ServerReport>> {
+        Box::pin(async move { Some(Broker::of(self.node.upgrade()?).report(with_use).await) })
     }
 
     fn correct_position(&self, correction: PositionCorrection) -> PeerAnswer<'_, StoredPosition> {

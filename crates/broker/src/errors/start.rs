@@ -11,6 +11,12 @@ pub enum StartError {
         /// Why, and what to do.
         reason: String,
     },
+    /// The metadata is from a newer release, or is damaged. Another start would end in the same way.
+    #[error("cannot open the metadata log: {reason}")]
+    Unreadable {
+        /// Why, and what to do.
+        reason: String,
+    },
     /// The server could not join the cluster.
     #[error("failed to join metadata Raft group: {reason}")]
     Join {

@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::streams::LocalPartition;
 
 /// How long the other brokers may take to become leaders.
-const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 /// How long it may take to commit the accepted messages before that.
 const SETTLING_PATIENCE: Duration = Duration::from_secs(2);
 /// How often to check whether they are committed, and how many checks in a row must succeed. The message that was
@@ -25,19 +25,19 @@ const SETTLED_LOOKS: usize = 3;
 const GIVING_BACK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Partitions whose new messages wait in a queue. When this is dropped, the queue goes to the leader of that moment.
-struct QueuedPartitions {
+pub(super) struct QueuedPartitions {
     broker: Broker,
     partitions: Vec<Arc<LocalPartition>>,
 }
 
 impl QueuedPartitions {
-    fn new(broker: &Broker, partitions: Vec<Arc<LocalPartition>>) -> Self {
+    pub(super) fn new(broker: &Broker, partitions: Vec<Arc<LocalPartition>>) -> Self {
         partitions.iter().for_each(|partition| partition.forwarding().hold());
         Self { broker: broker.clone(), partitions }
     }
 
     /// Waits until all accepted messages are committed. Returns whether they are.
-    async fn settle(&self) -> bool {
+    pub(super) async fn settle(&self) -> bool {
         let settled = async {
             let mut looks = tokio::time::interval(SETTLING_LOOK);
             let mut waiting: Vec<_> = self.partitions.iter().map(|partition| (partition, 0)).collect();
@@ -53,7 +53,7 @@ impl QueuedPartitions {
     }
 
     /// Call this before asking the cluster for another leader.
-    fn give_away(&self) {
+    pub(super) fn give_away(&self) {
         self.partitions.iter().for_each(|partition| partition.forwarding().give_away());
     }
 }
@@ -106,9 +106,8 @@ impl Broker {
     /// move.
     pub(crate) async fn give_back(self, command: MoveLeader) {
         let MoveLeader { partition: name, to, .. } = &command;
-        let stream = self.node.replicas.streams.get_with_id(&name.stream, name.stream_id);
-        let Some(partition) = stream.as_ref().and_then(|stream| stream.partition(name.partition)) else { return };
-        let held = QueuedPartitions::new(&self, vec![Arc::clone(partition)]);
+        let Some(partition) = self.partition_of(&command) else { return };
+        let held = QueuedPartitions::new(&self, vec![partition]);
         if !held.settle().await {
             tracing::debug!(stream = %name.stream, partition = %name.partition, %to,
                 "a leadership is given back later: not everything is committed");
@@ -120,6 +119,10 @@ impl Broker {
             tracing::debug!(stream = %name.stream, partition = %name.partition, %to, ?moved,
                 "a leadership was not given back");
         }
+    }
+
+    pub(super) fn partition_of(&self, MoveLeader { partition: name, .. }: &MoveLeader) -> Option<Arc<LocalPartition>> {
+        self.node.replicas.streams.get_with_id(&name.stream, name.stream_id)?.partition(name.partition).cloned()
     }
 }
 

@@ -37,6 +37,11 @@ impl Broker {
         self.publish_with_acks(request, reply, None).await;
     }
 
+    /// The most bytes of one message.
+    pub fn message_bytes_max(&self) -> usize {
+        self.node.replicas.host.batch_rules().message_bytes_max
+    }
+
     /// Like [`publish`](Self::publish), and also sends the outcome of each partition that the message reaches to an
     /// inbox.
     pub async fn publish_with_acks(&self, request: Authorized<Publish>, reply: PublishReply, inbox: Option<AckInbox>) {

@@ -40,6 +40,7 @@ use crate::errors::StartError;
 use crate::follow::{
     MetadataFollower, carry_out_requests, complete_paused, give_back_leaderships, make_way_when_full, scrub_in_rounds,
 };
+use crate::histories::Histories;
 use crate::node::Node;
 use crate::publish::LateRelay;
 use crate::read::{Coordinator, Cursors, make_cursors_stream, put_out_the_silent, read_ahead, tell_of_the_unread};
@@ -146,6 +147,7 @@ async fn begin_node(config: BrokerConfig, clock: Arc<dyn Clock>) -> Result<(Arc<
         group_readers: Arc::default(),
         access: AccessNews::default(),
         late_relay: LateRelay::default(),
+        histories: Histories::default(),
         has_founded: identity.presence == Presence::Nothing && membership.is_none(),
     });
     if identity.presence == Presence::State && !config.cluster.join.is_empty() {
@@ -277,8 +279,10 @@ fn open_metadata(
         send: Box::new(move |to, message| peers.send_metadata(to, message.into())),
         stand: Box::new(move |standing| drop(stand.send_replace(standing.clone()))),
     };
-    let (metadata, recovery) =
-        Metadata::open(volume, &options, ports).map_err(|error| StartError::Metadata { reason: error.to_string() })?;
+    let (metadata, recovery) = Metadata::open(volume, &options, ports).map_err(|error| match error.is_lasting() {
+        true => StartError::Unreadable { reason: error.to_string() },
+        false => StartError::Metadata { reason: error.to_string() },
+    })?;
     check_identity(&metadata, identity, recovery.raft_id)?;
     identity.write_down(volume)?;
     let missing =

@@ -37,7 +37,7 @@ pub(super) fn tell_of_held_level(member: &ClusterMember, config: &ClusterConfig)
             supported = FEATURE_LEVEL,
             "feature level is held, because `clustering.upgrade.finalize` is `manual`: the release before can be \
              installed again, but no server uses the journal, so synced writes to many partitions are slower. To \
-             finalize the upgrade, set it to `auto` and restart"
+             finalize the upgrade, run `liftbridge-admin cluster upgrade finalize`"
         );
     }
 }

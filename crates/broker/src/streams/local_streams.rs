@@ -216,6 +216,11 @@ impl LocalPartition {
         self.replica_assignment.read().leader.clone()
     }
 
+    /// The in-sync replicas, as far as this broker has followed the metadata.
+    pub(crate) fn in_sync(&self) -> Arc<[BrokerId]> {
+        Arc::clone(&self.replica_assignment.read().in_sync)
+    }
+
     /// Sets the replica on this broker. If there is one already, that one stays.
     pub(crate) fn keep(&self, replica: Arc<Partition>) {
         self.replica.get_or_init(|| replica);

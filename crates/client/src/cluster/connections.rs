@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use liftbridge_proto::api::api_client;
-use liftbridge_proto::v1::{access_client, admin_client, auth_client, batches_client, producers_client};
+use liftbridge_proto::v1::{
+    access_client, admin_client, auth_client, batches_client, operations_client, producers_client,
+};
 use parking_lot::Mutex;
 use tokio::net::UnixStream;
 use tonic::Code;
@@ -28,6 +30,8 @@ type Transport = InterceptedService<Channel, Headers>;
 pub(crate) type ApiClient = api_client::ApiClient<Transport>;
 /// The same for the service for administrators.
 pub(crate) type AdminClient = admin_client::AdminClient<Transport>;
+/// The same for the service for maintenance and diagnostics.
+pub(crate) type OperationsClient = operations_client::OperationsClient<Transport>;
 /// The same for the service that takes and gives whole batches.
 pub(crate) type BatchesClient = batches_client::BatchesClient<Transport>;
 /// The same for the service of idempotent producers and atomic batches.
@@ -59,7 +63,7 @@ macro_rules! services {
     )*};
 }
 
-services!(ApiClient, AdminClient, BatchesClient, ProducersClient, AccessClient, AuthClient);
+services!(ApiClient, AdminClient, BatchesClient, ProducersClient, AccessClient, AuthClient, OperationsClient);
 
 impl Service for LoginClient {
     const IS_LOGIN: bool = true;

@@ -96,6 +96,9 @@ fn told(address: &str, code: Code, message: &str, never_sent: bool) -> String {
     match code {
         _ if never_sent => format!("cannot reach broker `{address}`: {message}"),
         Code::DeadlineExceeded => format!("broker `{address}`: {message}"),
+        Code::Unimplemented if message.is_empty() => {
+            format!("broker `{address}` answered Unimplemented: it runs an older release, which lacks this call")
+        }
         _ => format!("broker `{address}` answered {code:?}: {message}"),
     }
 }

@@ -52,7 +52,8 @@ impl Producer {
     ///
     /// # Errors
     /// When no broker can be found for the message, or the client is closed.
-    pub async fn publish(&self, stream: &str, message: Outgoing) -> Result<AckFuture, PublishError> {
+    pub async fn publish(&self, stream: &str, mut message: Outgoing) -> Result<AckFuture, PublishError> {
+        crate::spans::carry_current(&mut message.headers);
         self.publisher.send(stream, message, &self.window, Company::OneOfMany).await
     }
 

@@ -6,8 +6,8 @@ mod of_kafka;
 
 use bytes::Bytes;
 use liftbridge_types::{
-    Codec, InvalidMessageId, InvalidTimeToLive, LeaderEpoch, Offset, TIME_TO_LIVE_HEADER, Timestamp, message_id,
-    time_to_live,
+    Codec, InvalidMessageId, InvalidTimeToLive, LeaderEpoch, Offset, TIME_TO_LIVE_HEADER, Timestamp, is_traceparent,
+    message_id, time_to_live,
 };
 use thiserror::Error;
 
@@ -123,6 +123,7 @@ pub struct EncodedBatch {
     bytes: Vec<u8>,
     payload_bytes: usize,
     has_message_ids: bool,
+    has_trace_contexts: bool,
 }
 
 impl EncodedBatch {
@@ -144,8 +145,9 @@ impl EncodedBatch {
             Codec::None => None,
             codec => Some(unpacked(codec, &bytes, largest.max(PLAIN_BYTES_MAX))?),
         };
-        let (payload_bytes, has_message_ids) = check_records(&header, plain.as_deref().unwrap_or(&bytes), rules)?;
-        Ok(Self { header, bytes, payload_bytes, has_message_ids })
+        let (payload_bytes, has_message_ids, has_trace_contexts) =
+            check_records(&header, plain.as_deref().unwrap_or(&bytes), rules)?;
+        Ok(Self { header, bytes, payload_bytes, has_message_ids, has_trace_contexts })
     }
 
     /// The number of messages.
@@ -198,6 +200,11 @@ impl EncodedBatch {
     /// Whether a record has a message id.
     pub fn has_message_ids(&self) -> bool {
         self.has_message_ids
+    }
+
+    /// Whether a record has the header `traceparent`.
+    pub fn has_trace_contexts(&self) -> bool {
+        self.has_trace_contexts
     }
 
     /// Sets or clears the flag of [`BatchBuilder::announce_message_ids`], whatever the client has set.
@@ -290,9 +297,9 @@ fn check_records(
     header: &BatchHeader,
     plain: &[u8],
     rules: &EncodedBatchRules<'_>,
-) -> Result<(usize, bool), EncodedBatchError> {
+) -> Result<(usize, bool, bool), EncodedBatchError> {
     let mut cursor = Cursor::new(plain.get(HEADER_BYTES..).unwrap_or_default());
-    let (mut payload_bytes, mut has_message_ids) = (0, false);
+    let (mut payload_bytes, mut has_message_ids, mut has_trace_contexts) = (0, false, false);
     for index in 0..header.record_count {
         let position = plain.len() - cursor.remaining();
         let malformed = |fault| BatchError::Record { index, position, fault };
@@ -312,11 +319,12 @@ fn check_records(
             check_headers(index, record, header.may_expire, rules)?;
             let id = message_id(record.headers()).map_err(|reason| EncodedBatchError::MessageId { index, reason })?;
             has_message_ids |= id.is_some();
+            has_trace_contexts |= record.headers().any(|(name, _)| is_traceparent(name));
         }
         payload_bytes += bytes;
     }
     match cursor.remaining() {
-        0 => Ok((payload_bytes, has_message_ids)),
+        0 => Ok((payload_bytes, has_message_ids, has_trace_contexts)),
         bytes => Err(BatchError::LeftOver { bytes }.into()),
     }
 }

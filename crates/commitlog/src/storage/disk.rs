@@ -94,6 +94,10 @@ impl Volume for DiskVolume {
         Some(medium.f_bavail.saturating_mul(medium.f_frsize))
     }
 
+    fn size_bytes(&self) -> Option<u64> {
+        self.medium().map(|medium| medium.f_blocks.saturating_mul(medium.f_frsize))
+    }
+
     fn free_files(&self) -> Option<u64> {
         // File systems without a fixed number of inodes report 0.
         self.medium().filter(|medium| medium.f_files > 0).map(|medium| medium.f_favail)

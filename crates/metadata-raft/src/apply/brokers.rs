@@ -52,6 +52,8 @@ impl ClusterState {
             raft_id: None,
             drained,
             kafka_addresses: Vec::new(),
+            is_in_maintenance: known.is_some_and(|broker| broker.is_in_maintenance),
+            is_stopping: false,
             load,
         };
         let mut lost = BTreeSet::new();

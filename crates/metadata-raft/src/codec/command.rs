@@ -1,6 +1,7 @@
 //! Encodes commands as the data of log entries.
 
 mod groups;
+mod operations;
 mod replicas;
 
 use std::collections::BTreeSet;
@@ -21,7 +22,7 @@ use super::{
 };
 use crate::command::{
     AddPartitions, AdvertiseKafka, AlterStream, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream,
-    ElectUnclean, GiveWay, Member, MoveLeader, PartitionName, PauseStream, PreferLeader, RegisterBroker, RemoveBroker,
+    ElectUnclean, GiveWay, Member, PartitionName, PauseStream, PreferLeader, RegisterBroker, RemoveBroker,
     ReplicaCount, ResumeStream, SetReadonly, TrimPartition,
 };
 use crate::log_index::LogIndex;
@@ -68,12 +69,7 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
             in_sync: command.in_sync.iter().map(encode_life).collect(),
             damaged: command.damaged.iter().map(|id| id.as_str().to_owned()).collect(),
         }),
-        Command::MoveLeader(MoveLeader { partition, epoch, to, leaves }) => Wire::MoveLeader(v1::MoveLeaderCommand {
-            partition: Some(encode_partition(&partition)),
-            epoch: epoch.get(),
-            to: to.as_str().to_owned(),
-            leaves,
-        }),
+        Command::MoveLeader(command) => Wire::MoveLeader(operations::encode_move(&command)),
         Command::GiveWay(command) => Wire::GiveWay(encode_give_way(&command)),
         Command::ElectUnclean(command) => Wire::ElectUnclean(encode_election(&command)),
         Command::RemoveBroker(RemoveBroker { id, forced }) => {
@@ -97,6 +93,10 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
         Command::OpenProducer(command) => Wire::OpenProducer(producers::encode_open(&command)),
         Command::AddPartitions(command) => Wire::AddPartitions(encode_growth(&command)),
         Command::AdvertiseKafka(command) => Wire::AdvertiseKafka(encode_advertisement(&command)),
+        Command::FinalizeUpgrade(command) => Wire::FinalizeUpgrade(operations::encode_finalize(&command)),
+        Command::SetMaintenance(command) => Wire::SetMaintenance(operations::encode_maintenance(&command)),
+        Command::AnnounceStop(life) => Wire::AnnounceStop(encode_life(&life)),
+        Command::MoveLeaders(moves) => Wire::MoveLeaders(operations::encode_moves(&moves)),
         Command::ChangeAccess(change) => Wire::ChangeAccess(v1::AccessCommand { change: Some(change.to_wire()) }),
     };
     v1::MetadataCommand { version: VERSION, command: Some(command) }.encode_to_vec()
@@ -136,12 +136,7 @@ pub(crate) fn decode_command(data: &[u8]) -> Result<Command, DecodeError> {
         Wire::FenceBroker(wire) => Command::FenceBroker(decode_life(&wire)?),
         Wire::UnfenceBroker(wire) => Command::UnfenceBroker(decode_life(&wire)?),
         Wire::ChangeInSync(wire) => Command::ChangeInSync(decode_in_sync(wire)?),
-        Wire::MoveLeader(wire) => Command::MoveLeader(MoveLeader {
-            partition: decode_partition(wire.partition)?,
-            epoch: PartitionEpoch::new(wire.epoch),
-            to: broker_id(&wire.to)?,
-            leaves: wire.leaves,
-        }),
+        Wire::MoveLeader(wire) => Command::MoveLeader(operations::decode_move(wire)?),
         Wire::GiveWay(wire) => Command::GiveWay(decode_give_way(wire)?),
         Wire::ElectUnclean(wire) => Command::ElectUnclean(ElectUnclean {
             partition: decode_partition(wire.partition)?,
@@ -165,6 +160,10 @@ pub(crate) fn decode_command(data: &[u8]) -> Result<Command, DecodeError> {
         Wire::OpenProducer(wire) => Command::OpenProducer(producers::decode_open(wire)?),
         Wire::AddPartitions(wire) => Command::AddPartitions(decode_growth(&wire)?),
         Wire::AdvertiseKafka(wire) => Command::AdvertiseKafka(decode_advertisement(wire)?),
+        Wire::FinalizeUpgrade(wire) => Command::FinalizeUpgrade(operations::decode_finalize(&wire)?),
+        Wire::SetMaintenance(wire) => Command::SetMaintenance(operations::decode_maintenance(&wire)?),
+        Wire::AnnounceStop(wire) => Command::AnnounceStop(decode_life(&wire)?),
+        Wire::MoveLeaders(wire) => Command::MoveLeaders(operations::decode_moves(wire)?),
         Wire::ChangeAccess(wire) => Command::ChangeAccess(Box::new(decode_access(wire)?)),
     })
 }

@@ -64,6 +64,8 @@ pub(crate) fn encode_snapshot(
         incarnation: broker.incarnation.get(),
         drained: broker.drained,
         kafka_addresses: kafka::encode_addresses(&broker.kafka_addresses),
+        maintenance: broker.is_in_maintenance,
+        stopping: broker.is_stopping,
         fenced: broker.fenced,
         rack: broker.rack.clone(),
         feature_level: broker.feature_level,
@@ -167,6 +169,8 @@ fn decode_brokers(wire: Vec<v1::BrokerState>) -> Result<(Brokers, Vec<BrokerId>)
             session_timeout: decode_timeout(broker.session_timeout_ms),
             drained: broker.drained,
             kafka_addresses: kafka::decode_addresses(broker.kafka_addresses)?,
+            is_in_maintenance: broker.maintenance,
+            is_stopping: broker.stopping,
             load: Load::default(),
         };
         brokers.insert(id.clone(), broker);

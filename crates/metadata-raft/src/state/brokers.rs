@@ -41,6 +41,10 @@ pub struct Broker {
     pub drained: bool,
     /// The addresses at which Kafka's clients reach this incarnation, one for each listener.
     pub kafka_addresses: Vec<HostPort>,
+    /// Whether an operator has put it into maintenance.
+    pub is_in_maintenance: bool,
+    /// Whether this incarnation has begun to stop.
+    pub is_stopping: bool,
     /// How many partitions it keeps and leads, without paused ones.
     pub load: Load,
 }
@@ -87,6 +91,11 @@ impl Brokers {
     /// Whether the broker exists and sends heartbeats.
     pub fn is_serving(&self, id: &BrokerId) -> bool {
         self.get(id).is_some_and(|broker| !broker.fenced)
+    }
+
+    /// Whether the broker should lead only partitions that no other broker can lead.
+    pub(crate) fn is_spared(&self, id: &BrokerId) -> bool {
+        self.get(id).is_some_and(|broker| broker.is_in_maintenance || broker.is_stopping)
     }
 
     /// How many partitions a broker leads.

@@ -13,7 +13,7 @@ use metrics::Counter;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::metrics::messages_in;
+use super::metrics::{describe, messages_in};
 use super::server_line::MessageLine;
 use crate::acks::Acks;
 use crate::arrival::{self, Arrival};
@@ -61,6 +61,8 @@ struct Kept {
 impl Arrivals {
     /// An empty queue. Acknowledgements go out through `network`.
     pub(super) fn new(broker: Broker, network: Arc<dyn Network>, cluster_id: Arc<str>) -> Self {
+        // A server without NATS has this queue too, for the messages that other servers pass on.
+        describe();
         Self {
             publisher: ListenerPublisher::new(broker.clone()),
             broker,

@@ -25,13 +25,14 @@
 use bytes::Bytes;
 use liftbridge_commitlog::{AppendError, BatchHeader, Damage, Repair, SyncPolicy};
 use liftbridge_replication::{Body, Follower, FollowerEffect, FollowerEvent, FollowerFault, Message};
-use liftbridge_types::{BrokerId, LeaderEpoch, Offset};
+use liftbridge_types::{BrokerId, LeaderEpoch, Offset, TraceContext};
 
 use crate::context::PartitionContext;
 use crate::producers::is_remembered;
 use crate::requests::PartitionRoute;
 use crate::state::{LogFailed, OpenLog, Until, stable_end};
 use crate::turn::PeerEvent;
+use crate::write::PartitionTracer;
 
 /// How many claims a turn makes true with a sync each. A follower that keeps up does not meet more.
 const CLAIMS_SYNCED_MAX: u32 = 2;
@@ -93,6 +94,7 @@ impl Following<'_> {
     /// # Errors
     /// As [`Following::follow`].
     pub(crate) fn report_durable(&mut self) -> Result<(), LogFailed> {
+        self.open.spans.end_before(stable_end(&self.open.log), None);
         let is_catching_up = self.open.claims_settled > CLAIMS_SYNCED_MAX;
         if !is_catching_up {
             self.open.log.restore_claims();
@@ -115,8 +117,10 @@ impl Following<'_> {
         for effect in effects.drain(..) {
             match effect {
                 FollowerEffect::Append => {
-                    if let Some(Message { leader_epoch, body: Body::Append { batches, .. } }) = message {
+                    if let Some(Message { leader_epoch, body: Body::Append { batches, traces, .. } }) = message {
+                        let start = self.open.log.log_end();
                         self.append_all(*leader_epoch, batches)?;
+                        self.begin_spans(start, traces);
                     }
                 }
                 FollowerEffect::Truncate { end } => {
@@ -190,6 +194,16 @@ impl Following<'_> {
             self.report(FollowerEvent::Full);
         }
         Ok(())
+    }
+
+    /// Begins the spans of the batches that were just appended from `start` on.
+    fn begin_spans(&mut self, start: Offset, traces: &[(Offset, TraceContext)]) {
+        let Some(tracer) = PartitionTracer::of(&self.open.context.route) else { return };
+        for (end, append) in traces.iter().filter(|(end, _)| start < *end && *end <= self.open.log.log_end()) {
+            if let Some(span) = tracer.replicate(*append) {
+                self.open.spans.keep(span, *end);
+            }
+        }
     }
 
     /// Appends one batch, unchanged, if it verifies and continues the log.

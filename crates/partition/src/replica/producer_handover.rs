@@ -28,6 +28,11 @@ impl Leading<'_> {
 
     /// Sends a message to a follower, with the state if the follower needs it.
     pub(crate) fn send(&mut self, to: &BrokerId, mut message: Message) {
+        if let Body::Append { previous, batches, traces, .. } = &mut message.body
+            && !batches.is_empty()
+        {
+            *traces = self.open.spans.starting_at(previous.end);
+        }
         if let Body::Append { previous, producers, .. } = &mut message.body
             && self.open.empty_followers.iter().any(|(id, end)| id == to && *end == previous.end)
         {

@@ -11,7 +11,7 @@ use crate::context::PartitionContext;
 use crate::errors::PublishError;
 use crate::read::TailShare;
 use crate::state::log_producers::LogProducers;
-use crate::write::{BatchWait, CommitTimes, PendingReplies};
+use crate::write::{BatchSpans, BatchWait, CommitTimes, PendingReplies};
 
 /// An open log and the state that belongs to it, whatever role this broker has.
 #[derive(Debug)]
@@ -27,6 +27,7 @@ pub(crate) struct OpenLog {
     pub(crate) batch_wait: BatchWait,
     /// When each uncommitted batch was appended.
     pub(crate) commit_times: CommitTimes,
+    pub(crate) spans: BatchSpans,
     /// The sync that runs outside of the turns, until its outcome is there.
     pub(crate) sync_under_way: Option<Arc<PendingSync>>,
     /// How long the last sync took.
@@ -64,6 +65,7 @@ impl OpenLog {
             pending: PendingReplies::default(),
             batch_wait: BatchWait::default(),
             commit_times: CommitTimes::default(),
+            spans: BatchSpans::default(),
             sync_under_way: None,
             sync_time: Duration::ZERO,
             damaged,
@@ -96,6 +98,7 @@ impl OpenLog {
     pub(crate) fn note_sync_time(&mut self, took: Duration) {
         self.sync_time = took;
         self.context.server.metrics.log_sync_seconds.record(took.as_secs_f64());
+        self.context.server.metrics.stages.sync.record(took);
     }
 
     /// Whether records were written that the sync policy does not count as durable yet.

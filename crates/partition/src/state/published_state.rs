@@ -64,6 +64,8 @@ struct Shown {
     log_start: Offset,
     /// The view for reading the log, while it can be read.
     view: Option<LogView>,
+    /// The size of the log when it was last closed.
+    closed_bytes: u64,
     /// The offsets that are known to be unreadable. Kept while the log is closed.
     damage: Damage,
 }
@@ -82,7 +84,14 @@ impl PublishedState {
             generation: 0,
         };
         let messages_received = EventTimes::default();
-        let shown = Shown { seen, messages_received, log_start: Offset::ZERO, view: None, damage: Damage::default() };
+        let shown = Shown {
+            seen,
+            messages_received,
+            log_start: Offset::ZERO,
+            view: None,
+            closed_bytes: 0,
+            damage: Damage::default(),
+        };
         Self {
             shown: Mutex::new(shown),
             changed: Notify::new(),
@@ -121,6 +130,15 @@ impl PublishedState {
             messages_received: shown.messages_received,
             subscription_count: self.subscription_count(),
         }
+    }
+
+    /// The bytes of batches in the log. 0 for a partition that has been paused since the server started.
+    pub fn stored_bytes(&self) -> u64 {
+        let (view, closed_bytes) = {
+            let shown = self.shown.lock();
+            (shown.view.clone(), shown.closed_bytes)
+        };
+        view.map_or(closed_bytes, |view| view.size_bytes())
     }
 
     /// Why nothing can be stored, if the partition is offline, and which offsets are known to be unreadable.
@@ -266,6 +284,7 @@ impl PublishedState {
                 return;
             }
             if let Some(view) = shown.view.take() {
+                shown.closed_bytes = view.size_bytes();
                 shown.seen.generation += 1;
                 shown.log_start = view.log_start();
             }

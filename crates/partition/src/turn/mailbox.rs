@@ -267,7 +267,7 @@ mod tests {
     const LINGER: Lingering = Lingering { enabled: true, messages_max: 3 };
 
     fn proposal() -> Proposal {
-        let terms = Terms { message_bytes_max: 10, batch_messages_max: 1, expects_offsets: false, compares_ids: true };
+        let terms = Terms { message_bytes_max: 10, batch_messages_max: 1, compares_ids: true, ..Terms::default() };
         let message = (request(b"0123456789"), PublishReply::unheard());
         terms.propose(&mut [message], &AdmissionPermit::none()).remove(0).into()
     }

@@ -55,7 +55,12 @@ impl Admission {
 
     /// Waits until there is room for several messages, whose [`cost_bytes`] add up to `cost`. Cancel safe.
     pub async fn acquire_cost(&self, cost: usize) -> AdmissionPermit {
+        if let Some(permit) = self.try_acquire_cost(cost) {
+            return permit;
+        }
+        let began = tokio::time::Instant::now();
         let held = Arc::clone(&self.free).acquire_many_owned(self.permits(cost)).await;
+        crate::metrics::stage("admission").record(began.elapsed());
         AdmissionPermit::of(held.expect("the semaphore is never closed"))
     }
 

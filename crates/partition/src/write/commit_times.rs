@@ -10,26 +10,35 @@ use liftbridge_types::Offset;
 /// together with the last of these.
 const BATCHES_MAX: usize = 256;
 
-/// The uncommitted batches, oldest first: the end of each, and when it was appended.
+/// When a batch has passed the stages before its commit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct BatchTimes {
+    /// When the partition got its first message.
+    pub(crate) handed_over: Duration,
+    pub(crate) append_began: Duration,
+    pub(crate) appended: Duration,
+}
+
+/// The uncommitted batches, oldest first: the end of each, and its times.
 #[derive(Debug, Default)]
 pub(crate) struct CommitTimes {
-    batches: VecDeque<(Offset, Duration)>,
+    batches: VecDeque<(Offset, BatchTimes)>,
 }
 
 impl CommitTimes {
     /// Notes that a batch that ends before `end` was appended.
-    pub(crate) fn appended(&mut self, end: Offset, now: Duration) {
+    pub(crate) fn appended(&mut self, end: Offset, times: BatchTimes) {
         let is_full = self.batches.len() == BATCHES_MAX;
         match self.batches.back_mut() {
             Some((last, _)) if is_full => *last = end,
-            _ => self.batches.push_back((end, now)),
+            _ => self.batches.push_back((end, times)),
         }
     }
 
-    /// Notes that everything before `end` is committed. Returns how long each newly committed batch took.
-    pub(crate) fn committed(&mut self, end: Offset, now: Duration) -> impl Iterator<Item = Duration> {
+    /// Notes that everything before `end` is committed. Returns the times of the newly committed batches.
+    pub(crate) fn committed(&mut self, end: Offset) -> impl Iterator<Item = BatchTimes> {
         let count = self.batches.iter().take_while(|(batch_end, _)| *batch_end <= end).count();
-        self.batches.drain(..count).map(move |(_, appended)| now.saturating_sub(appended))
+        self.batches.drain(..count).map(|(_, times)| times)
     }
 }
 
@@ -37,8 +46,8 @@ impl CommitTimes {
 mod tests {
     use super::*;
 
-    fn at(seconds: u64) -> Duration {
-        Duration::from_secs(seconds)
+    fn at(seconds: u64) -> BatchTimes {
+        BatchTimes { appended: Duration::from_secs(seconds), ..BatchTimes::default() }
     }
 
     #[test]
@@ -47,7 +56,7 @@ mod tests {
         times.appended(Offset::new(10), at(1));
         times.appended(Offset::new(20), at(2));
         let mut committed =
-            |end, now| times.committed(Offset::new(end), at(now)).map(|took| took.as_secs()).collect::<Vec<_>>();
+            |end, now: u64| times.committed(Offset::new(end)).map(|it| now - it.appended.as_secs()).collect::<Vec<_>>();
         assert_eq!(committed(9, 3), []);
         assert_eq!(committed(19, 4), [3]);
         assert_eq!(committed(20, 5), [3]);
@@ -58,6 +67,6 @@ mod tests {
     fn a_replica_that_never_confirms_costs_bounded_memory() {
         let mut times = CommitTimes::default();
         (1..=1000).for_each(|end| times.appended(Offset::new(end), at(end)));
-        assert_eq!(times.committed(Offset::new(1000), at(1000)).count(), BATCHES_MAX);
+        assert_eq!(times.committed(Offset::new(1000)).count(), BATCHES_MAX);
     }
 }

@@ -30,9 +30,11 @@ use crate::replica::{Leading, MetadataChange};
 use crate::requests::{Acked, Copies};
 use crate::state::{LogFailed, refusal_for, stable_end};
 use crate::write::claims::BatchClaims;
+use crate::write::commit_times::BatchTimes;
 use crate::write::pending_replies::PendingReply;
-use crate::write::proposal::Proposal;
+use crate::write::proposal::{Origin, Proposal};
 use crate::write::publish_batch::Records;
+use crate::write::spans::PartitionTracer;
 
 /// Payload bytes at which a batch is closed, whatever the number of its messages.
 const BATCH_BYTES_TARGET: usize = 1024 * 1024;
@@ -62,6 +64,8 @@ pub(crate) struct Cycle<'a> {
     waiting_count: usize,
     /// Payload bytes of the batch under construction.
     batch_payload_bytes: usize,
+    /// The origin of the batch under construction.
+    origin: Option<Origin>,
     /// When the cycle began; acknowledgements are stamped with a newer time.
     began_at: Timestamp,
     /// The error for messages that the leader accepted and now refuses.
@@ -84,6 +88,7 @@ impl<'a> Cycle<'a> {
             concurrency_control,
             waiting_count: 0,
             batch_payload_bytes: 0,
+            origin: None,
             began_at,
             failure: None,
             log_failed: None,
@@ -132,7 +137,7 @@ impl<'a> Cycle<'a> {
 
     /// Gives the leader a proposal that fits into the batch under construction.
     fn offer(&mut self, proposal: Proposal) {
-        let Proposal { records, claims, payload_bytes, ack_policy, expected_offset, reply, permit } = proposal;
+        let Proposal { records, claims, payload_bytes, ack_policy, expected_offset, reply, permit, origin } = proposal;
         let pending = PendingReply { reply, expected_offset, duplicate: None, _permit: permit };
         let id = self.replica.open.pending.insert(pending);
         let expected_offset = if self.concurrency_control { expected(expected_offset) } else { None };
@@ -143,6 +148,10 @@ impl<'a> Cycle<'a> {
         if let_in {
             self.waiting_count += usize::from(ack_policy == AckPolicy::All);
             self.batch_payload_bytes += payload_bytes;
+            match &mut self.origin {
+                Some(first) => first.traces.extend(origin.traces),
+                None => self.origin = Some(origin),
+            }
             self.buffers.claims.add(self.buffers.builder.record_count(), &claims);
             match records {
                 Records::Gathered(mut records) => {
@@ -226,6 +235,9 @@ impl<'a> Cycle<'a> {
         open.log.note_high_watermark(leader.high_watermark());
         open.context.compare_clock(&mut open.log);
         let claims = &self.buffers.claims.claims;
+        let Origin { handed_over, traces } = self.origin.take().unwrap_or_default();
+        let span = PartitionTracer::of(&open.context.route).and_then(|tracer| tracer.append(&traces));
+        let append_began = open.context.server.clock.elapsed();
         let prepared = if claims.are_any() { open.prepare_remembered() } else { Ok(()) };
         match prepared.and_then(|()| write(&mut open.log, &mut self.buffers.builder, epoch, now)) {
             Ok(appended) => {
@@ -235,7 +247,11 @@ impl<'a> Cycle<'a> {
                 open.producers.on_appended(&stored, HEADER_BYTES + self.batch_payload_bytes);
                 open.on_appended();
                 let context = &open.context;
-                open.commit_times.appended(appended.offsets.end, context.server.clock.elapsed());
+                let times = BatchTimes { handed_over, append_began, appended: context.server.clock.elapsed() };
+                open.commit_times.appended(appended.offsets.end, times);
+                if let Some(span) = span {
+                    open.spans.on_appended(span, &appended.offsets, epoch);
+                }
                 context.traffic.came_in(message_count.into(), self.batch_payload_bytes as u64);
                 let metrics = &context.server.metrics;
                 metrics.append_batch_messages.record(f64::from(message_count));
@@ -288,6 +304,7 @@ impl Leading<'_> {
             // The lease may have ended during the sync.
             self.pass_time(now, &mut effects);
         }
+        self.open.spans.on_synced(self.open.log.durable_end());
         self.leader.step(now, Event::DurableEnd { end: stable_end(&self.open.log) }, &mut effects);
         if !effects.is_empty() {
             self.carry_out(&mut effects, None);
@@ -314,7 +331,7 @@ impl Leading<'_> {
                     Effect::AddToBatch { .. } => {}
                     Effect::AdvanceHighWatermark { end } => {
                         self.open.context.published_state.show_committed(end);
-                        self.measure_commit(end);
+                        self.open.measure_commit(end);
                     }
                     Effect::Acknowledge { id, offset, received_at, acknowledged_at } => {
                         if let Some(pending) = self.open.pending.take(id) {
@@ -364,15 +381,6 @@ impl Leading<'_> {
             (true, false) => count - 1,
         };
         Copies { count, synced }
-    }
-
-    /// Records how long the newly committed batches took since they were appended.
-    fn measure_commit(&mut self, end: Offset) {
-        let context = &self.open.context;
-        let lag = context.commit_lag.get_or_init(|| context.server.metrics.replication_lag(&context.route.stream));
-        for took in self.open.commit_times.committed(end, context.server.clock.elapsed()) {
-            lag.record(took.as_secs_f64() * 1000.0);
-        }
     }
 
     /// The error that a publisher gets. `failure` is the reason why a message that the leader had accepted was not

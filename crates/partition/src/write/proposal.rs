@@ -1,11 +1,13 @@
 //! Turns messages into proposals, which hold the records that the log stores. Messages in a row share a proposal if
 //! they can. A batch that a client has encoded is a proposal of its own.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use liftbridge_commitlog::{BatchBuilder, EncodedBatchRules, RECORD_HEADERS_MAX};
 use liftbridge_types::{
-    ATOMIC_BYTES_MAX, AckPolicy, HEADER_COUNT_MAX, Header, Message, REPLY_HEADER, SUBJECT_HEADER, Subject, message_id,
-    refuses_duplicate, time_to_live,
+    ATOMIC_BYTES_MAX, AckPolicy, HEADER_COUNT_MAX, Header, Message, REPLY_HEADER, SUBJECT_HEADER, Subject,
+    TraceContext, message_id, refuses_duplicate, time_to_live,
 };
 
 use crate::errors::PublishError;
@@ -15,6 +17,7 @@ use crate::write::admission::AdmissionPermit;
 use crate::write::claims::Claims;
 use crate::write::publish_batch::{PublishBatch, Records};
 use crate::write::publish_reply::PublishReply;
+use crate::write::spans::PartitionTracer;
 
 // The server adds up to two headers to those of a publisher.
 const _: () = assert!(HEADER_COUNT_MAX + 2 == RECORD_HEADERS_MAX);
@@ -42,11 +45,21 @@ pub(crate) struct Proposal<R = Records> {
     pub(crate) reply: PublishReply,
     /// Its share of the limit on waiting bytes, held until the answer is given.
     pub(crate) permit: AdmissionPermit,
+    pub(crate) origin: Origin,
+}
+
+/// What metrics and spans need to know about messages.
+#[derive(Debug, Default)]
+pub(crate) struct Origin {
+    /// When the partition got the first of them, in the clock's elapsed time.
+    pub(crate) handed_over: Duration,
+    /// The spans of those that are sampled.
+    pub(crate) traces: Vec<TraceContext>,
 }
 
 /// What a partition accepts, whatever its state.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Terms {
+#[derive(Debug, Default)]
+pub(crate) struct Terms<'a> {
     /// Most bytes of one message.
     pub(crate) message_bytes_max: usize,
     /// Most messages of one batch.
@@ -55,9 +68,12 @@ pub(crate) struct Terms {
     pub(crate) expects_offsets: bool,
     /// Whether the cluster compares message ids.
     pub(crate) compares_ids: bool,
+    /// The clock's elapsed time.
+    pub(crate) now: Duration,
+    pub(crate) tracer: Option<PartitionTracer<'a>>,
 }
 
-impl Terms {
+impl Terms<'_> {
     /// Encodes messages, in their order, into as few proposals as possible. Refuses messages that cannot be stored.
     /// It works on the caller's slice, because moving the messages would cost more than encoding them.
     pub(crate) fn propose(
@@ -68,6 +84,7 @@ impl Terms {
         let mut proposals: Vec<GatheredProposal> = Vec::new();
         let mut missing = messages.len();
         for (request, reply) in messages {
+            let trace = self.tracer.as_ref().and_then(|tracer| tracer.publish(&request.message, reply));
             let reply = std::mem::replace(reply, PublishReply::unheard());
             let payload_bytes = request.payload_bytes();
             match self.check(request, payload_bytes) {
@@ -78,9 +95,10 @@ impl Terms {
                         let alike = missing.min(self.batch_messages_max);
                         let room = payload_bytes.saturating_add(RECORD_OVERHEAD_BYTES).saturating_mul(alike);
                         let room = room.min(TOGETHER_BYTES_MAX.max(payload_bytes));
-                        proposals.push(Proposal::for_first(request, room, permit.clone()));
+                        proposals.push(Proposal::for_first(request, room, permit.clone(), self.now));
                     }
                     let last = proposals.last_mut().expect("one was pushed if there was none");
+                    last.origin.traces.extend(trace);
                     last.add(request, payload_bytes, reply, self.compares_ids);
                 }
             }
@@ -93,10 +111,11 @@ impl Terms {
     pub(crate) fn propose_batch(
         &self,
         publish: PublishBatch,
-        reply: PublishReply,
+        mut reply: PublishReply,
         permit: AdmissionPermit,
     ) -> Option<Proposal> {
         let PublishBatch { mut batch, ack_policy, expected_offset, stamp, order } = publish;
+        let traces = self.tracer.as_ref().map(|tracer| tracer.publish_batch(&batch, &mut reply)).unwrap_or_default();
         if stamp.is_some() && ack_policy != AckPolicy::All {
             reply.answer(Err(PublishError::StampNeedsAll));
             return None;
@@ -112,6 +131,7 @@ impl Terms {
             expected_offset: expected_offset.map_or(-1, |offset| i64::try_from(offset.get()).unwrap_or(i64::MAX)),
             reply,
             permit,
+            origin: Origin { handed_over: self.now, traces },
         })
     }
 
@@ -162,8 +182,17 @@ type GatheredProposal = Proposal<BatchBuilder>;
 
 impl From<GatheredProposal> for Proposal {
     fn from(gathered: GatheredProposal) -> Self {
-        let Proposal { records, claims, payload_bytes, ack_policy, expected_offset, reply, permit } = gathered;
-        Self { records: Records::Gathered(records), claims, payload_bytes, ack_policy, expected_offset, reply, permit }
+        let Proposal { records, claims, payload_bytes, ack_policy, expected_offset, reply, permit, origin } = gathered;
+        Self {
+            records: Records::Gathered(records),
+            claims,
+            payload_bytes,
+            ack_policy,
+            expected_offset,
+            reply,
+            permit,
+            origin,
+        }
     }
 }
 
@@ -175,7 +204,7 @@ impl Proposal {
 
     /// A proposal for each of its messages. Only for messages that were published one by one.
     pub(crate) fn split(self) -> Vec<Self> {
-        let Self { records, claims, ack_policy, expected_offset, reply, permit, .. } = self;
+        let Self { records, claims, ack_policy, expected_offset, reply, permit, mut origin, .. } = self;
         let builder = match records {
             Records::Gathered(builder) => builder,
             Records::Encoded(batch, _) => batch.into_builder(),
@@ -183,7 +212,8 @@ impl Proposal {
         let count = builder.record_count();
         let single = |(((records, payload_bytes), claims), reply)| {
             let (records, permit) = (Records::Gathered(records), permit.clone());
-            Self { records, claims, payload_bytes, ack_policy, expected_offset, reply, permit }
+            let origin = Origin { handed_over: origin.handed_over, traces: std::mem::take(&mut origin.traces) };
+            Self { records, claims, payload_bytes, ack_policy, expected_offset, reply, permit, origin }
         };
         builder.split().zip(claims.split(count)).zip(reply.split(count)).map(single).collect()
     }
@@ -197,7 +227,7 @@ pub(crate) fn batch_rules(message_bytes_max: usize) -> EncodedBatchRules<'static
 
 impl GatheredProposal {
     /// A proposal without messages, with the terms of its `first` one.
-    fn for_first(first: &Publish, room: usize, permit: AdmissionPermit) -> Self {
+    fn for_first(first: &Publish, room: usize, permit: AdmissionPermit, handed_over: Duration) -> Self {
         let mut records = BatchBuilder::with_room_for(room);
         records.compress_with(first.compression);
         let refuses_duplicate = refuses_duplicate(first.message.header_pairs());
@@ -209,6 +239,7 @@ impl GatheredProposal {
             expected_offset: first.expected_offset,
             reply: PublishReply::unheard(),
             permit,
+            origin: Origin { handed_over, traces: Vec::new() },
         }
     }
 
@@ -253,8 +284,14 @@ mod tests {
     use super::*;
     use crate::testing::request;
 
-    const TERMS: Terms =
-        Terms { message_bytes_max: 5, batch_messages_max: 3, expects_offsets: false, compares_ids: true };
+    const TERMS: Terms<'_> = Terms {
+        message_bytes_max: 5,
+        batch_messages_max: 3,
+        expects_offsets: false,
+        compares_ids: true,
+        now: Duration::ZERO,
+        tracer: None,
+    };
 
     fn header(name: &'static str, value: &'static str) -> Header {
         Header { name: Bytes::from_static(name.as_bytes()), value: Bytes::from_static(value.as_bytes()) }

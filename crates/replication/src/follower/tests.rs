@@ -51,12 +51,13 @@ impl Fixture {
             high_watermark: offset(high_watermark),
             batches,
             producers: None,
+            traces: Vec::new(),
         })
     }
 
     fn bare(&mut self, epoch: Option<u64>, start: u64, high_watermark: u64) -> Vec<FollowerEffect> {
         let (previous, high_watermark) = (tail(epoch, start), offset(high_watermark));
-        self.hear(Body::Append { previous, high_watermark, batches: Vec::new(), producers: None })
+        self.hear(Body::Append { previous, high_watermark, batches: Vec::new(), producers: None, traces: Vec::new() })
     }
 
     fn appended(&mut self, epoch: u64, start: u64, end: u64) {

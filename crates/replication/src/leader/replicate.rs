@@ -23,7 +23,13 @@ impl Leader {
     /// The message that carries `batches` to a follower. The batches begin at `start` or before.
     pub fn append_message(&self, start: Offset, batches: Vec<Bytes>) -> Message {
         let previous = LogTail { epoch: self.history.epoch_before(start), end: start };
-        let body = Body::Append { previous, high_watermark: self.high_watermark(), batches, producers: None };
+        let body = Body::Append {
+            previous,
+            high_watermark: self.high_watermark(),
+            batches,
+            producers: None,
+            traces: Vec::new(),
+        };
         Message::new(self.leader_epoch(), body)
     }
 
@@ -228,7 +234,7 @@ impl Leader {
             {
                 follower.on_noticed(high_watermark, now);
                 let previous = LogTail { epoch: history.epoch_before(next), end: next };
-                Body::Append { previous, high_watermark, batches: Vec::new(), producers: None }
+                Body::Append { previous, high_watermark, batches: Vec::new(), producers: None, traces: Vec::new() }
             } else {
                 continue;
             };

@@ -181,7 +181,7 @@ fn push(to: &str, start: u64, bytes_max: usize) -> Effect {
 
 fn notice(to: &str, epoch: Option<u64>, end: u64, high_watermark: u64) -> Effect {
     let (previous, high_watermark) = (tail(epoch, end), Offset::new(high_watermark));
-    send(to, Body::Append { previous, high_watermark, batches: Vec::new(), producers: None })
+    send(to, Body::Append { previous, high_watermark, batches: Vec::new(), producers: None, traces: Vec::new() })
 }
 
 /// The in-sync sets that these effects ask for, as `broker/incarnation`.

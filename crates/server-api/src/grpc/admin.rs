@@ -178,9 +178,13 @@ impl ApiService {
     ) -> Result<v1::ClusterStatusResponse, Status> {
         let admitted = ask(&caller, Need::on_cluster(Action::ClusterStatus))?;
         let page = convert::troubled_page(&request.into_inner());
-        let warnings = self.size_warning(&admitted).into_iter().collect();
         let described =
             self.broker.admin().describe_cluster(&admitted, page, |name| caller.sees(Resource::stream(name)));
+        let maintained =
+            described.members.iter().filter(|it| it.registration.as_ref().is_some_and(|it| it.is_in_maintenance));
+        let maintained = maintained
+            .map(|it| format!("`{0}` is in maintenance until `liftbridge-admin cluster maintenance off {0}`", it.id));
+        let warnings = self.size_warning(&admitted).into_iter().chain(maintained).collect();
         Ok(convert::cluster_status(described, warnings))
     }
 

@@ -15,6 +15,7 @@ use super::admission::{Call, admit, patience_of_publish};
 use super::convert::{InvalidRequest, ReplyTo};
 use super::deadline::deadline;
 use super::{ApiService, convert, status};
+use crate::trace_headers::StoredContext;
 
 /// How long a publish waits for its outcome if the caller has set no deadline. Some client libraries set none and
 /// would wait forever. This is longer than it takes to replace a lost leader (2 s), and as long as the Go and Rust
@@ -39,8 +40,10 @@ impl ApiService {
         let deadline = deadline(&request)?;
         let has_deadline = deadline.is_some();
         let compression = convert::wanted_compression(request.metadata()).map_err(|error| status::invalid(&error))?;
+        let context = StoredContext::of(request.metadata().as_ref());
         let (mut publish, reply_to) = read(request.into_inner()).map_err(|error| status::invalid(&error))?;
         publish.compression = compression;
+        context.add_to(&mut publish.message, self.broker.message_bytes_max());
         let policy = publish.ack_policy;
         let publish = admit(&caller, publish)?;
         let bytes = publish.request().payload_bytes();

@@ -16,6 +16,7 @@ use liftbridge_proto::v1::access_server::AccessServer;
 use liftbridge_proto::v1::admin_server::AdminServer;
 use liftbridge_proto::v1::auth_server::AuthServer;
 use liftbridge_proto::v1::batches_server::BatchesServer;
+use liftbridge_proto::v1::operations_server::OperationsServer;
 use liftbridge_proto::v1::producers_server::ProducersServer;
 use tokio_util::task::TaskTracker;
 use tonic::Code;
@@ -86,7 +87,7 @@ impl GrpcServer {
         let reading = service.clone();
         let read = tower::service_fn(move |request: Request<_>| serve_read(reading.clone(), request.map(Body::new)));
         let flatbuffers = flatbuffers::routes(service.clone(), request_bytes_max);
-        let admin = AdminServer::new(service.clone());
+        let (admin, operations) = (AdminServer::new(service.clone()), OperationsServer::new(service.clone()));
         let (access, gate) = (AccessServer::new(service.clone()), service.gate.clone());
         let auth = AuthServer::new(service.clone()).max_decoding_message_size(SASL_BYTES_MAX);
         let batches = BatchesServer::new(service.clone()).max_decoding_message_size(request_bytes_max);
@@ -96,7 +97,8 @@ impl GrpcServer {
         let health = Health(health);
         health.set(ServingStatus::NotServing).await;
         let services = Routes::new(api).add_service(admin).add_service(batches).add_service(health_service);
-        let router = services.add_service(access).add_service(auth).add_service(producers).into_axum_router();
+        let services = services.add_service(access).add_service(auth).add_service(producers);
+        let router = services.add_service(operations).into_axum_router();
         let path = PublishAsyncRoute::path();
         let router = router.route_service(&path, publish_async).route_service(&SubscribeRoute::path(), subscribe);
         let routes = Routes::from(router.route_service(READ_PATH, read)).prepare();

@@ -11,6 +11,7 @@ use liftbridge_proto::{THROTTLED_MS, api};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::diagnostics::Inspector;
 use crate::lifetime::Lifetime;
 
 /// The answer type of a call that another service handles.
@@ -21,6 +22,7 @@ type Never<T> = futures_util::stream::Pending<Result<T, Status>>;
 pub(crate) struct ApiService {
     pub(super) broker: Broker,
     pub(super) gate: Gate,
+    pub(super) inspector: Arc<Inspector>,
     /// Ends calls that would otherwise never end, and counts the calls that the server's stop waits for.
     pub(super) lifetime: Lifetime,
     /// Whether the log already has the warning about too many streams for existing clients.
@@ -29,8 +31,8 @@ pub(crate) struct ApiService {
 
 impl ApiService {
     /// The calls for this broker.
-    pub(crate) fn new(broker: Broker, gate: Gate, lifetime: Lifetime) -> Self {
-        Self { broker, gate, lifetime, has_warned_of_size: Arc::default() }
+    pub(crate) fn new(broker: Broker, gate: Gate, inspector: Arc<Inspector>, lifetime: Lifetime) -> Self {
+        Self { broker, gate, inspector, lifetime, has_warned_of_size: Arc::default() }
     }
 
     /// The same calls for a caller that waits until `deadline`.
@@ -44,9 +46,10 @@ macro_rules! unary {
     ($self:ident.$handler:ident($request:ident) as $rpc:literal) => {{
         let deadline = $crate::grpc::deadline(&$request)?;
         let service = $self.answering_by(deadline);
+        let observed = $crate::grpc::observed::Observed::begin($rpc, &$request);
         let call =
             async { service.$handler($crate::grpc::admission::Call::in_turn($rpc, deadline, $request).await?).await };
-        $crate::grpc::admission::timed($rpc, deadline, call).await.map(Response::new)
+        observed.end($crate::grpc::admission::timed($rpc, deadline, call).await).map(Response::new)
     }};
 }
 

@@ -27,7 +27,7 @@ const WHOLE_READS_MAX: usize = 128;
 const TURN_COUNTERS: usize = 251;
 
 /// The settings of the HTTP API.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HttpApiConfig {
     /// The web pages that may use it.
     pub origins: Vec<Origin>,

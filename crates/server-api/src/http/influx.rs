@@ -18,6 +18,7 @@ use super::login::Asker;
 use super::parameters::{Known, Parameters};
 use super::publish::{Idempotency, Plan, RequestBody, ingest, precision};
 use super::refusal::{Code, Refusal, json_line, quoted};
+use crate::trace_headers::StoredContext;
 
 /// The most bytes of the header that repeats an error, and of a query.
 const ERROR_HEADER_BYTES_MAX: usize = 1024;
@@ -80,6 +81,7 @@ fn plan(api: &Api, version: Version, known: Known, head: &Parts) -> Result<(Stri
         LineProtocolOptions { precision: precision(&mut parameters)?.unwrap_or(usual), timestamp_in_value: false };
     let mut plan = Plan::new(api, Layout::LineProtocol(options));
     plan.idempotency = Idempotency::of_request(&head.headers)?;
+    plan.context = StoredContext::of(&head.headers);
     plan.may_be_empty = true;
     plan.skips_bad_rows = !parameters.is("accept_partial", "false", "true")?;
     if parameters.is("no_sync", "true", "false")? {

@@ -38,7 +38,7 @@ impl Asker {
         Ok(self.visitor()?.caller(self.credentials.as_ref(), self.client_id.as_deref()).await?)
     }
 
-    fn visitor(&self) -> Result<&Visitor, Refusal> {
+    pub(super) fn visitor(&self) -> Result<&Visitor, Refusal> {
         self.visitor.as_ref().ok_or_else(|| Refusal::unavailable("the request has no connection"))
     }
 }

@@ -22,18 +22,9 @@ pub(super) async fn metrics(State(state): State<HttpState>, head: Parts) -> Resp
     {
         return refusal.into_response();
     }
-    let Ok(permit) = state.rendering.clone().acquire_owned().await else {
-        return StatusCode::SERVICE_UNAVAILABLE.into_response();
-    };
-    // Rendering thousands of partitions takes long enough to delay other requests, so it runs in its own thread.
-    let rendered = tokio::task::spawn_blocking(move || {
-        let _permit = permit;
-        let Some(broker) = state.backend.get() else { return state.page.render() };
-        state.page.render_with(|| broker.show_metrics())
-    });
-    match rendered.await {
-        Ok(page) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], page).into_response(),
-        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+    match state.inspector.metrics(state.backend.get().cloned()).await {
+        Some(page) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], page).into_response(),
+        None => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }
 

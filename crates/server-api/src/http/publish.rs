@@ -96,7 +96,8 @@ pub(super) async fn ingest(
         counter!(HTTP_ROWS, "format" => plan.options.layout.format().name(), "outcome" => outcome).increment(count);
     };
     let keyless = plan.idempotency.partition(&stream).unwrap_or_else(|| api.next_partition(&stream));
-    let routing = Routing { stream: &stream, named: plan.partition, keyless };
+    let routing =
+        Routing { context: (&plan.context, api.message_bytes_max), stream: &stream, named: plan.partition, keyless };
     let may_be_refused = !plan.skips_bad_rows || !stream.readonly_partitions.is_empty();
     if plan.lists_offsets || (held.is_whole && may_be_refused) {
         let checked = check_rows(plan, routing, &held).await;

@@ -18,7 +18,12 @@ use axum::response::{IntoResponse, Response};
 use super::context::Api;
 use super::parameters::Known;
 use super::refusal::Refusal;
-use request::{ReadRequest, Way};
+pub(super) use request::ReadRequest;
+use request::Way;
+
+pub(super) use item::Item;
+pub(super) use position::Position;
+pub(super) use reader::Reader;
 
 pub(super) async fn read(api: Arc<Api>, known: Known, head: Parts) -> Response {
     let way = Way::of(&head.headers);

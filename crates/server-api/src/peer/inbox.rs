@@ -105,6 +105,11 @@ impl Inbox {
         Some(crate::grpc::convert::access_standing(self.broker.get()?.access_standing(version_min).await))
     }
 
+    /// This server's report. `None` while it starts or stops.
+    pub(crate) async fn report(&self, with_use: bool) -> Option<v1::ServerReport> {
+        self.broker.get()?.report(with_use).await.map(super::convert::wire_report)
+    }
+
     /// Handles the heartbeat of a broker.
     pub(crate) async fn heartbeat(&self, from: &BrokerId, request: &v1::HeartbeatRequest) -> v1::HeartbeatAnswer {
         let answer = match (self.broker.get(), convert::heartbeat(from, request)) {

@@ -9,7 +9,7 @@ use liftbridge_broker::{
     ACCESS_PATIENCE, AccessStanding, Command, CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor,
     FrameInbox, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, PartitionExtent, PartitionLinks, PartitionMessage,
     PeerCall, PeerError, PeerFrames, PeerInbox, Peers, PositionCorrection, ProposeAnswer, Publish, PublishError,
-    PublishReply, ReplicaMessageBody as Body, SetCursor, StoredPosition, UnreadPartitions,
+    PublishReply, ReplicaMessageBody as Body, ServerReport, SetCursor, StoredPosition, UnreadPartitions,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::link_message::Message;
@@ -32,6 +32,8 @@ const HEARTBEAT_PATIENCE: Duration = Duration::from_secs(1);
 const LOG_END_PATIENCE: Duration = Duration::from_millis(500);
 /// The same for a report about partitions that no member of a group reads.
 const UNREAD_PATIENCE: Duration = Duration::from_millis(500);
+/// The same for a report, for which the other server may measure the lag of groups.
+const REPORT_PATIENCE: Duration = Duration::from_secs(3);
 /// The same for a correction of a position, which has to be stored.
 const CORRECTION_PATIENCE: Duration = Duration::from_secs(5);
 
@@ -228,6 +230,21 @@ impl Peers for LinkedPeers {
             let answer = within(ACCESS_PATIENCE, connection.id.as_str(), asked).await?;
             let v1::AccessStanding { version, policy_file, audit_trouble } = answer.into_inner();
             Ok(AccessStanding { version, policy_file, audit_trouble })
+        })
+    }
+
+    fn report(&self, to: &BrokerId, with_use: bool) -> PeerCall<'_, Option<ServerReport>> {
+        let connection = self.connection(to);
+        Box::pin(async move {
+            let connection = connection?;
+            let mut client = connection.client.clone().max_decoding_message_size(super::MESSAGE_BYTES_MAX);
+            let asked = async {
+                match client.report(patient(v1::ReportRequest { with_use }, REPORT_PATIENCE)).await {
+                    Err(status) if status.code() == Code::Unimplemented => Ok(None),
+                    answer => Ok(Some(convert::report(answer?.into_inner()))),
+                }
+            };
+            within(REPORT_PATIENCE, connection.id.as_str(), asked).await
         })
     }
 

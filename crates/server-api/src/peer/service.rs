@@ -122,6 +122,12 @@ impl Peer for PeerService {
         Ok(Response::new(standing.ok_or_else(|| Status::unavailable("the server is starting"))?))
     }
 
+    async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ServerReport>, Status> {
+        caller(&request)?;
+        let report = self.inbox.report(request.into_inner().with_use).await;
+        Ok(Response::new(report.ok_or_else(|| Status::unavailable("the server is starting or stopping"))?))
+    }
+
     async fn publish(&self, request: Request<Streaming<v1::ForwardedPublish>>) -> Result<Response<Outcomes>, Status> {
         caller(&request)?;
         let taken_in = take_in(self.inbox.clone(), request.into_inner(), self.stopping.clone());

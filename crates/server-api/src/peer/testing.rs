@@ -123,6 +123,10 @@ impl PeerInbox for Notebook {
         Box::pin(std::future::ready(Err(FetchError::NotFound)))
     }
 
+    fn report(&self, _with_use: bool) -> PeerAnswer<'_, Option<liftbridge_broker::ServerReport>> {
+        Box::pin(std::future::ready(None))
+    }
+
     fn access_standing(&self, version: u64) -> PeerAnswer<'_, liftbridge_broker::AccessStanding> {
         Box::pin(std::future::ready(liftbridge_broker::AccessStanding { version, ..Default::default() }))
     }

@@ -78,7 +78,7 @@ impl PeerTls {
     }
 
     /// The TLS settings for the listener.
-    pub(crate) fn listening(&self) -> Arc<Tls> {
+    pub fn listening(&self) -> Arc<Tls> {
         Arc::clone(&self.listening)
     }
 

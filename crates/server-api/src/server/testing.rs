@@ -94,6 +94,37 @@ pub(crate) async fn bind() -> Server {
     bind_with(None).await
 }
 
+#[derive(Debug)]
+struct NoProcess;
+
+impl crate::Diagnostics for NoProcess {
+    fn settings(&self) -> Vec<crate::ShownSetting> {
+        Vec::new()
+    }
+
+    fn set_log_levels(&self, _: &[String], _: Duration) -> Result<(), String> {
+        Err("there is no log".to_owned())
+    }
+
+    fn log(&self, _: Duration) -> String {
+        String::new()
+    }
+
+    fn process(&self) -> String {
+        String::new()
+    }
+
+    fn files(&self) -> String {
+        String::new()
+    }
+
+    fn processor_time(&self) -> Option<Duration> {
+        None
+    }
+
+    fn show_metrics(&self) {}
+}
+
 pub(crate) async fn bind_with(tls: Option<Arc<Tls>>) -> Server {
     let config = ServerConfig {
         grpc_address: "127.0.0.1:0".to_owned(),
@@ -105,6 +136,8 @@ pub(crate) async fn bind_with(tls: Option<Arc<Tls>>) -> Server {
         connections_max: 16,
         message_bytes_max: MESSAGE_BYTES_MAX,
         metrics: MetricsPage::detached(),
+        diagnostics: Arc::new(NoProcess),
+        console: None,
         are_metrics_open: false,
         gate: Gate::new(liftbridge_gate::GateConfig::default()),
         local_socket: None,

@@ -145,6 +145,15 @@ fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
         ("DescribeProducers", of_orders(None), &["ExplainPartition stream:orders"]),
         ("DescribeProducers", of_orders(Some(7)), &["Publish stream:orders"]),
     ];
+    let (maintain, diagnose) = (&["MaintainCluster cluster"], &["Diagnose cluster"]);
+    let operations: Vec<Case> = vec![
+        ("DescribeServers", Vec::new(), &["ClusterStatus cluster"]),
+        ("FinalizeUpgrade", Vec::new(), maintain),
+        ("SetMaintenance", message!(v1::SetMaintenanceRequest { server: "none" }), maintain),
+        ("ShowSettings", Vec::new(), diagnose),
+        ("SetLogLevels", Vec::new(), diagnose),
+        ("Diagnose", Vec::new(), diagnose),
+    ];
     let named = |rpc| vec![(rpc, Vec::new(), &[][..])];
     let services = [
         ("proto.API", [api_cases(), named("FetchMetadata")].concat()),
@@ -152,6 +161,7 @@ fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
         ("liftbridge.v1.Access", [access_cases(), named("ListPolicy")].concat()),
         ("liftbridge.v1.Batches", batches),
         ("liftbridge.v1.Producers", producers),
+        ("liftbridge.v1.Operations", operations),
     ];
     let with_paths = |(service, cases): (&'static str, Vec<Case>)| {
         cases.into_iter().map(move |(rpc, message, rights)| (format!("/{service}/{rpc}"), message, rights))
@@ -167,6 +177,7 @@ fn every_call_has_a_case() {
         include_str!("../../../../proto/liftbridge/v1/access.proto"),
         include_str!("../../../../proto/liftbridge/v1/batches.proto"),
         include_str!("../../../../proto/liftbridge/v1/producers.proto"),
+        include_str!("../../../../proto/liftbridge/v1/operations.proto"),
     ];
     let lines = files.iter().flat_map(|file| file.lines());
     let declared: BTreeSet<&str> =

@@ -30,6 +30,8 @@ pub(super) struct TroubledView {
 }
 
 impl TroubledArguments {
+    pub(super) const MOST: Self = Self { limit: 1000, skip: 0 };
+
     pub(super) fn page(self) -> TroubledPage {
         TroubledPage { skipped: self.skip, max: self.limit }
     }

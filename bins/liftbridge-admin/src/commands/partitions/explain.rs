@@ -76,12 +76,20 @@ struct ReplicaView {
 }
 
 pub(super) async fn run(arguments: &ExplainArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let explained = client.explain_partition(&arguments.stream, arguments.partition).await?;
+    explain_one(&arguments.stream, arguments.partition, client, output).await
+}
+
+pub(in crate::commands) async fn explain_one(
+    stream: &str,
+    partition: PartitionId,
+    client: &Client,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let explained = client.explain_partition(stream, partition).await?;
     let mut view = ExplanationView::of(explained);
     // Only a leader that has just answered is asked, and its second answer may be missing.
     if view.log_end.is_some() && view.waits_for.is_empty() {
-        let asked =
-            tokio::time::timeout(IDS_PATIENCE, client.describe_producers(&arguments.stream, arguments.partition));
+        let asked = tokio::time::timeout(IDS_PATIENCE, client.describe_producers(stream, partition));
         let known = asked.await.ok().and_then(Result::ok).filter(|known| known.kept_window < known.duplicate_window);
         view.short_window = known.as_ref().map(ids_text);
     }

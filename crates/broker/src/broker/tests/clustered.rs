@@ -219,6 +219,11 @@ impl Peers for Wire {
         Box::pin(async move { Ok(inbox?.access_standing(version_min).await) })
     }
 
+    fn report(&self, to: &BrokerId, with_use: bool) -> PeerCall<'_, Option<crate::ServerReport>> {
+        let inbox = self.to(to);
+        Box::pin(async move { Ok(inbox?.report(with_use).await) })
+    }
+
     fn publish(&self, to: &BrokerId, request: Publish, reply: PublishReply) {
         match self.to(to) {
             Ok(inbox) => {

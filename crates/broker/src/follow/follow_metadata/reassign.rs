@@ -18,10 +18,23 @@ pub(super) async fn reassign(node: &Arc<Node>, reassigned: ReassignedPartitions)
     let Some(stream) = node.replicas.streams.get_with_id(&reassigned.name, reassigned.stream) else { return };
     for (id, agreed) in &reassigned.partitions {
         if let Some(partition) = stream.partition(*id) {
+            count_changes(node, partition, agreed);
             drop(place(node, &stream, partition, agreed).await);
         }
     }
     node.replicas.listener_news.tell(stream.id);
+}
+
+/// Only the leader counts, so that the sum over all servers is right.
+fn count_changes(node: &Node, before: &LocalPartition, agreed: &AgreedPartition) {
+    if agreed.leader.as_ref() != Some(&node.member.id) {
+        return;
+    }
+    let (metrics, in_sync) = (node.replicas.host.metrics(), before.in_sync());
+    let only_in = |one: &[BrokerId], other: &[BrokerId]| one.iter().filter(|id| !other.contains(id)).count() as u64;
+    metrics.leader_changes.increment(u64::from(before.leader() != agreed.leader));
+    metrics.isr_left.increment(only_in(&in_sync, &agreed.isr));
+    metrics.isr_joined.increment(only_in(&agreed.isr, &in_sync));
 }
 
 /// Carries out that partitions begin at a later offset. Returns when no subscriber here sees the removed records.

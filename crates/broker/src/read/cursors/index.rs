@@ -83,7 +83,12 @@ impl CursorIndex {
 
     /// The keys of all cursors that have a position.
     pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.cursors.iter().filter(|(_, entry)| entry.cursor.is_some()).map(|(key, _)| &**key)
+        self.entries().map(|(key, _)| key)
+    }
+
+    /// All cursors that have a position, with their keys.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&[u8], Cursor)> {
+        self.cursors.iter().filter_map(|(key, entry)| Some((&**key, entry.cursor?)))
     }
 
     /// Whether there is room to set the cursor of this key.

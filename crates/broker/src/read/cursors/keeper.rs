@@ -141,6 +141,18 @@ impl CursorKeeper {
         places.map(|(_, place)| place).collect()
     }
 
+    /// The next message of each group in each partition. `id_of` finds the stream that has a name now.
+    pub(crate) fn positions(
+        &self,
+        id_of: impl Fn(&str) -> Option<StreamId>,
+    ) -> impl Iterator<Item = (String, GroupPlace, Offset)> {
+        self.index.entries().filter_map(move |(key, cursor)| {
+            let (group, place) = place_of_key(key)?;
+            let is_present = cursor.is_of(Some(id_of(&place.stream)?));
+            is_present.then(|| (group.to_owned(), place, next_behind(cursor.position)))
+        })
+    }
+
     /// Takes the turn to set the cursor of this key. Returns `false` if another request has it. The caller has to
     /// end the turn with [`end_turn`](Self::end_turn).
     #[must_use = "a caller without the turn has to wait"]

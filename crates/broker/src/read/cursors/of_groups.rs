@@ -78,6 +78,20 @@ impl CursorCalls<'_> {
         Ok(places.into_iter().take(count_max).collect())
     }
 
+    /// The positions of groups in existing streams that this broker keeps, `count_max` at most. Each is the offset of
+    /// the next message.
+    pub(crate) async fn positions_of_groups(self, count_max: usize) -> Vec<(String, GroupPlace, Offset)> {
+        let (streams, mut positions) = (&self.node.replicas.streams, Vec::new());
+        let Some(cursors) = streams.get(CURSORS) else { return positions };
+        for led in cursors.partitions.iter().filter(|partition| partition.leading_replica().is_some()) {
+            let Ok(place) = self.place_numbered(led.route().partition).await else { continue };
+            let keeper = place.cursors.keeper();
+            let found = keeper.positions(|name| streams.get(name).map(|stream| stream.id));
+            positions.extend(found.take(count_max - positions.len()));
+        }
+        positions
+    }
+
     /// This partition of `__cursors`, with all committed records taken in.
     async fn place_numbered(self, cursors_partition: PartitionId) -> Result<CursorHome, CursorError> {
         let place = self.place(|_| usize::try_from(cursors_partition.get()).unwrap_or(usize::MAX)).await?;
@@ -141,7 +155,12 @@ impl CursorCalls<'_> {
     }
 
     /// The extent of a partition, from its leader; `None` if it does not answer.
-    async fn extent_of(self, stream: &LocalStream, id: PartitionId, group: Option<GroupId>) -> Option<PartitionExtent> {
+    pub(crate) async fn extent_of(
+        self,
+        stream: &LocalStream,
+        id: PartitionId,
+        group: Option<GroupId>,
+    ) -> Option<PartitionExtent> {
         let Some(partition) = stream.partition(id) else { return Some(NOTHING) };
         match partition.leader()? {
             leader if leader == self.node.member.id => self.node.led_extent((stream.id, id), group.as_ref()),

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use liftbridge_types::{Codec, LeaderEpoch, Offset, ProducerEpoch, Timestamp};
+use liftbridge_types::{Codec, LeaderEpoch, Offset, ProducerEpoch, Timestamp, is_traceparent};
 
 use super::{EncodedBatch, PLAIN_BYTES_MAX, SLACK_BYTES};
 use crate::batch::header::{BatchHeader, HEADER_BYTES, ProducerStamp};
@@ -70,7 +70,7 @@ impl EncodedBatch {
     pub fn of_kafka(batch: &KafkaBatch, rules: &KafkaRules) -> Result<Self, KafkaBatchError> {
         let head = *batch.head();
         check_head(&head, rules)?;
-        let (payload_bytes, max_time) = check_records(batch, rules)?;
+        let (payload_bytes, max_time, has_trace_contexts) = check_records(batch, rules)?;
         // Some producers leave the latest time out, and lookups by time rely on it.
         let stored = batch.with_head(match rules.append_time {
             Some(max_time) => KafkaHead { has_append_time: true, max_time, ..head },
@@ -97,7 +97,7 @@ impl EncodedBatch {
             is_kafka: head.record_count > 0,
         };
         header.encode_into(&mut bytes);
-        Ok(Self { header, bytes, payload_bytes, has_message_ids: false })
+        Ok(Self { header, bytes, payload_bytes, has_message_ids: false, has_trace_contexts })
     }
 }
 
@@ -118,12 +118,12 @@ fn check_head(head: &KafkaHead, rules: &KafkaRules) -> Result<(), KafkaBatchErro
 }
 
 /// Returns the bytes of all keys, values and headers, and the latest time.
-fn check_records(batch: &KafkaBatch, rules: &KafkaRules) -> Result<(usize, i64), KafkaBatchError> {
+fn check_records(batch: &KafkaBatch, rules: &KafkaRules) -> Result<(usize, i64, bool), KafkaBatchError> {
     let limit = rules.plain_bytes_max();
     if batch.wire_bytes() > limit {
         return Err(KafkaBatchError::TooLarge { limit, unit: "bytes" });
     }
-    let (mut payload_bytes, mut max_time) = (0, NO_TIME);
+    let (mut payload_bytes, mut max_time, mut has_trace_contexts) = (0, NO_TIME, false);
     batch.records(limit)?.visit(|index, record| {
         let bytes = record.payload_bytes();
         if bytes > rules.message_bytes_max {
@@ -131,9 +131,10 @@ fn check_records(batch: &KafkaBatch, rules: &KafkaRules) -> Result<(usize, i64),
         }
         rules.check(index, &record)?;
         (payload_bytes, max_time) = (payload_bytes + bytes, max_time.max(record.time));
+        has_trace_contexts |= record.headers().any(|(name, _)| is_traceparent(name));
         Ok(())
     })?;
-    Ok((payload_bytes, max_time))
+    Ok((payload_bytes, max_time, has_trace_contexts))
 }
 
 fn stamp(KafkaProducer { id, epoch, base_sequence }: KafkaProducer) -> Result<ProducerStamp, KafkaBatchError> {

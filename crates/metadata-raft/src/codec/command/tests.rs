@@ -2,6 +2,7 @@ use liftbridge_types::{SettingOverrides, StreamSetting};
 use proptest::prelude::*;
 
 use super::*;
+use crate::command::MoveLeader;
 use crate::command::{AssignReplicas, DrainBroker, SetReplicaCount};
 use crate::test_commands::*;
 

@@ -21,7 +21,8 @@ fn a_follower_inside_the_log_gets_what_it_lacks() {
             previous: tail(Some(10), 4),
             high_watermark: Offset::new(3),
             batches: Vec::new(),
-            producers: None
+            producers: None,
+            traces: Vec::new()
         }
     );
 }

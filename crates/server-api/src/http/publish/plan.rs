@@ -15,6 +15,7 @@ use super::idempotency::Idempotency;
 use crate::http::context::Api;
 use crate::http::parameters::{ACK_POLICIES, Known, Parameters, ack_policy, header_text};
 use crate::http::refusal::{Code, Refusal, quoted};
+use crate::trace_headers::StoredContext;
 
 /// The media type that `curl -d` sends by itself. It says nothing about the body.
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -32,6 +33,7 @@ pub(in crate::http) struct Plan {
     pub(super) expected_offset: Option<u64>,
     pub(super) lists_offsets: bool,
     pub(in crate::http) idempotency: Idempotency,
+    pub(in crate::http) context: StoredContext,
     /// How long the server waits for the next ack.
     pub(super) timeout: Duration,
     pub(in crate::http) may_be_empty: bool,
@@ -51,6 +53,7 @@ impl Plan {
             expected_offset: None,
             lists_offsets: false,
             idempotency: Idempotency::default(),
+            context: StoredContext::default(),
             timeout: Duration::from_secs(TIMEOUT_DEFAULT),
             may_be_empty: false,
             is_format_guessed: false,
@@ -76,6 +79,7 @@ impl Plan {
             lists_offsets: parameters.is("offsets", "true", "false")?,
             timeout: Duration::from_secs(parameters.number("timeout", 1..=TIMEOUT_MAX)?.unwrap_or(TIMEOUT_DEFAULT)),
             idempotency: Idempotency::of_request(&head.headers)?,
+            context: StoredContext::of(&head.headers),
             may_be_empty: of_path == Some(Format::Raw),
             is_format_guessed,
             is_from_curl_data: media.name == FORM,

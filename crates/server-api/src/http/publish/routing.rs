@@ -5,6 +5,7 @@ use liftbridge_ingest_formats::{BadRow, Parser, Row};
 use liftbridge_types::Message;
 
 use crate::http::refusal::{Code, Refusal};
+use crate::trace_headers::StoredContext;
 
 /// The partitions for the rows of one request.
 #[derive(Clone, Copy, Debug)]
@@ -14,12 +15,15 @@ pub(super) struct Routing<'a> {
     pub(super) named: Option<u32>,
     /// The partition of rows without a key. It is one for the whole request, so that a file stays in order.
     pub(super) keyless: u32,
+    /// The request's trace context, and the most bytes of a message that gets it.
+    pub(super) context: (&'a StoredContext, usize),
 }
 
 impl Routing<'_> {
     /// The parser's next row with its partition.
     pub(super) fn next_row(&self, parser: &mut Parser) -> Option<Result<(u32, Message), BadRow>> {
-        Some(parser.next_row()?.and_then(|Row { message, partition }| {
+        Some(parser.next_row()?.and_then(|Row { mut message, partition }| {
+            self.context.0.add_to(&mut message, self.context.1);
             let partition = self.named.or(partition).or_else(|| partition_of_key(&message, self.stream));
             match (partition.unwrap_or(self.keyless), self.stream.partition_count) {
                 (partition, count) if partition < count => Ok((partition, message)),

@@ -13,14 +13,14 @@ use serde::de::IgnoredAny;
 
 /// A message, or the news that some are missing.
 #[derive(Debug)]
-pub(super) enum Item {
+pub(in crate::http) enum Item {
     Message(Record),
     Gap(Gap),
 }
 
 /// The offsets from `from` up to `to` cannot be read.
 #[derive(Debug)]
-pub(super) struct Gap {
+pub(in crate::http) struct Gap {
     pub(super) from: Offset,
     pub(super) to: Offset,
     pub(super) reason: GapReason,

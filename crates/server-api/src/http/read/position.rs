@@ -11,15 +11,15 @@ pub(super) const PARTITIONS_MAX: u32 = 1024;
 ///
 /// Its text is `s` and hexadecimal numbers with dots between them: the time, the first partition, the offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Position {
+pub(in crate::http) struct Position {
     /// When the stream was created. It tells the stream from an earlier one of the same name.
     pub(super) created_at: Timestamp,
-    pub(super) first_partition: u32,
-    pub(super) offsets: Vec<Offset>,
+    pub(in crate::http) first_partition: u32,
+    pub(in crate::http) offsets: Vec<Offset>,
 }
 
 impl Position {
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub(in crate::http) fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.strip_prefix('s')?.split('.').map(|digits| u64::from_str_radix(digits, 16).ok());
         let created_at = Timestamp::from_nanos(numbers.next()??.cast_signed());
         let first_partition = numbers.next()??.try_into().ok()?;
@@ -29,7 +29,7 @@ impl Position {
     }
 
     /// The text needs no escapes in a URL or in JSON.
-    pub(super) fn write(&self, text: &mut Vec<u8>) {
+    pub(in crate::http) fn write(&self, text: &mut Vec<u8>) {
         let written = write!(text, "s{:x}.{:x}", self.created_at.as_nanos(), self.first_partition);
         let written =
             self.offsets.iter().fold(written, |before, offset| before.and(write!(text, ".{:x}", offset.get())));

@@ -29,7 +29,7 @@ const LOOKUPS_AT_ONCE: usize = 16;
 const MODEST_BYTES: usize = 16 * 1024;
 
 /// One client's read. Partitions are named by their index in its position. All its waits are cancel safe.
-pub(super) struct Reader {
+pub(in crate::http) struct Reader {
     source: Arc<Source>,
     /// Whether the client has named no partition.
     wants_all: bool,
@@ -55,7 +55,7 @@ pub(super) struct Reader {
 
 impl Reader {
     /// Finds the start in each partition.
-    pub(super) async fn open(api: &Api, request: &ReadRequest) -> Result<Self, Refusal> {
+    pub(in crate::http) async fn open(api: &Api, request: &ReadRequest) -> Result<Self, Refusal> {
         let caller = api.caller(&request.asker).await?;
         let stream = caller.outline(Action::Subscribe, &request.stream).await?;
         let slot = caller.gate.open_subscription()?;
@@ -108,7 +108,7 @@ impl Reader {
     }
 
     /// Makes the read end at the present end of each partition, however fast it grows.
-    pub(super) fn stop_at_present_end(&mut self) {
+    pub(in crate::http) fn stop_at_present_end(&mut self) {
         self.ends = Some(BTreeMap::new());
     }
 
@@ -117,12 +117,12 @@ impl Reader {
     }
 
     /// The position after the items that were taken.
-    pub(super) fn position(&self) -> &Position {
+    pub(in crate::http) fn position(&self) -> &Position {
         &self.position
     }
 
     /// Why a partition is left out at the moment.
-    pub(super) fn trouble(&self) -> Option<&Refusal> {
+    pub(in crate::http) fn trouble(&self) -> Option<&Refusal> {
         self.troubles.values().next()
     }
 
@@ -133,18 +133,34 @@ impl Reader {
 
     /// Takes the next item, and writes it as JSON on one line.
     pub(super) fn take(&mut self, json: &mut Vec<u8>) {
-        if let Some((index, item, next)) = self.at_hand.pop_front() {
-            self.meter.owe(if let Item::Message(record) = &item { record_bytes(record) as u64 } else { 0 });
+        if let Some((index, item)) = self.take_indexed() {
             self.writer.write(index, &item, json);
-            self.position.offsets[index] = next;
-        }
-        if self.at_hand.is_empty() {
-            (self.at_hand, self.whole_read) = (VecDeque::new(), None);
         }
     }
 
+    /// Takes the next item, with the number of its partition.
+    pub(in crate::http) fn take_item(&mut self) -> Option<(u32, Item)> {
+        self.take_indexed().map(|(index, item)| (self.partition(index), item))
+    }
+
+    fn take_indexed(&mut self) -> Option<(usize, Item)> {
+        let (index, item, next) = self.at_hand.pop_front()?;
+        self.meter.owe(if let Item::Message(record) = &item { record_bytes(record) as u64 } else { 0 });
+        self.position.offsets[index] = next;
+        if self.at_hand.is_empty() {
+            (self.at_hand, self.whole_read) = (VecDeque::new(), None);
+        }
+        Some((index, item))
+    }
+
+    /// Begins earlier, so that about `count` messages of all partitions together come before the start.
+    pub(in crate::http) fn step_back(&mut self, count: u64) {
+        let each = (count / self.position.offsets.len().max(1) as u64).max(1);
+        self.position.offsets.iter_mut().for_each(|offset| *offset = Offset::new(offset.get().saturating_sub(each)));
+    }
+
     /// Reads until an item is at hand. `false` if all partitions are read to their end, or cannot be read.
-    pub(super) async fn fill(&mut self) -> Result<bool, Refusal> {
+    pub(in crate::http) async fn fill(&mut self) -> Result<bool, Refusal> {
         while self.at_hand.is_empty() {
             if self.fetching.is_none() {
                 let Some(index) = self.due.pop_front() else { return Ok(false) };
@@ -173,7 +189,7 @@ impl Reader {
     }
 
     /// Waits until an item is at hand.
-    pub(super) async fn wait(&mut self) -> Result<(), Refusal> {
+    pub(in crate::http) async fn wait(&mut self) -> Result<(), Refusal> {
         (&mut self.refused).now_or_never().map_or(Ok(()), Err)?;
         if self.wants_all && self.source.caller.broker.has_grown(&self.source.stream) {
             return Err(Refusal::unavailable(

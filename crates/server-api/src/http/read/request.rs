@@ -51,7 +51,7 @@ impl Way {
 
 /// Where reading begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Start {
+pub(in crate::http) enum Start {
     At(StartPosition),
     /// Where an earlier answer has ended.
     After(Position),
@@ -59,7 +59,7 @@ pub(super) enum Start {
 
 /// The parameters of a read.
 #[derive(Clone, Debug)]
-pub(super) struct ReadRequest {
+pub(in crate::http) struct ReadRequest {
     pub(super) asker: Asker,
     pub(super) stream: String,
     /// `None` = all partitions.
@@ -76,6 +76,27 @@ pub(super) struct ReadRequest {
 }
 
 impl ReadRequest {
+    /// A read without limits, for the console. `from` is as in the API.
+    pub(in crate::http) fn new(
+        head: &Parts,
+        stream: &str,
+        partition: Option<u32>,
+        from: &str,
+    ) -> Result<Self, Refusal> {
+        let invalid = || Refusal::bad_parameter("the start must be an offset, or a time such as 2026-12-24T10:00:00Z");
+        let (asker, stream, start) = (Asker::of(head), stream.to_owned(), start(from).ok_or_else(invalid)?);
+        Ok(Self {
+            asker,
+            stream,
+            partition,
+            start,
+            embeds_json: false,
+            limit: u64::MAX,
+            wait: Duration::ZERO,
+            credit: None,
+        })
+    }
+
     pub(super) fn parse(way: Way, known: Known, head: &Parts) -> Result<Self, Refusal> {
         let mut parameters = Parameters::parse(head.uri.query(), known)?;
         parameters.text("access_token");

@@ -5,7 +5,7 @@ use std::ops::Range;
 use liftbridge_broker::{LogTail, PartitionMessage, ReplicaMessage, ReplicaMessageBody as Body};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::replication_message::Body as Wire;
-use liftbridge_types::{BrokerIncarnation, Damage, LeaderEpoch, Offset, PartitionId, StreamId};
+use liftbridge_types::{BrokerIncarnation, Damage, LeaderEpoch, Offset, PartitionId, StreamId, TraceContext};
 
 use super::Malformed;
 
@@ -28,7 +28,8 @@ pub(crate) fn wire_partition_message(sent: PartitionMessage) -> v1::ReplicationM
         Body::Reset { asked, start } => {
             Wire::Reset(v1::ReplicationReset { asked: Some(wire_tail(asked)), start: start.get() })
         }
-        Body::Append { previous, high_watermark, batches, producers } => Wire::Append(v1::ReplicationAppend {
+        Body::Append { previous, high_watermark, batches, producers, traces } => Wire::Append(v1::ReplicationAppend {
+            traces: traces.into_iter().map(wire_trace).collect(),
             producers: producers.unwrap_or_default(),
             previous: Some(wire_tail(previous)),
             high_watermark: high_watermark.get(),
@@ -76,6 +77,7 @@ pub(crate) fn partition_message(wire: v1::ReplicationMessage) -> Result<Partitio
             high_watermark: Offset::new(append.high_watermark),
             batches: append.batches,
             producers: Some(append.producers).filter(|producers| !producers.is_empty()),
+            traces: append.traces.iter().filter_map(trace).collect(),
         },
         Wire::Progress(progress) => Body::Progress {
             incarnation: BrokerIncarnation::new(progress.incarnation),
@@ -94,6 +96,14 @@ pub(crate) fn partition_message(wire: v1::ReplicationMessage) -> Result<Partitio
     };
     let message = ReplicaMessage::new(LeaderEpoch::new(wire.leader_epoch), body);
     Ok(PartitionMessage { stream: StreamId::new(wire.stream_id), partition, message })
+}
+
+fn wire_trace((end, context): (Offset, TraceContext)) -> v1::TracedBatch {
+    v1::TracedBatch { end: end.get(), traceparent: context.to_string() }
+}
+
+fn trace(wire: &v1::TracedBatch) -> Option<(Offset, TraceContext)> {
+    Some((Offset::new(wire.end), TraceContext::parse(wire.traceparent.as_bytes())?))
 }
 
 fn wire_ranges(ranges: &[Range<Offset>]) -> Vec<v1::ReplicationRange> {
@@ -135,18 +145,26 @@ mod tests {
         let tail = LogTail { epoch: Some(LeaderEpoch::new(0)), end: offset(u64::MAX) };
         let batches = vec![Bytes::from_static(b"one"), Bytes::new(), Bytes::from_static(b"three")];
         let damaged: Damage = [offset(1)..offset(2), offset(7)..offset(9)].into_iter().collect();
+        let trace = TraceContext::parse(b"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01").unwrap();
         let bodies = [
             Body::Begin,
             Body::Position { incarnation, tail, durable_end: offset(4), damaged: Damage::default(), full: false },
             Body::Position { incarnation, tail: empty, durable_end: offset(0), damaged: damaged.clone(), full: true },
             Body::EpochEnd { asked: tail, answer: empty },
             Body::Reset { asked: empty, start: offset(5) },
-            Body::Append { previous: tail, high_watermark: offset(6), batches: batches.clone(), producers: None },
+            Body::Append {
+                previous: tail,
+                high_watermark: offset(6),
+                batches: batches.clone(),
+                producers: None,
+                traces: Vec::new(),
+            },
             Body::Append {
                 previous: empty,
                 high_watermark: offset(0),
                 batches: Vec::new(),
                 producers: Some("state".into()),
+                traces: vec![(offset(7), trace)],
             },
             Body::Progress { incarnation, durable_end: offset(8) },
             Body::Fenced,

@@ -1,0 +1,91 @@
+//! `cluster upgrade`: shows the releases of the servers, and makes an upgrade final.
+
+use clap::Subcommand;
+use liftbridge_client::{Client, DescribedServer, DescribedServers, UpgradeState};
+use serde::Serialize;
+
+use crate::confirmation::ConfirmationArguments;
+use crate::failure::Failure;
+use crate::output::{Output, table};
+
+#[derive(Clone, Copy, Debug, Subcommand)]
+pub(crate) enum UpgradeCommand {
+    /// Show the release of each server, and whether the upgrade can be finalized.
+    ///
+    /// Exit codes:
+    ///   0 the upgrade is final
+    ///   1 it is under way, or ready to be finalized
+    ///   2 a server does not answer
+    #[command(verbatim_doc_comment)]
+    Status,
+    /// Use the formats of the new release. The release before cannot be installed again after that.
+    Finalize(ConfirmationArguments),
+}
+
+#[derive(Debug, Serialize)]
+struct UpgradeView {
+    state: &'static str,
+    feature_level: u32,
+    feature_level_newest: u32,
+    servers: Vec<ServerRow>,
+}
+
+#[derive(Debug, Serialize)]
+struct ServerRow {
+    id: String,
+    release: Option<String>,
+    feature_level_max: u32,
+    /// Why it did not answer.
+    silence: Option<String>,
+}
+
+pub(super) async fn run(command: UpgradeCommand, client: &Client, output: &mut Output) -> Result<(), Failure> {
+    let described = match command {
+        UpgradeCommand::Status => client.describe_servers().await?,
+        UpgradeCommand::Finalize(confirmation) => {
+            confirmation.confirm("give up the way back to the release before")?;
+            client.finalize_upgrade().await?
+        }
+    };
+    let (state, view) = (described.state, UpgradeView::of(described));
+    output.result(&view, || view.text())?;
+    match state {
+        UpgradeState::Finalized => Ok(()),
+        _ => Err(Failure::UpgradeOpen { state: view.state, is_blocked: state == UpgradeState::Blocked }),
+    }
+}
+
+impl UpgradeView {
+    fn of(DescribedServers { state, feature_level, feature_level_newest, servers, .. }: DescribedServers) -> Self {
+        let state = match state {
+            UpgradeState::Finalized => "finalized",
+            UpgradeState::Mixed => "under way",
+            UpgradeState::Ready => "ready to finalize",
+            _ => "blocked",
+        };
+        let row = |DescribedServer { id, release, feature_level_max, silence, .. }| ServerRow {
+            id,
+            release,
+            feature_level_max,
+            silence,
+        };
+        Self { state, feature_level, feature_level_newest, servers: servers.into_iter().map(row).collect() }
+    }
+
+    fn text(&self) -> String {
+        let Self { state, feature_level: level, feature_level_newest: newest, .. } = self;
+        let later = match level < newest {
+            true => format!(
+                ", and {newest} after `cluster upgrade finalize`; until then the release before can be installed again"
+            ),
+            false => String::new(),
+        };
+        let cells = |row: &ServerRow| {
+            let (unknown, answers) = if row.silence.is_some() { ("-", "no") } else { ("older", "yes") };
+            let release = row.release.as_deref().unwrap_or(unknown);
+            vec![row.id.clone(), release.to_owned(), row.feature_level_max.to_string(), answers.to_owned()]
+        };
+        let servers = table(&["SERVER", "RELEASE", "NEWEST LEVEL", "ANSWERS"], self.servers.iter().map(cells));
+        format!("state  {state}\nlevel  {level}{later}\n\n{servers}")
+    }
+}

@@ -1,0 +1,139 @@
+//! What a server remembers from one measurement to the next. The caller passes in the time.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_partition::{TrafficCounts, as_gauge};
+use liftbridge_types::{Offset, PartitionId, StreamId};
+use parking_lot::Mutex;
+
+use crate::reports::{GroupLag, TrafficRates};
+
+/// Rates of 15 minutes.
+const RATES_MAX: usize = 90;
+/// The most earlier ends that are kept for one partition.
+const ENDS_MAX: usize = 64;
+
+/// The measurements of one server.
+#[derive(Debug, Default)]
+pub(crate) struct Histories {
+    pub(crate) traffic: Mutex<TrafficHistory>,
+    /// Locked while the lag is measured, so that requests at the same time share one measurement.
+    pub(crate) ends: tokio::sync::Mutex<EndHistories>,
+    /// The result of the last measurement.
+    pub(crate) lags: Mutex<Arc<[GroupLag]>>,
+}
+
+/// The rates of the last minutes.
+#[derive(Debug, Default)]
+pub(crate) struct TrafficHistory {
+    at: Duration,
+    total: TrafficCounts,
+    /// The count and the rate of each stream that has ever got a message.
+    streams: HashMap<StreamId, (u64, f64)>,
+    pub(crate) rates: VecDeque<TrafficRates>,
+}
+
+impl TrafficHistory {
+    /// Takes the counts since the start of the server.
+    pub(crate) fn note(&mut self, now: Duration, total: TrafficCounts, streams: Vec<(StreamId, u64)>) {
+        let seconds = now.saturating_sub(std::mem::replace(&mut self.at, now)).as_secs_f64().max(0.001);
+        let rate = |count: u64, before: u64| as_gauge(count.saturating_sub(before)) / seconds;
+        let before = std::mem::replace(&mut self.total, total);
+        if self.rates.len() == RATES_MAX {
+            self.rates.pop_front();
+        }
+        self.rates.push_back(TrafficRates {
+            messages_in: rate(total.messages_in, before.messages_in),
+            bytes_in: rate(total.bytes_in, before.bytes_in),
+            messages_out: rate(total.messages_out, before.messages_out),
+            bytes_out: rate(total.bytes_out, before.bytes_out),
+        });
+        let with_rate = |(id, count)| (id, (count, rate(count, self.streams.get(&id).map_or(0, |(count, _)| *count))));
+        self.streams = streams.into_iter().filter(|(_, count)| *count > 0).map(with_rate).collect();
+    }
+
+    pub(crate) fn rate_of(&self, stream: StreamId) -> f64 {
+        self.streams.get(&stream).map_or(0.0, |(_, rate)| *rate)
+    }
+}
+
+/// The ends of the partitions in which groups have positions.
+#[derive(Debug, Default)]
+pub(crate) struct EndHistories {
+    pub(crate) measured_at: Option<Duration>,
+    pub(crate) partitions: HashMap<(StreamId, PartitionId), EndHistory>,
+}
+
+/// When the end of a partition was first seen at each offset, ascending. It tells the age of a message without reading
+/// it: a read would cost disk time for every group that is behind, and would resume a paused partition.
+#[derive(Debug, Default)]
+pub(crate) struct EndHistory(Vec<(Offset, Duration)>);
+
+impl EndHistory {
+    /// Notes the present end. `slowest` is the position of the group that is furthest behind.
+    pub(crate) fn note(&mut self, end: Offset, now: Duration, slowest: Offset) {
+        self.0.retain(|(earlier, _)| (slowest < *earlier && *earlier <= end) || *earlier == end);
+        if self.0.len() >= ENDS_MAX {
+            // The entry that is nearest to the one before it tells the least.
+            let gap = |at: &usize| self.0[*at].1.saturating_sub(self.0[at - 1].1);
+            if let Some(nearest) = (1..self.0.len() - 1).min_by_key(gap) {
+                self.0.remove(nearest);
+            }
+        }
+        if self.end() != Some(end) {
+            self.0.push((end, now));
+        }
+    }
+
+    pub(crate) fn end(&self) -> Option<Offset> {
+        self.0.last().map(|(end, _)| *end)
+    }
+
+    /// For how long the message at `position` has been known. Zero if there is none yet.
+    pub(crate) fn age_of(&self, position: Offset, now: Duration) -> Duration {
+        self.0.iter().find(|(end, _)| *end > position).map_or(Duration::ZERO, |(_, seen)| now.saturating_sub(*seen))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn a_message_is_as_old_as_the_first_end_behind_it_and_memory_is_bounded() {
+        let mut history = EndHistory::default();
+        (1..=1000).for_each(|second| history.note(Offset::new(10 * second), at(second), Offset::new(5)));
+        let age = |position| history.age_of(Offset::new(position), at(1000)).as_secs();
+        assert_eq!([age(5), age(9_999), age(10_000)], [999, 0, 0]);
+        assert!((460..=500).contains(&age(4_995)), "{}", age(4_995));
+        assert!(history.0.len() <= ENDS_MAX);
+    }
+
+    #[test]
+    fn an_end_that_went_back_replaces_the_later_ones() {
+        let mut history = EndHistory::default();
+        history.note(Offset::new(50), at(1), Offset::ZERO);
+        history.note(Offset::new(20), at(2), Offset::ZERO);
+        assert_eq!((history.end(), history.age_of(Offset::new(30), at(9))), (Some(Offset::new(20)), Duration::ZERO));
+    }
+
+    #[test]
+    fn rates_are_differences_per_second() {
+        let (mut history, stream) = (TrafficHistory::default(), StreamId::new(7));
+        for (second, messages_in) in [(10, 50), (20, 350)] {
+            history.note(
+                at(second),
+                TrafficCounts { messages_in, ..TrafficCounts::default() },
+                vec![(stream, messages_in)],
+            );
+        }
+        assert_eq!(Vec::from_iter(history.rates.iter().map(|rates| rates.messages_in)), [5.0, 30.0]);
+        assert_eq!(history.rate_of(stream), 30.0);
+    }
+}

@@ -1,0 +1,89 @@
+//! What a server reports about itself: its release, its disk, its traffic, and the groups whose positions it keeps.
+
+use std::time::Duration;
+
+use liftbridge_types::{BrokerIncarnation, Offset, PartitionId, StreamName};
+
+/// The release of this software.
+pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
+/// What only one server knows.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ServerReport {
+    /// Its release.
+    pub release: String,
+    /// The newest feature level that it understands, even if it holds a lower one.
+    pub feature_level_max: u32,
+    /// The incarnation that answers.
+    pub incarnation: BrokerIncarnation,
+    /// The free bytes of its disk.
+    pub disk_free_bytes: Option<u64>,
+    /// All bytes of its disk.
+    pub disk_size_bytes: Option<u64>,
+    /// What is wrong with its storage, one line each. No line names a stream.
+    pub troubles: Vec<String>,
+    /// Its traffic, one entry for each [`RATE_INTERVAL`], oldest first. This and the rest is sent only on request.
+    pub rates: Vec<TrafficRates>,
+    /// The streams of which it leads partitions with messages.
+    pub streams: Vec<StreamUse>,
+    /// The positions that it keeps for groups.
+    pub lags: Vec<GroupLag>,
+}
+
+/// The time that one entry of [`ServerReport::rates`] covers.
+pub const RATE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Traffic per second.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct TrafficRates {
+    /// Messages appended.
+    pub messages_in: f64,
+    /// Their bytes.
+    pub bytes_in: f64,
+    /// Messages handed to subscribers.
+    pub messages_out: f64,
+    /// Their bytes.
+    pub bytes_out: f64,
+}
+
+/// The partitions of one stream that one server leads.
+#[derive(Clone, Debug, PartialEq)]
+pub struct StreamUse {
+    /// The stream.
+    pub stream: StreamName,
+    /// The bytes in their logs.
+    pub stored_bytes: u64,
+    /// The messages that they have appended in the last interval, per second.
+    pub messages_per_second: f64,
+}
+
+/// How far a group is behind in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupLag {
+    /// The group.
+    pub group: String,
+    /// Whether it is a group of Kafka's clients.
+    pub is_kafka: bool,
+    /// The stream.
+    pub stream: StreamName,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The next message that the group processes, by its last commit.
+    pub position: Offset,
+    /// The end of the partition.
+    pub end: Offset,
+    /// For how long this server has known of the message at `position`. The message is at least so old.
+    pub behind_for: Duration,
+}
+
+impl GroupLag {
+    /// The number of messages that wait for the group.
+    pub fn messages(&self) -> u64 {
+        self.end.since(self.position)
+    }
+
+    /// `kafka` or `liftbridge`.
+    pub fn protocol(&self) -> &'static str {
+        if self.is_kafka { "kafka" } else { "liftbridge" }
+    }
+}

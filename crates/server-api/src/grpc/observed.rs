@@ -1,0 +1,51 @@
+//! The span of a call, and its line in the log if it is slow.
+
+use liftbridge_gate::Caller;
+use liftbridge_trace::{Kind, Span, slow};
+use liftbridge_types::span_attributes as names;
+use tokio::time::Instant;
+use tonic::{Code, Request, Status};
+
+use crate::metrics::code_name;
+use crate::trace_headers::carried;
+
+/// The calls that get a span. A subscription's span ends when it has begun.
+const TRACED: [&str; 3] = ["Publish", "PublishToSubject", "Subscribe"];
+
+/// A call that is under way.
+pub(super) struct Observed {
+    rpc: &'static str,
+    began: Instant,
+    caller: Option<Caller>,
+    span: Option<Span>,
+}
+
+impl Observed {
+    pub(super) fn begin<T>(rpc: &'static str, request: &Request<T>) -> Self {
+        let span = liftbridge_trace::tracer().filter(|_| TRACED.contains(&rpc)).and_then(|tracer| {
+            let (parent, method) = (carried(request.metadata().as_ref())?, || format!("proto.API/{rpc}"));
+            let mut span = tracer.begin(Some(parent), Kind::Server, method)?;
+            span.set(names::RPC_SYSTEM, "grpc");
+            span.set(names::RPC_METHOD, method().as_str());
+            Some(span)
+        });
+        Self { rpc, began: Instant::now(), caller: request.extensions().get().cloned(), span }
+    }
+
+    pub(super) fn end<T>(self, result: Result<T, Status>) -> Result<T, Status> {
+        let Self { rpc, began, caller, mut span } = self;
+        let (took, code) = (began.elapsed(), code_name(result.as_ref().map_or_else(Status::code, |_| Code::Ok)));
+        if let Some(span) = &mut span {
+            let code = code.to_uppercase();
+            span.set(names::RPC_STATUS, code.as_str());
+            result.as_ref().err().inspect(|status| span.fail(&code, status.message().to_owned()));
+        }
+        if let Some(left_out) = slow::gets_a_line(took) {
+            let (client, address) =
+                (caller.as_ref().map(|it| &*it.identity().name), caller.as_ref().and_then(Caller::address));
+            let (address, trace_id) = (address.map(|it| it.to_string()), span.map(|span| span.context().trace_id()));
+            tracing::warn!(rpc, code, client, address, ?took, trace_id, left_out, "slow request");
+        }
+        result
+    }
+}

@@ -1,0 +1,156 @@
+//! Service `liftbridge.v1.Operations`: maintenance, upgrades and diagnostics.
+
+use std::time::Duration;
+
+use liftbridge_auth::Action;
+use liftbridge_broker::{
+    DescribedServer, DescribedServers, FinalizeUpgrade, OperationError, SetMaintenance, UpgradeState,
+};
+use liftbridge_gate::Need;
+use liftbridge_proto::v1;
+use liftbridge_proto::v1::operations_server::Operations;
+use tonic::{Request, Response, Status};
+
+use super::admission::{Call, ask};
+use super::service::unary;
+use super::{ApiService, status};
+use crate::diagnostics::ShownSetting;
+
+const DIAGNOSE: Need<'static> = Need::on_cluster(Action::Diagnose);
+/// The most bytes of the metrics page in an answer.
+const METRICS_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+#[tonic::async_trait]
+impl Operations for ApiService {
+    async fn describe_servers(
+        &self,
+        request: Request<v1::DescribeServersRequest>,
+    ) -> Result<Response<v1::DescribeServersResponse>, Status> {
+        unary!(self.on_describe_servers(request) as "DescribeServers")
+    }
+
+    async fn finalize_upgrade(
+        &self,
+        request: Request<v1::FinalizeUpgradeRequest>,
+    ) -> Result<Response<v1::DescribeServersResponse>, Status> {
+        unary!(self.on_finalize_upgrade(request) as "FinalizeUpgrade")
+    }
+
+    async fn set_maintenance(
+        &self,
+        request: Request<v1::SetMaintenanceRequest>,
+    ) -> Result<Response<v1::SetMaintenanceResponse>, Status> {
+        unary!(self.on_set_maintenance(request) as "SetMaintenance")
+    }
+
+    async fn show_settings(
+        &self,
+        request: Request<v1::ShowSettingsRequest>,
+    ) -> Result<Response<v1::ShowSettingsResponse>, Status> {
+        unary!(self.on_show_settings(request) as "ShowSettings")
+    }
+
+    async fn set_log_levels(
+        &self,
+        request: Request<v1::SetLogLevelsRequest>,
+    ) -> Result<Response<v1::SetLogLevelsResponse>, Status> {
+        unary!(self.on_set_log_levels(request) as "SetLogLevels")
+    }
+
+    async fn diagnose(&self, request: Request<v1::DiagnoseRequest>) -> Result<Response<v1::DiagnoseResponse>, Status> {
+        unary!(self.on_diagnose(request) as "Diagnose")
+    }
+}
+
+impl ApiService {
+    async fn on_describe_servers(
+        &self,
+        call: Call<v1::DescribeServersRequest>,
+    ) -> Result<v1::DescribeServersResponse, Status> {
+        let admitted = ask(&call.caller, Need::on_cluster(Action::ClusterStatus))?;
+        Ok(described(self.broker.admin().describe_servers(&admitted).await))
+    }
+
+    async fn on_finalize_upgrade(
+        &self,
+        call: Call<v1::FinalizeUpgradeRequest>,
+    ) -> Result<v1::DescribeServersResponse, Status> {
+        let changed = call.caller.change(FinalizeUpgrade, |it| self.broker.admin().finalize_upgrade(it)).await;
+        changed.map_err(status::refused)?.map(described).map_err(failed)
+    }
+
+    async fn on_set_maintenance(
+        &self,
+        call: Call<v1::SetMaintenanceRequest>,
+    ) -> Result<v1::SetMaintenanceResponse, Status> {
+        let (caller, v1::SetMaintenanceRequest { server, on }) = call.into_parts();
+        let changed =
+            caller.change(SetMaintenance { server, is_on: on }, |it| self.broker.admin().set_maintenance(it)).await;
+        changed.map_err(status::refused)?.map(|()| v1::SetMaintenanceResponse {}).map_err(failed)
+    }
+
+    async fn on_show_settings(&self, call: Call<v1::ShowSettingsRequest>) -> Result<v1::ShowSettingsResponse, Status> {
+        ask(&call.caller, DIAGNOSE)?;
+        let shown =
+            |ShownSetting { name, value, source }| v1::ShownSetting { name: name.into(), value, source: source.into() };
+        Ok(v1::ShowSettingsResponse { settings: self.inspector.process.settings().into_iter().map(shown).collect() })
+    }
+
+    async fn on_set_log_levels(&self, call: Call<v1::SetLogLevelsRequest>) -> Result<v1::SetLogLevelsResponse, Status> {
+        let (caller, v1::SetLogLevelsRequest { levels, seconds }) = call.into_parts();
+        ask(&caller, DIAGNOSE)?;
+        self.inspector
+            .process
+            .set_log_levels(&levels, Duration::from_secs(seconds))
+            .map_err(Status::invalid_argument)?;
+        tracing::info!(client = &*caller.identity().name, levels = levels.join(" "), seconds, "log levels changed");
+        Ok(v1::SetLogLevelsResponse {})
+    }
+
+    async fn on_diagnose(&self, call: Call<v1::DiagnoseRequest>) -> Result<v1::DiagnoseResponse, Status> {
+        let (caller, v1::DiagnoseRequest { metrics_only, log_seconds }) = call.into_parts();
+        ask(&caller, DIAGNOSE)?;
+        let failed = || Status::internal("the diagnostics have failed, see the server's log");
+        let mut metrics = self.inspector.metrics(Some(self.broker.clone())).await.ok_or_else(failed)?;
+        metrics.truncate(metrics.floor_char_boundary(METRICS_BYTES_MAX));
+        if metrics_only {
+            return Ok(v1::DiagnoseResponse { metrics, ..v1::DiagnoseResponse::default() });
+        }
+        let time = if log_seconds == 0 { Duration::MAX } else { Duration::from_secs(log_seconds) };
+        let rest = self.inspector.in_turn(move |it| (it.process.log(time), it.process.process(), it.process.files()));
+        let (log, process, files) = rest.await.ok_or_else(failed)?;
+        Ok(v1::DiagnoseResponse { metrics, log, process, files })
+    }
+}
+
+fn described(described: DescribedServers) -> v1::DescribeServersResponse {
+    let state = match described.state() {
+        UpgradeState::Finalized => v1::UpgradeState::Finalized,
+        UpgradeState::Mixed => v1::UpgradeState::Mixed,
+        UpgradeState::Ready => v1::UpgradeState::Ready,
+        UpgradeState::Blocked => v1::UpgradeState::Blocked,
+    };
+    let server = |server: DescribedServer| v1::DescribedServer {
+        id: server.id.to_string(),
+        release: server.release.unwrap_or_default(),
+        feature_level_max: server.feature_level_max,
+        silence: server.silence,
+        maintenance: server.is_in_maintenance,
+        leads: server.led_count,
+        hands_over: server.moving_count.try_into().unwrap_or(u32::MAX),
+    };
+    v1::DescribeServersResponse {
+        state: state.into(),
+        feature_level: described.feature_level,
+        feature_level_newest: described.newest_level(),
+        servers: described.servers.into_iter().map(server).collect(),
+    }
+}
+
+fn failed(error: OperationError) -> Status {
+    match error {
+        OperationError::NoServer => Status::not_found(error.to_string()),
+        OperationError::Level(_) | OperationError::Blocked(_) => Status::failed_precondition(error.to_string()),
+        OperationError::Metadata(_) => Status::unavailable(error.to_string()),
+    }
+}

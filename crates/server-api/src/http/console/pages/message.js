@@ -1,0 +1,58 @@
+// The dialog that shows one message.
+
+import { call, post, url } from "./api.js";
+import { button, dialog, element, fill, form, note, row, status, submit, table } from "./dom.js";
+import { stored } from "./publish.js";
+import { base64Of, bytesOf, hexDump, indented, isCut, readable, size, textOf } from "./text.js";
+
+/** @type {import("./dom.js").Column[]} */
+const HEADERS = [
+  ["Header", ([name]) => readable(name), "code"],
+  ["Value", ([, value]) => readable(value), "code"],
+];
+
+export function openMessage(stream, message, mayPublish) {
+  const { partition, offset, time, key, value, headers } = message;
+  const text = textOf(value);
+  const shown = element("pre", { tabindex: 0, role: "region", "aria-label": "Value" });
+  const views = {
+    Text: () => text ?? new TextDecoder().decode(bytesOf(value)),
+    JSON: () => indented(views.Text()),
+    Hex: () => hexDump(bytesOf(value)),
+  };
+  fill(shown, text == null ? views.Hex() : /^\s*[{[]/.test(text) ? views.JSON() : text);
+  const whole = url("value", { stream, partition, offset });
+  const hidden = message.header_count - headers.length;
+  dialog(
+    `Partition ${partition}, offset ${offset}`,
+    note(`${time}, ${size(value.size)}`),
+    key && element("p", {}, "Key: ", element("code", {}, readable(key))),
+    row(
+      Object.entries(views).map(([name, view]) => button(name, () => fill(shown, view()))),
+      element("span", {}, element("a", { href: whole, download: true }, "Download")),
+    ),
+    shown,
+    isCut(value) && note("This is the start of the value. The download has all of it."),
+    headers.length > 0 && table("Headers", HEADERS, headers),
+    hidden > 0 && note(`${hidden} more headers are not shown.`),
+    mayPublish && sender(stream, message, whole),
+  );
+}
+
+/** The form that publishes the message again. */
+function sender(stream, { partition, key, value, headers, header_count }, whole) {
+  const outcome = status();
+  const send = async () => {
+    const isComplete = headers.length === header_count && ![key, ...headers.flat()].some((it) => it && isCut(it));
+    if (!isComplete || headers.some(([name]) => textOf(name) == null)) {
+      throw new Error(
+        "The console does not have the whole key and headers of this message, so it cannot send it again.",
+      );
+    }
+    const bytes = isCut(value) ? base64Of(new Uint8Array(await (await call(whole)).arrayBuffer())) : value.base64;
+    const pairs = headers.map(([name, content]) => [textOf(name), content.base64]);
+    const copy = { partition, key: key?.base64, headers: pairs, value: bytes, waits_for_all: true };
+    fill(outcome, stored(stream, await post("publish", copy, { stream })));
+  };
+  return form("row", send, submit("Send again"), outcome);
+}

@@ -1,0 +1,65 @@
+// The first page: health, traffic, and the partitions in the worst trouble.
+
+import { get } from "./api.js";
+import { element, heading, link, note, table, toned } from "./dom.js";
+import { count, rate, size } from "./text.js";
+
+const TONES = { healthy: "good", degraded: "warn", unavailable: "bad" };
+const CHART_SECONDS = 15 * 60;
+
+/** @param {import("./app.js").Visit} visit */
+export function overview(visit) {
+  return [element("h1", {}, "Overview"), visit.refreshing(async () => draw(await get("overview")))];
+}
+
+const card = (title, figure, ...more) =>
+  element("div", { class: "card" }, toned(title, "quiet"), element("strong", {}, figure), more);
+const cards = (...all) => element("div", { class: "cards" }, all);
+
+function draw(it) {
+  const traffic = (title, rates, text) => {
+    const peak = Math.max(0, ...rates);
+    return card(
+      title,
+      `${text(rates[0] ?? 0)}/s`,
+      chart(rates, peak, it.interval),
+      toned(`peak ${text(peak)}/s`, "quiet"),
+    );
+  };
+  /** @type {import("./dom.js").Column[]} */
+  const columns = [
+    ["Stream", ({ stream, partition }) => link(stream, "stream", { stream, partition })],
+    ["Partition", ({ partition }) => partition, "number"],
+    ["Trouble", ({ trouble }) => trouble],
+  ];
+  return [
+    cards(
+      card("Health", toned(it.health, TONES[it.health])),
+      card("Servers", count(it.servers)),
+      card("Streams", count(it.streams)),
+      card("Partitions", count(it.partitions)),
+    ),
+    it.reasons.map((reason) => note(reason, TONES[it.health])),
+    heading("Traffic of the last 15 minutes"),
+    cards(
+      traffic("Messages in", it.messages_in, rate),
+      traffic("Bytes in", it.bytes_in, size),
+      traffic("Messages out", it.messages_out, rate),
+      traffic("Bytes out", it.bytes_out, size),
+    ),
+    heading("Worst problems"),
+    it.worst.length ? table("Worst problems", columns, it.worst) : note("No partition is in trouble."),
+  ];
+}
+
+/** @param {number[]} rates Newest first, `interval` seconds apart. */
+function chart(rates, peak, interval) {
+  const xOf = (index) => CHART_SECONDS - index * interval;
+  const points = rates.map((value, index) => `${xOf(index)},${100 - (97 * value) / (peak || 1)}`).join(" ");
+  return element(
+    "svg",
+    { viewBox: `0 0 ${CHART_SECONDS} 100`, preserveAspectRatio: "none", "aria-hidden": "true" },
+    element("polygon", { points: `${xOf(0)},100 ${points} ${xOf(Math.max(0, rates.length - 1))},100` }),
+    element("polyline", { points }),
+  );
+}

@@ -1,0 +1,87 @@
+// Numbers and bytes as text. Offsets and values never pass through a floating-point number.
+
+/** @param {number | string | null} value */
+export const count = (value) => (value == null ? "–" : BigInt(value).toLocaleString("en"));
+
+/** @param {number} value */
+export const rate = (value) => value.toLocaleString("en", { maximumFractionDigits: value < 10 ? 1 : 0 });
+
+/** @param {number | null} bytes */
+export function size(bytes) {
+  if (bytes == null) return "–";
+  const step = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  return `${rate(bytes / 1024 ** step)} ${["B", "KiB", "MiB", "GiB", "TiB"][step]}`;
+}
+
+/** @param {number} seconds */
+export function duration(seconds) {
+  if (seconds < 120) return `${seconds} s`;
+  return seconds < 7200 ? `${Math.floor(seconds / 60)} min` : `${Math.floor(seconds / 3600)} h`;
+}
+
+/** @typedef {{base64: string, size: number}} Bytes The first bytes of something, and its whole size. */
+
+/** @param {Bytes} bytes */
+export const bytesOf = ({ base64 }) => Uint8Array.from(atob(base64), (letter) => letter.charCodeAt(0));
+
+/** @param {Bytes} bytes */
+export const isCut = (bytes) => atob(bytes.base64).length < bytes.size;
+
+/** @param {Uint8Array | string} data */
+export function base64Of(data) {
+  const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
+  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+}
+
+/** The bytes as text, or null if they are not UTF-8. @param {Bytes} bytes */
+export function textOf(bytes) {
+  try {
+    // The cut may be in the middle of a letter.
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytesOf(bytes), { stream: isCut(bytes) });
+  } catch {
+    return null;
+  }
+}
+
+/** @param {Uint8Array} bytes */
+const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
+
+/** Text, or hexadecimal digits if the bytes are no text. @param {Bytes} bytes */
+export const readable = (bytes) => (textOf(bytes) ?? `hex ${hex(bytesOf(bytes))}`) + (isCut(bytes) ? "…" : "");
+
+/** What fits into the cell of a table. @param {Bytes | null} bytes */
+export function firstLine(bytes) {
+  const start = bytes ? readable({ base64: bytes.base64.slice(0, 400), size: bytes.size }) : "";
+  return start.replace(/\r?\n[^]+/, "…");
+}
+
+/** Lines of 16 bytes, each with its position and its ASCII letters. @param {Uint8Array} bytes */
+export function hexDump(bytes) {
+  const lines = [];
+  for (let start = 0; start < bytes.length; start += 16) {
+    const part = bytes.subarray(start, start + 16);
+    const letters = String.fromCharCode(...part).replace(/[^ -~]/g, ".");
+    lines.push(`${start.toString(16).padStart(6, "0")}  ${hex(part).padEnd(47)}  ${letters}`);
+  }
+  return lines.join("\n");
+}
+
+/** Deeper levels of JSON get no more indentation, so that the text grows no faster than the value. */
+const INDENTS_MAX = 24;
+
+/** Indents JSON by its tokens. A parser would round large numbers. @param {string} text */
+export function indented(text) {
+  let depth = 0;
+  const line = () => `\n${"  ".repeat(Math.max(0, Math.min(depth, INDENTS_MAX)))}`;
+  return text.replace(/"(?:[^"\\]|\\.)*"?|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, (token) => {
+    if (token === "{" || token === "[") {
+      depth += 1;
+      return token + line();
+    }
+    if (token === "}" || token === "]") {
+      depth -= 1;
+      return line() + token;
+    }
+    return { ",": `,${line()}`, ":": ": " }[token] ?? token.trim();
+  });
+}

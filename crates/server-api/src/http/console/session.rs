@@ -1,0 +1,67 @@
+//! The login of a page. A cookie holds a token of the cluster, so the server keeps no sessions.
+
+use axum::body::Body;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use liftbridge_auth::Action;
+use liftbridge_gate::{Credentials, Need};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::Console;
+use super::call::{Call, read};
+use crate::http::login::Asker;
+use crate::http::refusal::{Refusal, json_line};
+
+const COOKIE: &str = "liftbridge_console=";
+/// A browser keeps the cookie for this many seconds at most. Its token may end earlier.
+const COOKIE_SECONDS: u32 = 8 * 60 * 60;
+const LOGIN_BYTES_MAX: usize = 16 * 1024;
+
+#[derive(Deserialize)]
+struct Login {
+    /// Empty if `secret` is a token.
+    name: String,
+    secret: String,
+}
+
+/// Turns the cookie into the header that the gate knows.
+pub(super) fn use_cookie(headers: &mut HeaderMap) {
+    let mut cookies =
+        headers.get_all(header::COOKIE).iter().filter_map(|it| it.to_str().ok()).flat_map(|it| it.split(';'));
+    let token = cookies.find_map(|cookie| cookie.trim().strip_prefix(COOKIE));
+    if let Some(Ok(value)) = token.map(|token| HeaderValue::try_from(format!("Bearer {token}"))) {
+        headers.insert(header::AUTHORIZATION, value);
+    }
+}
+
+pub(super) async fn log_in(console: &Console, head: &Parts, body: Body) -> Result<Response, Refusal> {
+    console.api.started().await?;
+    let (Login { name, secret }, asker) = (read(body, LOGIN_BYTES_MAX).await?, Asker::of(head));
+    let visitor = asker.visitor()?;
+    let token = match name.is_empty() {
+        true => visitor.log_in(&Credentials::Token(secret.clone())).await.map(|_| secret)?,
+        false => visitor.token_for(&visitor.log_in(&Credentials::password(&name, &secret)).await?).await?.text,
+    };
+    Ok(with_cookie(console, &token, COOKIE_SECONDS))
+}
+
+pub(super) fn log_out(console: &Console) -> Response {
+    with_cookie(console, "", 0)
+}
+
+fn with_cookie(console: &Console, token: &str, seconds: u32) -> Response {
+    let secure = if console.is_encrypted { "; Secure" } else { "" };
+    let cookie = format!("{COOKIE}{token}; Path=/console/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
+    ([(header::SET_COOKIE, cookie)], json_line(StatusCode::OK, &json!({}))).into_response()
+}
+
+/// The client, and what it may do on the cluster.
+pub(super) fn describe(Call { console, broker, caller, .. }: &Call<'_>) -> Value {
+    let actions = [Action::ClusterStatus, Action::Diagnose, Action::MaintainCluster];
+    let may: Vec<_> =
+        actions.into_iter().filter(|action| caller.may(Need::on_cluster(*action))).map(Action::name).collect();
+    let name = Some(caller.identity()).filter(|identity| !identity.is_anonymous()).map(|identity| &*identity.name);
+    json!({ "name": name, "server": broker.id().as_str(), "mode": console.gate.mode().name(), "may": may })
+}

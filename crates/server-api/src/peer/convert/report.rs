@@ -1,0 +1,81 @@
+//! Converts the report of a server.
+
+use std::time::Duration;
+
+use liftbridge_broker::{GroupLag, ServerReport, StreamUse, TrafficRates};
+use liftbridge_proto::v1;
+use liftbridge_types::{BrokerIncarnation, Offset, PartitionId, StreamName};
+
+pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
+    let ServerReport { release, feature_level_max, incarnation, disk_free_bytes, disk_size_bytes, troubles, .. } =
+        report;
+    let rates = |TrafficRates { messages_in, bytes_in, messages_out, bytes_out }| v1::TrafficRates {
+        messages_in,
+        bytes_in,
+        messages_out,
+        bytes_out,
+    };
+    let stream = |StreamUse { stream, stored_bytes, messages_per_second }| v1::StreamUse {
+        stream: stream.to_string(),
+        stored_bytes,
+        messages_per_second,
+    };
+    let lag = |lag: GroupLag| v1::ReportedLag {
+        group: lag.group,
+        kafka: lag.is_kafka,
+        stream: lag.stream.to_string(),
+        partition: lag.partition.get(),
+        position: lag.position.get(),
+        end: lag.end.get(),
+        behind_seconds: lag.behind_for.as_secs(),
+    };
+    v1::ServerReport {
+        release,
+        feature_level_max,
+        incarnation: incarnation.get(),
+        disk_free_bytes,
+        disk_size_bytes,
+        troubles,
+        rates: report.rates.into_iter().map(rates).collect(),
+        streams: report.streams.into_iter().map(stream).collect(),
+        lags: report.lags.into_iter().map(lag).collect(),
+    }
+}
+
+/// Entries with an impossible name are left out.
+pub(crate) fn report(wire: v1::ServerReport) -> ServerReport {
+    let v1::ServerReport {
+        release, feature_level_max, incarnation, disk_free_bytes, disk_size_bytes, troubles, ..
+    } = wire;
+    let rates = |v1::TrafficRates { messages_in, bytes_in, messages_out, bytes_out }| TrafficRates {
+        messages_in,
+        bytes_in,
+        messages_out,
+        bytes_out,
+    };
+    let stream = |v1::StreamUse { stream, stored_bytes, messages_per_second }| {
+        Some(StreamUse { stream: StreamName::new(&stream).ok()?, stored_bytes, messages_per_second })
+    };
+    let lag = |lag: v1::ReportedLag| {
+        Some(GroupLag {
+            group: lag.group,
+            is_kafka: lag.kafka,
+            stream: StreamName::new(&lag.stream).ok()?,
+            partition: PartitionId::new(lag.partition)?,
+            position: Offset::new(lag.position),
+            end: Offset::new(lag.end),
+            behind_for: Duration::from_secs(lag.behind_seconds),
+        })
+    };
+    ServerReport {
+        release,
+        feature_level_max,
+        incarnation: BrokerIncarnation::new(incarnation),
+        disk_free_bytes,
+        disk_size_bytes,
+        troubles,
+        rates: wire.rates.into_iter().map(rates).collect(),
+        streams: wire.streams.into_iter().filter_map(stream).collect(),
+        lags: wire.lags.into_iter().filter_map(lag).collect(),
+    }
+}

@@ -85,4 +85,5 @@ def partitions(server, stream):
 
 def create_replicated(server, stream, partition_count, *flags):
     """Creates a stream with a replica of each partition on all three servers."""
-    server.admin("streams", "create", stream, "--partitions", str(partition_count), "--replication-factor", "3", *flags)
+    sizes = ["--partitions", str(partition_count), "--replication-factor", "3"]
+    server.admin("streams", "create", "--name", stream, *sizes, *flags)

@@ -95,8 +95,8 @@ def test_admin_is_also_a_word_of_the_one_program_and_delete_takes_both_forms(ser
     server.create("foo")
 
     command = [server.programs / "liftbridge", "admin", "--address", server.grpc]
-    run(*command, "streams", "delete", "--name", "foo", "--yes", env=server.environment)
-    server.admin("streams", "delete", "weather", "--yes")
+    run(*command, "streams", "delete", "--name", "foo", env=server.environment)
+    server.admin("streams", "delete", "weather")
 
     assert [stream["name"] for stream in server.shown("streams", "list") if stream["name"][0] != "_"] == []
 

@@ -159,7 +159,7 @@ class Installation:
             wait_until(lambda: "first-reader" in asked.try_admin("groups", "describe", group).stdout, "the member")
             assert [row["lag"] for row in asked.shown("groups", "lag", group)] == [1]
 
-        server.admin("streams", "delete", stream, "--yes")
+        server.admin("streams", "delete", stream)
         for asked in self.cluster:
             wait_until(lambda: stream not in [it["name"] for it in asked.shown("streams", "list")], "the deletion")
 
@@ -278,7 +278,7 @@ def test_liftbridge_admin_works_with_servers_of_the_other_release(new_cluster, o
     assert b"billing" in a.admin("groups", "list")
     assert a.shown("partitions", "explain", "orders", "0")["leader"] == partitions(a, "orders")[0]["leader"]
     cluster.wait_until_whole()
-    a.admin("streams", "delete", "orders", "--yes")
+    a.admin("streams", "delete", "orders")
 
     if admin == "new":
         for command in ("cluster upgrade status", "cluster maintenance on a", "config show a", "debug level debug"):

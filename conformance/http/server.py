@@ -63,6 +63,10 @@ class Server:
         self.url = f"http://{self.http}"
         self.process = None
 
+    def configure(self, settings):
+        """Adds settings by their names in the manual, for the next start."""
+        self.settings |= {"LIFTBRIDGE_" + key.upper().replace(".", "_"): str(value) for key, value in settings.items()}
+
     def start(self):
         command = [self.programs / "liftbridged", "--listen", self.grpc, "--http-listen", self.http]
         command += ["--data-dir", self.directory / "data"]
@@ -93,6 +97,10 @@ class Server:
     def admin(self, *arguments):
         command = [self.programs / "liftbridge-admin", "--address", self.grpc, "--timeout", f"{DEADLINE}s"]
         return run(*command, *arguments, env=self.environment)
+
+    def shown(self, *arguments):
+        """The result of a command of `liftbridge-admin`."""
+        return json.loads(self.admin(*arguments, "--format", "json"))
 
     def create(self, stream):
         self.admin("streams", "create", "--name", stream)

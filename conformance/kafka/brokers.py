@@ -1,6 +1,5 @@
 """Starts Liftbridge servers with a Kafka listener, Apache Kafka, and Kafka's tools."""
 
-import json
 import os
 import signal
 import subprocess
@@ -42,13 +41,6 @@ class Liftbridge(Server):
         self.ports += [reserve_port(), reserve_port()]
         self.address, self.peer = (f"127.0.0.1:{holder.getsockname()[1]}" for holder in self.ports[2:])
         self.configure({"kafka.listen": self.address, "kafka.groups.initial.rebalance.delay": "0s"} | settings)
-
-    def configure(self, settings):
-        self.settings |= {"LIFTBRIDGE_" + key.upper().replace(".", "_"): str(value) for key, value in settings.items()}
-
-    def shown(self, *arguments):
-        """The result of a command of `liftbridge-admin`."""
-        return json.loads(self.admin(*arguments, "--format", "json"))
 
     def publish_by_http(self, stream, **parameters):
         url, headers = f"{self.url}/v1/streams/{stream}/publish", {"Content-Type": "application/octet-stream"}

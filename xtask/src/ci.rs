@@ -53,6 +53,7 @@ const TESTS: &[Step] = &[
     ("conformance-http", || done(conformance::http::run(&conformance::http::HttpArguments::default()))),
     ("conformance-security", || done(conformance::security::run_in_ci())),
     ("conformance-kafka", || done(conformance::kafka::run(&conformance::kafka::KafkaArguments::default()))),
+    ("conformance-operations", || done(conformance::operations::run(&Default::default()))),
     ("cluster", || done(short_cluster_test())),
 ];
 

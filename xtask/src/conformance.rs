@@ -7,6 +7,7 @@ mod founding;
 pub(crate) mod http;
 pub(crate) mod kafka;
 mod libraries;
+pub(crate) mod operations;
 pub(crate) mod security;
 
 use std::io::{BufRead, BufReader, ErrorKind};
@@ -23,6 +24,8 @@ use crate::workspace::{Failure, build_programs, root, run as run_command};
 pub(crate) enum Suite {
     /// Runs Kafka's clients and tools, and the bridge. Needs Python, Java, Maven, Go, Node.js and kcat.
     Kafka(kafka::KafkaArguments),
+    /// Runs the tools of operators. Needs Python, Node.js, Chromium, promtool, helm, mandoc and systemd-analyze.
+    Operations(operations::OperationsArguments),
 }
 
 /// The timeout between members of a consumer group and their coordinator. It is so short that the tests can lose

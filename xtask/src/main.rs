@@ -60,6 +60,10 @@ enum Command {
     /// Runs unchanged clients and real user stores against logins, rules and quotas. Needs Python, Go, slapd and
     /// PostgreSQL.
     ConformanceSecurity(conformance::security::SecurityArguments),
+    /// Uses the web console in a browser, and takes a picture of each page. Needs Python, Node.js and Chromium.
+    Console(conformance::operations::OperationsArguments),
+    /// Rolls a cluster from an older release to this one and back. Needs Python and Node.js.
+    UpgradeTest(conformance::operations::UpgradeArguments),
 }
 
 fn main() -> ExitCode {
@@ -78,6 +82,11 @@ fn main() -> ExitCode {
         Command::Conformance { suite: Some(conformance::Suite::Kafka(arguments)) } => {
             conformance::kafka::run(&arguments)
         }
+        Command::Conformance { suite: Some(conformance::Suite::Operations(arguments)) } => {
+            conformance::operations::run(&arguments)
+        }
+        Command::Console(arguments) => conformance::operations::console(&arguments),
+        Command::UpgradeTest(arguments) => conformance::operations::upgrade(&arguments),
         Command::ConformanceHttp(arguments) => conformance::http::run(&arguments),
         Command::ConformanceSecurity(arguments) => conformance::security::run(&arguments),
     };

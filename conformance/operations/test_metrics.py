@@ -216,6 +216,7 @@ def test_the_lag_of_a_group_follows_its_position(server):
     server.admin("groups", "seek", "billing", "--stream", "weather", "--to", "new")
     wait_until(lambda: messages() == 0, "the end of the lag")
     assert seconds() == 0
+    wait_until(lambda: server.metric("liftbridge_consumer_group_lag_partial") == 0, "a complete measurement")
 
 
 def test_a_group_of_kafkas_clients_has_its_own_lag(full, new_server):

@@ -10,6 +10,7 @@ mod connector;
 mod metadata_cache;
 mod reach;
 mod routing;
+mod shared_refreshes;
 mod tls_options;
 
 use liftbridge_types::{Offset, PartitionId, Timestamp};

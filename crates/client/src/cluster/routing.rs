@@ -13,6 +13,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status};
 use tracing::debug;
 
+use super::shared_refreshes::SharedRefreshes;
 use crate::cluster::{
     Address, ApiClient, BatchSupport, ClusterMetadata, Connections, MetadataCache, Reach, Service, StreamInfo,
 };
@@ -48,6 +49,7 @@ pub(crate) enum Read {
 pub(crate) struct Router {
     connections: Connections,
     cache: MetadataCache,
+    refreshes: SharedRefreshes<Result<Option<Arc<StreamInfo>>, CallError>>,
     batch_support: BatchSupport,
     limits: Limits,
     /// The position in the list of addresses of the broker that answered last.
@@ -58,8 +60,9 @@ pub(crate) struct Router {
 
 impl Router {
     pub(crate) fn new(cache: MetadataCache, connections: Connections, limits: Limits) -> Self {
-        let batch_support = BatchSupport::default();
-        Self { connections, cache, batch_support, limits, preferred: AtomicUsize::new(0), silent: Mutex::default() }
+        let (refreshes, batch_support, preferred) =
+            (SharedRefreshes::default(), BatchSupport::default(), AtomicUsize::new(0));
+        Self { connections, cache, refreshes, batch_support, limits, preferred, silent: Mutex::default() }
     }
 
     pub(crate) fn limits(&self) -> &Limits {
@@ -370,8 +373,11 @@ impl Router {
     /// The result comes from the answer, not from the cache. Another task may empty the cache at any moment, and then
     /// the stream would seem not to exist.
     pub(crate) async fn refresh(&self, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
-        let metadata = self.fetch_metadata(vec![name.to_owned()]).await?;
-        Ok(metadata.streams.into_iter().find(|stream| stream.name == name).map(Arc::new))
+        let request = async {
+            let metadata = self.fetch_metadata(vec![name.to_owned()]).await?;
+            Ok(metadata.streams.into_iter().find(|stream| stream.name == name).map(Arc::new))
+        };
+        self.refreshes.answer(name, Box::pin(request)).await
     }
 
     /// A stream as the client remembers it, or else as a broker describes it; `None` when it does not exist.

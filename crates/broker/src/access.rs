@@ -32,6 +32,9 @@ pub enum ChangeAccessError {
          and run `liftbridge-admin cluster upgrade finalize`", .0.join("`, `")
     )]
     OldServers(Vec<String>),
+    /// Some servers would not understand an action that a rule names.
+    #[error(transparent)]
+    NewAction(LevelNotReached),
     /// The cluster cannot decide at the moment.
     #[error(transparent)]
     Metadata(MetadataUnavailable),
@@ -87,7 +90,9 @@ impl Broker {
             true => ChangeAccessError::Metadata(MetadataUnavailable::NoLeader { why: None }),
             false => ChangeAccessError::OldServers(old_servers),
         })?;
-        let reached = self.reach_at(Command::ChangeAccess(Box::new(change.into_request()))).await;
+        let command = Command::ChangeAccess(Box::new(change.into_request()));
+        self.check_level(command.feature_level()).map_err(ChangeAccessError::NewAction)?;
+        let reached = self.reach_at(command).await;
         reached.map(|index| index.get()).map_err(|error| match error {
             NotAgreed::Rejected(Rejection::Access(rejection)) => ChangeAccessError::Rejected(rejection),
             other => other.translate(ChangeAccessError::Metadata, |_| None),

@@ -52,19 +52,22 @@ pub(crate) fn leaderless<'a>(streams: &'a Streams, brokers: &'a Brokers) -> impl
 }
 
 /// The preferred leader, if another replica leads and the preferred one can. For a leader that is spared, any other
-/// replica that can. `given` counts the leaderships that each broker is about to get.
+/// replica that can. A stopping leader takes one in maintenance as its last choice. `given` counts the leaderships that
+/// each broker is about to get.
 fn better_leader<'a>(
     partition: &'a Partition,
     brokers: &Brokers,
     given: &BTreeMap<&BrokerId, u32>,
 ) -> Option<&'a BrokerId> {
     let leader = partition.leader.as_ref()?;
-    let can = |id: &&BrokerId| {
-        *id != leader && partition.isr.contains(id) && brokers.is_serving(id) && !brokers.is_spared(id)
+    let is_stopping = |id| brokers.get(id).is_some_and(|broker| broker.is_stopping);
+    let can = |id: &&'a BrokerId| {
+        let is_willing = !brokers.is_spared(id) || is_stopping(leader) && !is_stopping(id);
+        *id != leader && partition.isr.contains(id) && brokers.is_serving(id) && is_willing
     };
-    partition.replicas.first().filter(can).or_else(|| {
+    partition.replicas.first().filter(|id| can(id) && !brokers.is_spared(id)).or_else(|| {
         let others = partition.replicas.iter().filter(|_| brokers.is_spared(leader)).filter(can);
-        others.min_by_key(|id| brokers.led_by(id) + given.get(id).copied().unwrap_or(0))
+        others.min_by_key(|id| (brokers.is_spared(id), brokers.led_by(id) + given.get(id).copied().unwrap_or(0)))
     })
 }
 

@@ -153,6 +153,7 @@ impl Command {
             | Self::SetReplicaCount(_)
             | Self::DrainBroker(_)
             | Self::RebalanceReplicas => 2,
+            Self::ChangeAccess(change) if operations::names_their_actions(change) => OPERATIONS_LEVEL,
             Self::ChangeAccess(_) => ACCESS_LEVEL,
         }
     }

@@ -24,6 +24,8 @@ struct Candidate {
     rack: Option<String>,
     /// Whether it sends no heartbeats or should keep nothing. It is chosen only if there is no other.
     fenced: bool,
+    /// Whether it is in maintenance or stops. It is no partition's only replica if there is another broker.
+    is_spared: bool,
     /// Its load from the stream that is being placed.
     in_stream: Load,
     /// Its load from all streams.
@@ -134,6 +136,7 @@ fn candidates(brokers: &Brokers) -> Vec<Candidate> {
         id: id.clone(),
         rack: broker.rack.clone(),
         fenced: broker.fenced || broker.drained,
+        is_spared: brokers.is_spared(id),
         in_stream: Load::default(),
         load: broker.load,
     };
@@ -149,7 +152,14 @@ fn next_replica(candidates: &[Candidate], chosen: &[usize]) -> Option<usize> {
     let left = candidates.iter().enumerate().filter(|(at, _)| !chosen.contains(at));
     let best = left.min_by_key(|(at, broker)| {
         let neighbours = broker.rack.as_deref().and_then(|rack| taken.get(rack).copied()).unwrap_or(0);
-        (broker.fenced, neighbours, broker.in_stream.hosted, broker.load.hosted, *at)
+        (
+            broker.fenced,
+            broker.is_spared && chosen.is_empty(),
+            neighbours,
+            broker.in_stream.hosted,
+            broker.load.hosted,
+            *at,
+        )
     });
     best.map(|(at, _)| at)
 }

@@ -169,6 +169,11 @@ impl ActionSet {
         Self(actions.fold(0, |bits, action| bits | self.0 & (action.bit() | action.words())))
     }
 
+    /// Whether it has this action by its name, and not only through a word.
+    pub const fn has_by_name(self, action: Action) -> bool {
+        self.0 & action.bit() != 0
+    }
+
     /// Whether it has no action and no word.
     pub const fn is_empty(self) -> bool {
         self.0 == 0

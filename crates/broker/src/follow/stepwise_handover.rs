@@ -38,15 +38,16 @@ impl Broker {
     /// Begins the stop: hands the leaderships over in steps. Call [`Broker::transfer_leaderships`] afterwards, for the
     /// rest. A cluster below feature level 8 has no steps.
     pub async fn transfer_leaderships_in_steps(&self, pace: TransferPace) {
-        let member = &self.node.member;
-        if member.standing.borrow().alone || self.check_level(OPERATIONS_LEVEL).is_err() {
+        if self.node.member.standing.borrow().alone {
             return;
         }
-        let end = Instant::now() + pace.time_max;
-        match timeout_at(end, self.move_in_steps(pace, end)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "a step has failed: the remaining leaderships move at once"),
-            Err(_) => tracing::warn!("half of `shutdown.timeout` is over: the remaining leaderships move at once"),
+        if self.check_level(OPERATIONS_LEVEL).is_ok() {
+            let end = Instant::now() + pace.time_max;
+            match timeout_at(end, self.move_in_steps(pace, end)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::warn!(%error, "a step has failed: the remaining leaderships move at once"),
+                Err(_) => tracing::warn!("half of `shutdown.timeout` is over: the remaining leaderships move at once"),
+            }
         }
         let streams = self.node.replicas.streams.all();
         let led = streams.iter().flat_map(|it| &it.partitions).filter(|it| it.leading_replica().is_some());

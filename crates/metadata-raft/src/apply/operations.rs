@@ -109,6 +109,28 @@ mod tests {
     }
 
     #[test]
+    fn a_broker_in_maintenance_leads_no_new_partition() {
+        let mut cluster = upgraded();
+        maintain(&mut cluster, "2", true);
+        for (name, replicas) in [("single", 1), ("replicated", 3)] {
+            cluster.create(name, 6, replicas);
+        }
+        assert_eq!(cluster.state.brokers().led_by(&broker("2")), 0);
+    }
+
+    #[test]
+    fn a_stopping_broker_hands_over_to_one_in_maintenance_if_it_must() {
+        let mut cluster = upgraded();
+        let stop = Command::AnnounceStop(life(&cluster, "1"));
+        commit(&mut cluster, stop);
+        let heirs = ["2", "3"].map(|id| {
+            maintain(&mut cluster, id, true);
+            cluster.state.leaderships_to_move(&broker("1"), 1)[0].to.to_string()
+        });
+        assert_eq!(heirs, ["3", "2"]);
+    }
+
+    #[test]
     fn the_end_of_maintenance_brings_the_leaderships_back() {
         let mut cluster = upgraded();
         maintain(&mut cluster, "1", true);

@@ -217,7 +217,7 @@ fn new_partition(index: LogIndex, place: Placement, overrides: &SettingOverrides
     let first = replicas.first().filter(|_| !replicas.iter().any(|id| brokers.is_serving(id)));
     let (isr, eligible): (Vec<_>, Vec<_>) =
         replicas.iter().cloned().partition(|id| brokers.is_serving(id) || Some(id) == first);
-    let leader = isr.first().filter(|id| brokers.is_serving(id)).cloned();
+    let leader = isr.iter().min_by_key(|id| brokers.is_spared(id)).filter(|id| brokers.is_serving(id)).cloned();
     let isr = if isr.len() == replicas.len() { replicas.clone() } else { isr.into() };
     let (eligible, majority_of) = (eligible.into(), replicas.len());
     let roles = ReplicaRoles { leader, isr, eligible, replicas, leaving: Arc::default(), majority_of };

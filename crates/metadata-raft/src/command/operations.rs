@@ -1,5 +1,6 @@
 //! The commands for stopping, maintaining and upgrading servers.
 
+use liftbridge_auth::{AccessChange, Action};
 use liftbridge_types::BrokerId;
 
 use super::BrokerLife;
@@ -23,4 +24,10 @@ pub struct FinalizeUpgrade {
     pub level: u32,
     /// The incarnations that have said that they understand it. A later one may run the older release again.
     pub brokers: Vec<BrokerLife>,
+}
+
+/// Whether the change has a rule with an action of operations. An older server could not read that rule.
+pub(super) fn names_their_actions(change: &AccessChange) -> bool {
+    let (AccessChange::AddRules { rules, .. } | AccessChange::RevokeRules { rules, .. }) = change else { return false };
+    rules.iter().any(|rule| [Action::Diagnose, Action::MaintainCluster].iter().any(|it| rule.actions.has_by_name(*it)))
 }

@@ -30,9 +30,8 @@ pub(crate) fn access(error: AccessError) -> Status {
         AccessError::NotAgreed(ChangeAccessError::Metadata(reason)) => {
             return super::metadata("Failed to change access", reason);
         }
-        AccessError::NotAgreed(ChangeAccessError::OldServers(_)) | AccessError::NoAdministrator => {
-            Code::FailedPrecondition
-        }
+        AccessError::NotAgreed(ChangeAccessError::OldServers(_) | ChangeAccessError::NewAction(_))
+        | AccessError::NoAdministrator => Code::FailedPrecondition,
         AccessError::NotAgreed(ChangeAccessError::Rejected(rejection)) => match rejection.kind {
             RejectionKind::NotFound => Code::NotFound,
             RejectionKind::Exists => Code::AlreadyExists,

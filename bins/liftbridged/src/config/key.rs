@@ -93,7 +93,8 @@ impl Key {
     /// Whether its value may hold a secret. This goes by the name, so that a new setting is not forgotten.
     pub(crate) fn is_secret(&self) -> bool {
         let last = self.name.rsplit('.').next().unwrap_or_default();
-        let is_text = matches!(self.kind, Kind::Text | Kind::List);
+        // By mistake, the secret itself may stand where its path belongs.
+        let is_text = matches!(self.kind, Kind::Text | Kind::List | Kind::Path);
         is_text && ["password", "secret", "token", "seed", "command", "url", "servers"].contains(&last)
     }
 

@@ -204,7 +204,9 @@ impl Settings {
         }
         let Some(value) = Value::of(raw, key.kind) else {
             let hint = hint(raw);
-            return Err(SettingError::Invalid { place, value: raw.clone(), kind: key.kind, hint });
+            // After a reload, the error is in the log, and so in debug bundles.
+            let value = if key.is_secret() { Raw::Text("***".to_owned()) } else { raw.clone() };
+            return Err(SettingError::Invalid { place, value, kind: key.kind, hint });
         };
         if let Some(nanoseconds) = bare_nanoseconds(raw, &value) {
             let value = raw.to_string().trim().to_owned();

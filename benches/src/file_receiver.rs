@@ -129,6 +129,10 @@ impl Peer for Receiver {
         not_served()
     }
 
+    async fn fetch_committed(&self, _: Request<v1::CommittedRequest>) -> Result<Response<v1::CommittedAnswer>, Status> {
+        not_served()
+    }
+
     async fn report(&self, _: Request<v1::ReportRequest>) -> Result<Response<v1::ServerReport>, Status> {
         not_served()
     }

@@ -1,6 +1,7 @@
 //! What a server remembers from one measurement to the next. The caller passes in the time.
 
 use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +23,15 @@ pub(crate) struct Histories {
     /// Locked while the lag is measured, so that requests at the same time share one measurement.
     pub(crate) ends: tokio::sync::Mutex<EndHistories>,
     /// The result of the last measurement.
-    pub(crate) lags: Mutex<Arc<[GroupLag]>>,
+    pub(crate) lags: Mutex<Arc<MeasuredLags>>,
+}
+
+/// The lag at each position that this server keeps.
+#[derive(Debug, Default)]
+pub(crate) struct MeasuredLags {
+    pub(crate) lags: Vec<GroupLag>,
+    /// Whether some positions are missing, or have an old end.
+    pub(crate) is_partial: bool,
 }
 
 /// The rates of the last minutes.
@@ -69,31 +78,37 @@ pub(crate) struct EndHistories {
 /// When the end of a partition was first seen at each offset, ascending. It tells the age of a message without reading
 /// it: a read would cost disk time for every group that is behind, and would resume a paused partition.
 #[derive(Debug, Default)]
-pub(crate) struct EndHistory(Vec<(Offset, Duration)>);
+pub(crate) struct EndHistory {
+    start: Offset,
+    ends: Vec<(Offset, Duration)>,
+}
 
 impl EndHistory {
-    /// Notes the present end. `slowest` is the position of the group that is furthest behind.
-    pub(crate) fn note(&mut self, end: Offset, now: Duration, slowest: Offset) {
-        self.0.retain(|(earlier, _)| (slowest < *earlier && *earlier <= end) || *earlier == end);
-        if self.0.len() >= ENDS_MAX {
+    /// Notes the messages that are there now. `slowest` is the position of the group that is furthest behind.
+    pub(crate) fn note(&mut self, Range { start, end }: Range<Offset>, now: Duration, slowest: Offset) {
+        let slowest = slowest.max(start);
+        self.start = start;
+        self.ends.retain(|(earlier, _)| (slowest < *earlier && *earlier <= end) || *earlier == end);
+        if self.ends.len() >= ENDS_MAX {
             // The entry that is nearest to the one before it tells the least.
-            let gap = |at: &usize| self.0[*at].1.saturating_sub(self.0[at - 1].1);
-            if let Some(nearest) = (1..self.0.len() - 1).min_by_key(gap) {
-                self.0.remove(nearest);
+            let gap = |at: &usize| self.ends[*at].1.saturating_sub(self.ends[at - 1].1);
+            if let Some(nearest) = (1..self.ends.len() - 1).min_by_key(gap) {
+                self.ends.remove(nearest);
             }
         }
-        if self.end() != Some(end) {
-            self.0.push((end, now));
+        if self.range() != Some(start..end) {
+            self.ends.push((end, now));
         }
     }
 
-    pub(crate) fn end(&self) -> Option<Offset> {
-        self.0.last().map(|(end, _)| *end)
+    pub(crate) fn range(&self) -> Option<Range<Offset>> {
+        self.ends.last().map(|(end, _)| self.start..*end)
     }
 
-    /// For how long the message at `position` has been known. Zero if there is none yet.
+    /// For how long the first message from `position` on has been known. Zero if there is none.
     pub(crate) fn age_of(&self, position: Offset, now: Duration) -> Duration {
-        self.0.iter().find(|(end, _)| *end > position).map_or(Duration::ZERO, |(_, seen)| now.saturating_sub(*seen))
+        let position = position.max(self.start);
+        self.ends.iter().find(|(end, _)| *end > position).map_or(Duration::ZERO, |(_, seen)| now.saturating_sub(*seen))
     }
 }
 
@@ -108,19 +123,30 @@ mod tests {
     #[test]
     fn a_message_is_as_old_as_the_first_end_behind_it_and_memory_is_bounded() {
         let mut history = EndHistory::default();
-        (1..=1000).for_each(|second| history.note(Offset::new(10 * second), at(second), Offset::new(5)));
+        (1..=1000).for_each(|second| history.note(Offset::ZERO..Offset::new(10 * second), at(second), Offset::new(5)));
         let age = |position| history.age_of(Offset::new(position), at(1000)).as_secs();
         assert_eq!([age(5), age(9_999), age(10_000)], [999, 0, 0]);
         assert!((460..=500).contains(&age(4_995)), "{}", age(4_995));
-        assert!(history.0.len() <= ENDS_MAX);
+        assert!(history.ends.len() <= ENDS_MAX);
     }
 
     #[test]
     fn an_end_that_went_back_replaces_the_later_ones() {
         let mut history = EndHistory::default();
-        history.note(Offset::new(50), at(1), Offset::ZERO);
-        history.note(Offset::new(20), at(2), Offset::ZERO);
-        assert_eq!((history.end(), history.age_of(Offset::new(30), at(9))), (Some(Offset::new(20)), Duration::ZERO));
+        history.note(Offset::ZERO..Offset::new(50), at(1), Offset::ZERO);
+        history.note(Offset::ZERO..Offset::new(20), at(2), Offset::ZERO);
+        assert_eq!(
+            (history.range().unwrap().end, history.age_of(Offset::new(30), at(9))),
+            (Offset::new(20), Duration::ZERO)
+        );
+    }
+
+    #[test]
+    fn messages_that_were_removed_have_no_age() {
+        let mut history = EndHistory::default();
+        history.note(Offset::ZERO..Offset::new(50), at(1), Offset::ZERO);
+        history.note(Offset::new(50)..Offset::new(50), at(2), Offset::ZERO);
+        assert_eq!(history.age_of(Offset::ZERO, at(9)), Duration::ZERO);
     }
 
     #[test]

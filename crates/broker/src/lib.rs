@@ -81,7 +81,7 @@ pub use read::{
     GroupMemberDescription, GroupPlace, GroupReaders, JoinGroup, JoinGroupError, LeaveGroup, LeaveGroupError, LedLog,
     ReaderPlace, ReportCoordinator, ReportCoordinatorError, SetCursor, StreamOutline, Subscription,
 };
-pub use reports::{GroupLag, RATE_INTERVAL, RELEASE, ServerReport, StreamUse, TrafficRates};
+pub use reports::{CommittedRanges, GroupLag, RATE_INTERVAL, RELEASE, ServerReport, StreamUse, TrafficRates};
 pub use requests::{
     AddPartitions, AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, ElectLeader, GroupReader,
     MoveReplicas, PartitionDescription, PauseStream, PreferLeader, PublishToSubject, ReplicaChange, ReplicationFactor,

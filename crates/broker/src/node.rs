@@ -16,6 +16,7 @@ use crate::kafka_groups::KafkaGroups;
 use crate::peers::PartitionExtent;
 use crate::publish::{Audience, LateRelay};
 use crate::read::{Coordinator, Cursors, GroupReaders};
+use crate::reports::CommittedRanges;
 use crate::streams::{LocalReplicas, Purpose};
 
 /// The state of one running broker, shared by every handle on it.
@@ -55,6 +56,19 @@ impl Node {
         let seen = replica.published_state().seen();
         let given = group.and_then(|group| self.group_readers.given(key, group));
         (seen.state == RunState::Open).then_some(PartitionExtent { log_end: seen.log_end, given })
+    }
+
+    /// The committed messages of those partitions that are led here, open or paused.
+    pub(crate) fn led_committed(&self, partitions: Vec<(StreamId, PartitionId)>) -> CommittedRanges {
+        let range = |key @ (stream, partition): (StreamId, PartitionId)| {
+            let stream = self.replicas.streams.get_by_id(stream)?;
+            let replica = stream.partition(partition)?.leading_replica()?;
+            let status = replica.status();
+            // A new leader may not know the high watermark yet.
+            let is_known = status.state == RunState::Paused || status.state == RunState::Open && replica.is_certain();
+            is_known.then_some((key, status.log_start..status.high_watermark))
+        };
+        partitions.into_iter().filter_map(range).collect()
     }
 }
 

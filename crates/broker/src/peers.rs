@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::access_follower::AccessStanding;
 use crate::read::{CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, SetCursor};
-use crate::reports::ServerReport;
+use crate::reports::{CommittedRanges, ServerReport};
 
 /// The future answer to a call to another server. Dropping it is always safe, but the other server may still do what
 /// it was asked.
@@ -237,6 +237,9 @@ pub trait Peers: PartitionLinks {
     /// Asks `to` for its report. `None` = its release has no reports.
     fn report(&self, to: &BrokerId, with_use: bool) -> PeerCall<'_, Option<ServerReport>>;
 
+    /// Asks `to` for the committed messages of those partitions that it leads.
+    fn committed(&self, to: &BrokerId, partitions: Vec<(StreamId, PartitionId)>) -> PeerCall<'_, CommittedRanges>;
+
     /// Forwards a message to the broker that leads its partition. If that broker cannot be reached, the reply is
     /// `NotLeader`.
     fn publish(&self, to: &BrokerId, request: Publish, reply: PublishReply);
@@ -288,6 +291,9 @@ pub trait PeerInbox: Send + Sync + 'static {
 
     /// Another server asks for this one's report. `None` = this server is stopping.
     fn report(&self, with_use: bool) -> PeerAnswer<'_, Option<ServerReport>>;
+
+    /// The committed messages of those partitions that are led here. Must not block.
+    fn committed(&self, partitions: Vec<(StreamId, PartitionId)>) -> CommittedRanges;
 
     /// Another server asks this one to propose a command.
     fn propose(&self, command: Command) -> PeerAnswer<'_, ProposeAnswer>;
@@ -380,6 +386,10 @@ impl Peers for NoPeers {
     }
 
     fn access_standing(&self, to: &BrokerId, _version_min: u64) -> PeerCall<'_, AccessStanding> {
+        Self::unreachable(to.as_str())
+    }
+
+    fn committed(&self, to: &BrokerId, _partitions: Vec<(StreamId, PartitionId)>) -> PeerCall<'_, CommittedRanges> {
         Self::unreachable(to.as_str())
     }
 

@@ -1,8 +1,9 @@
 //! What a server reports about itself: its release, its disk, its traffic, and the groups whose positions it keeps.
 
+use std::ops::Range;
 use std::time::Duration;
 
-use liftbridge_types::{BrokerIncarnation, Offset, PartitionId, StreamName};
+use liftbridge_types::{BrokerIncarnation, Offset, PartitionId, StreamId, StreamName};
 
 /// The release of this software.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -57,6 +58,9 @@ pub struct StreamUse {
     pub messages_per_second: f64,
 }
 
+/// The committed messages of some partitions, as their leader knows them.
+pub type CommittedRanges = Vec<((StreamId, PartitionId), Range<Offset>)>;
+
 /// How far a group is behind in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupLag {
@@ -70,16 +74,18 @@ pub struct GroupLag {
     pub partition: PartitionId,
     /// The next message that the group processes, by its last commit.
     pub position: Offset,
-    /// The end of the partition.
+    /// The oldest message that the partition still has.
+    pub start: Offset,
+    /// The end of its committed messages.
     pub end: Offset,
-    /// For how long this server has known of the message at `position`. The message is at least so old.
+    /// For how long this server has known of the oldest message that waits. The message is at least so old.
     pub behind_for: Duration,
 }
 
 impl GroupLag {
     /// The number of messages that wait for the group.
     pub fn messages(&self) -> u64 {
-        self.end.since(self.position)
+        self.end.since(self.position.max(self.start))
     }
 
     /// `kafka` or `liftbridge`.

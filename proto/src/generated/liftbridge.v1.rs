@@ -5715,7 +5715,7 @@ pub struct DiagnoseResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportRequest {
-    /// Whether the answer has the rates, the streams and the groups.
+    /// Whether the answer has the streams and the groups.
     #[prost(bool, tag = "1")]
     pub with_use: bool,
 }
@@ -5780,6 +5780,35 @@ pub struct ReportedLag {
     pub end: u64,
     #[prost(uint64, tag = "7")]
     pub behind_seconds: u64,
+    #[prost(uint64, tag = "8")]
+    pub start: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommittedRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<AskedPartition>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AskedPartition {
+    #[prost(uint64, tag = "1")]
+    pub stream_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommittedAnswer {
+    /// Partitions that the server does not lead are left out.
+    #[prost(message, repeated, tag = "1")]
+    pub ranges: ::prost::alloc::vec::Vec<CommittedRange>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CommittedRange {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<AskedPartition>,
+    #[prost(uint64, tag = "2")]
+    pub start: u64,
+    #[prost(uint64, tag = "3")]
+    pub high_watermark: u64,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -8152,6 +8181,31 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Report"));
             self.inner.unary(req, path, codec).await
         }
+        /// The committed messages of partitions that the called server leads. It resumes none.
+        pub async fn fetch_committed(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CommittedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CommittedAnswer>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/FetchCommitted",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCommitted"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Messages on behalf of the clients of another server, for partitions led here. Answered in the order in which
         /// outcomes are known.
         pub async fn publish(
@@ -8268,6 +8322,11 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::ReportRequest>,
         ) -> std::result::Result<tonic::Response<super::ServerReport>, tonic::Status>;
+        /// The committed messages of partitions that the called server leads. It resumes none.
+        async fn fetch_committed(
+            &self,
+            request: tonic::Request<super::CommittedRequest>,
+        ) -> std::result::Result<tonic::Response<super::CommittedAnswer>, tonic::Status>;
         /// Server streaming response type for the Publish method.
         type PublishStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ForwardedOutcome, tonic::Status>,
@@ -8865,6 +8924,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReportSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/FetchCommitted" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchCommittedSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::CommittedRequest>
+                    for FetchCommittedSvc<T> {
+                        type Response = super::CommittedAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CommittedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::fetch_committed(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchCommittedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -1,17 +1,19 @@
 //! Measures how far consumer groups are behind. The server that keeps a position measures it, so groups without members
 //! count too. It measures only when it is asked.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream};
-use liftbridge_types::{KAFKA_GROUPS, Offset, PartitionId, StreamId};
-use tokio::time::{sleep, timeout};
+use futures_util::future::join_all;
+use liftbridge_types::{BrokerId, KAFKA_GROUPS, Offset, PartitionId, StreamId};
+use tokio::time::timeout;
 
 use crate::broker::Broker;
+use crate::histories::MeasuredLags;
 use crate::kafka_groups::KafkaGroupQuery;
-use crate::reports::GroupLag;
+use crate::reports::{CommittedRanges, GroupLag};
 use crate::streams::LocalStream;
 
 /// For this long a measurement is used again.
@@ -20,8 +22,6 @@ const FRESH_FOR: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The most positions that one server measures.
 const POSITIONS_MAX: usize = 20_000;
-/// How many leaders are asked at the same time.
-const ASKED_AT_ONCE: usize = 32;
 
 /// A group's position, before the end of its partition is known.
 struct Position {
@@ -48,30 +48,44 @@ impl Broker {
         }
         let mut positions = Vec::new();
         // After the timeout, the positions found so far count.
-        let _ = timeout(PATIENCE, self.find_positions(&mut positions)).await;
-        let mut slowest: HashMap<(StreamId, PartitionId), (Arc<LocalStream>, Offset)> = HashMap::new();
+        let has_all = timeout(PATIENCE, self.find_positions(&mut positions)).await.is_ok();
+        let mut slowest: HashMap<(StreamId, PartitionId), Offset> = HashMap::new();
         for position in &positions {
-            let (_, next) = slowest.entry(position.key()).or_insert((Arc::clone(&position.stream), position.next));
+            let next = slowest.entry(position.key()).or_insert(position.next);
             *next = position.next.min(*next);
         }
         histories.partitions.retain(|key, _| slowest.contains_key(key));
-        let ask = |(key, (stream, next)): ((StreamId, PartitionId), (Arc<LocalStream>, Offset))| async move {
-            (key, next, self.cursors().extent_of(&stream, key.1, None).await)
-        };
-        let asked = stream::iter(slowest).map(ask).buffer_unordered(ASKED_AT_ONCE);
-        let answers: Vec<_> = asked.take_until(sleep(PATIENCE)).collect().await;
-        let now = clock.elapsed();
-        for (key, slowest, extent) in answers {
-            extent.inspect(|extent| histories.partitions.entry(key).or_default().note(extent.log_end, now, slowest));
+        let (ranges, now) = (self.ask_leaders(&positions).await, clock.elapsed());
+        let is_complete = has_all && positions.len() < POSITIONS_MAX && ranges.len() == slowest.len();
+        for (key, range) in ranges {
+            let Some(slowest) = slowest.get(&key) else { continue };
+            histories.partitions.entry(key).or_default().note(range, now, *slowest);
         }
         let lags = positions.into_iter().filter_map(|position| {
             let history = histories.partitions.get(&position.key())?;
             let Position { group, is_kafka, stream, partition, next } = position;
-            let (stream, end, behind_for) = (stream.name.clone(), history.end()?, history.age_of(next, now));
-            Some(GroupLag { group, is_kafka, stream, partition, position: next, end, behind_for })
+            let (stream, Range { start, end }) = (stream.name.clone(), history.range()?);
+            let behind_for = history.age_of(next, now);
+            Some(GroupLag { group, is_kafka, stream, partition, position: next, start, end, behind_for })
         });
-        *self.node.histories.lags.lock() = lags.collect();
+        *self.node.histories.lags.lock() = Arc::new(MeasuredLags { lags: lags.collect(), is_partial: !is_complete });
         histories.measured_at = Some(now);
+    }
+
+    /// Asks each leader once. Partitions whose leader does not answer in time are left out.
+    async fn ask_leaders(&self, positions: &[Position]) -> CommittedRanges {
+        let mut by_leader: BTreeMap<BrokerId, BTreeSet<_>> = BTreeMap::new();
+        for position in positions {
+            if let Some(leader) = position.stream.partition(position.partition).and_then(|it| it.leader()) {
+                by_leader.entry(leader).or_default().insert(position.key());
+            }
+        }
+        let member = &self.node.member;
+        let ask = async |(leader, partitions): (BrokerId, BTreeSet<_>)| match Vec::from_iter(partitions) {
+            own if leader == member.id => Some(self.node.led_committed(own)),
+            other => timeout(PATIENCE, member.peers.committed(&leader, other)).await.ok()?.ok(),
+        };
+        join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
     }
 
     async fn find_positions(&self, positions: &mut Vec<Position>) {

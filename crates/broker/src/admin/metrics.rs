@@ -13,7 +13,7 @@ use liftbridge_partition::{ServerShortage, TrafficCounts, as_gauge};
 use liftbridge_types::{GroupId, PartitionId, StreamName};
 use metrics::{Label, Unit};
 
-use crate::reports::GroupLag;
+use crate::histories::MeasuredLags;
 
 const MESSAGES_IN: &str = "liftbridge_messages_in_total";
 const BYTES_IN: &str = "liftbridge_bytes_in_total";
@@ -30,6 +30,7 @@ const DAMAGED: &str = "liftbridge_partitions_damaged";
 const DISK_FULL: &str = "liftbridge_disk_full";
 const GROUP_MEMBERS: &str = "liftbridge_consumer_group_members";
 const GROUP_LAG: &str = "liftbridge_consumer_group_lag";
+const GROUP_LAG_PARTIAL: &str = "liftbridge_consumer_group_lag_partial";
 const GROUP_LAG_SECONDS: &str = "liftbridge_consumer_group_lag_seconds";
 const STORED_BYTES: &str = "liftbridge_stored_bytes";
 const DISK_FREE: &str = "liftbridge_disk_free_bytes";
@@ -134,7 +135,9 @@ pub(crate) fn show_stream(stream: &StreamName, gauges: &StreamGauges) {
 }
 
 /// Shows the lag of groups by stream, to the recorder of one scrape.
-pub(crate) fn show_lags(lags: &[GroupLag]) {
+pub(crate) fn show_lags(MeasuredLags { lags, is_partial }: &MeasuredLags) {
+    metrics::describe_gauge!(GROUP_LAG_PARTIAL, "1 if the lag of some positions here is missing or old, else 0.");
+    metrics::gauge!(GROUP_LAG_PARTIAL).set(u8::from(*is_partial));
     let messages = "Messages after the positions that this server keeps, by group and stream. Add up all servers.";
     metrics::describe_gauge!(GROUP_LAG, Unit::Count, messages);
     let seconds =

@@ -19,7 +19,7 @@ use crate::streams::LocalStream;
 pub type Reported = Result<Option<ServerReport>, PeerError>;
 
 impl AdminCalls<'_> {
-    /// The report of each registered server, by id. `with_use` asks for rates, streams and groups, too. The caller must
+    /// The report of each registered server, by id. `with_use` asks for streams and groups, too. The caller must
     /// leave out those that its client may not see.
     pub async fn survey(self, _request: &Authorized<()>, with_use: bool) -> Vec<(BrokerId, Reported)> {
         let member = &self.node.member;
@@ -60,13 +60,13 @@ impl Broker {
             disk_free_bytes: replicas.volume.free_bytes(),
             disk_size_bytes: replicas.volume.size_bytes(),
             troubles: self.troubles(),
+            rates: histories.traffic.lock().rates.iter().copied().collect(),
             ..ServerReport::default()
         };
         if with_use {
             self.measure_group_lags().await;
-            report.lags = histories.lags.lock().to_vec();
+            report.lags = histories.lags.lock().lags.clone();
             let traffic = histories.traffic.lock();
-            report.rates = traffic.rates.iter().copied().collect();
             let of_stream = |stream: Arc<LocalStream>| {
                 let led = stream.partitions.iter().filter_map(|partition| partition.leading_replica());
                 let stored_bytes = led.map(|replica| replica.published_state().stored_bytes()).sum();

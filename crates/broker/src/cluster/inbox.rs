@@ -24,7 +24,7 @@ use crate::peers::{
 };
 use crate::publish::CATCHING_UP_PATIENCE;
 use crate::read::{CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, SetCursor};
-use crate::reports::ServerReport;
+use crate::reports::{CommittedRanges, ServerReport};
 
 /// Receives the calls of other servers.
 #[derive(Debug)]
@@ -106,6 +106,10 @@ impl PeerInbox for Inbox {
                 None => AccessStanding::default(),
             }
         })
+    }
+
+    fn committed(&self, partitions: Vec<(StreamId, PartitionId)>) -> CommittedRanges {
+        self.node.upgrade().map(|node| node.led_committed(partitions)).unwrap_or_default()
     }
 
     fn report(&self, with_use: bool) -> PeerAnswer<'_, Option<ServerReport>> {

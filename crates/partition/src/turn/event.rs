@@ -15,6 +15,7 @@ use crate::write::{Proposal, Synced};
 
 /// Everything that can happen to a partition.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "most events are publishes, and a box would cost each an allocation")]
 pub(crate) enum Event {
     /// A publisher wants messages to be stored.
     Publish(Proposal),

@@ -21,7 +21,7 @@ pub(crate) use cursors::{
 pub(crate) use fetch::{fetch, fetch_answer, wire_fetch, wire_fetch_answer};
 pub(crate) use publish::{Routes, forwarded, outcome, publish};
 pub(crate) use replication::{partition_message, wire_partition_message};
-pub(crate) use report::{report, wire_report};
+pub(crate) use report::{asked, committed, report, wire_asked, wire_committed, wire_report};
 
 /// Another server sent an invalid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

@@ -119,6 +119,12 @@ impl Inbox {
         convert::wire_heartbeat_answer(answer)
     }
 
+    /// Tells another server the committed messages of partitions.
+    pub(crate) fn committed(&self, request: v1::CommittedRequest) -> v1::CommittedAnswer {
+        let partitions = request.partitions.into_iter().filter_map(convert::asked).collect();
+        convert::wire_committed(self.broker.get().map(|inbox| inbox.committed(partitions)).unwrap_or_default())
+    }
+
     /// Tells another server the extent of a partition.
     pub(crate) fn log_end(&self, request: &v1::LogEndRequest) -> v1::LogEndAnswer {
         let (stream, group) = (StreamId::new(request.stream_id), GroupId::new(&request.group).ok());

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_broker::{
-    ACCESS_PATIENCE, AccessStanding, Command, CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor,
-    FrameInbox, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, PartitionExtent, PartitionLinks, PartitionMessage,
-    PeerCall, PeerError, PeerFrames, PeerInbox, Peers, PositionCorrection, ProposeAnswer, Publish, PublishError,
-    PublishReply, ReplicaMessageBody as Body, ServerReport, SetCursor, StoredPosition, UnreadPartitions,
+    ACCESS_PATIENCE, AccessStanding, Command, CommittedRanges, CursorError, Fetch, FetchCursor, FetchError, Fetched,
+    FoundCursor, FrameInbox, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, PartitionExtent, PartitionLinks,
+    PartitionMessage, PeerCall, PeerError, PeerFrames, PeerInbox, Peers, PositionCorrection, ProposeAnswer, Publish,
+    PublishError, PublishReply, ReplicaMessageBody as Body, ServerReport, SetCursor, StoredPosition, UnreadPartitions,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::link_message::Message;
@@ -230,6 +230,18 @@ impl Peers for LinkedPeers {
             let answer = within(ACCESS_PATIENCE, connection.id.as_str(), asked).await?;
             let v1::AccessStanding { version, policy_file, audit_trouble } = answer.into_inner();
             Ok(AccessStanding { version, policy_file, audit_trouble })
+        })
+    }
+
+    fn committed(&self, to: &BrokerId, partitions: Vec<(StreamId, PartitionId)>) -> PeerCall<'_, CommittedRanges> {
+        let connection = self.connection(to);
+        Box::pin(async move {
+            let connection = connection?;
+            let mut client = connection.client.clone();
+            let request =
+                v1::CommittedRequest { partitions: partitions.into_iter().map(convert::wire_asked).collect() };
+            let answered = client.fetch_committed(patient(request, REPORT_PATIENCE));
+            Ok(convert::committed(within(REPORT_PATIENCE, connection.id.as_str(), answered).await?.into_inner()))
         })
     }
 

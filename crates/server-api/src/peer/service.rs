@@ -122,6 +122,14 @@ impl Peer for PeerService {
         Ok(Response::new(standing.ok_or_else(|| Status::unavailable("the server is starting"))?))
     }
 
+    async fn fetch_committed(
+        &self,
+        request: Request<v1::CommittedRequest>,
+    ) -> Result<Response<v1::CommittedAnswer>, Status> {
+        caller(&request)?;
+        Ok(Response::new(self.inbox.committed(request.into_inner())))
+    }
+
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ServerReport>, Status> {
         caller(&request)?;
         let report = self.inbox.report(request.into_inner().with_use).await;

@@ -123,6 +123,11 @@ impl PeerInbox for Notebook {
         Box::pin(std::future::ready(Err(FetchError::NotFound)))
     }
 
+    /// Each partition has as many messages as its stream's id says.
+    fn committed(&self, partitions: Vec<(StreamId, PartitionId)>) -> liftbridge_broker::CommittedRanges {
+        partitions.into_iter().map(|key| (key, Offset::new(1)..Offset::new(key.0.get()))).collect()
+    }
+
     fn report(&self, _with_use: bool) -> PeerAnswer<'_, Option<liftbridge_broker::ServerReport>> {
         Box::pin(std::future::ready(None))
     }

@@ -219,6 +219,10 @@ impl Peers for Wire {
         Box::pin(async move { Ok(inbox?.access_standing(version_min).await) })
     }
 
+    fn committed(&self, to: &BrokerId, asked: Vec<(StreamId, PartitionId)>) -> PeerCall<'_, crate::CommittedRanges> {
+        Box::pin(std::future::ready(self.to(to).map(|inbox| inbox.committed(asked))))
+    }
+
     fn report(&self, to: &BrokerId, with_use: bool) -> PeerCall<'_, Option<crate::ServerReport>> {
         let inbox = self.to(to);
         Box::pin(async move { Ok(inbox?.report(with_use).await) })

@@ -144,7 +144,7 @@ async fn streams_without_metadata_are_not_taken_for_an_empty_server() {
     stop(broker).await;
     volume.remove_directory("raft").unwrap();
     let refused = try_start(&volume, "a").await;
-    assert!(matches!(&refused, Err(StartError::Metadata { reason }) if reason.contains("raft")), "{refused:?}");
+    assert!(matches!(&refused, Err(StartError::Unreadable { reason }) if reason.contains("raft")), "{refused:?}");
     assert_eq!(volume.list_directories("streams").unwrap().len(), 1);
 }
 

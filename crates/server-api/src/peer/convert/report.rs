@@ -1,10 +1,33 @@
-//! Converts the report of a server.
+//! Converts the report of a server, and the question for committed messages.
 
 use std::time::Duration;
 
-use liftbridge_broker::{GroupLag, ServerReport, StreamUse, TrafficRates};
+use liftbridge_broker::{CommittedRanges, GroupLag, ServerReport, StreamUse, TrafficRates};
 use liftbridge_proto::v1;
-use liftbridge_types::{BrokerIncarnation, Offset, PartitionId, StreamName};
+use liftbridge_types::{BrokerIncarnation, Offset, PartitionId, StreamId, StreamName};
+
+pub(crate) fn wire_asked((stream, partition): (StreamId, PartitionId)) -> v1::AskedPartition {
+    v1::AskedPartition { stream_id: stream.get(), partition: partition.get() }
+}
+
+pub(crate) fn asked(wire: v1::AskedPartition) -> Option<(StreamId, PartitionId)> {
+    Some((StreamId::new(wire.stream_id), PartitionId::new(wire.partition)?))
+}
+
+pub(crate) fn wire_committed(ranges: CommittedRanges) -> v1::CommittedAnswer {
+    let ranges = ranges.into_iter().map(|(partition, range)| v1::CommittedRange {
+        partition: Some(wire_asked(partition)),
+        start: range.start.get(),
+        high_watermark: range.end.get(),
+    });
+    v1::CommittedAnswer { ranges: ranges.collect() }
+}
+
+pub(crate) fn committed(wire: v1::CommittedAnswer) -> CommittedRanges {
+    let range =
+        |it: v1::CommittedRange| Some((asked(it.partition?)?, Offset::new(it.start)..Offset::new(it.high_watermark)));
+    wire.ranges.into_iter().filter_map(range).collect()
+}
 
 pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
     let ServerReport { release, feature_level_max, incarnation, disk_free_bytes, disk_size_bytes, troubles, .. } =
@@ -26,6 +49,7 @@ pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
         stream: lag.stream.to_string(),
         partition: lag.partition.get(),
         position: lag.position.get(),
+        start: lag.start.get(),
         end: lag.end.get(),
         behind_seconds: lag.behind_for.as_secs(),
     };
@@ -63,6 +87,7 @@ pub(crate) fn report(wire: v1::ServerReport) -> ServerReport {
             stream: StreamName::new(&lag.stream).ok()?,
             partition: PartitionId::new(lag.partition)?,
             position: Offset::new(lag.position),
+            start: Offset::new(lag.start),
             end: Offset::new(lag.end),
             behind_for: Duration::from_secs(lag.behind_seconds),
         })

@@ -54,6 +54,8 @@ async fn calls_are_answered() {
     assert_eq!(a.peers.correct_position(&id("b"), correction).await, Ok(StoredPosition::Next(Offset::new(4))));
     let unread = UnreadPartitions { group: GroupId::new("g").unwrap(), partitions: Vec::new() };
     assert_eq!(a.peers.tell_unread(&id("b"), unread).await, Ok(()));
+    let asked = (StreamId::new(7), PartitionId::default());
+    assert_eq!(a.peers.committed(&id("b"), vec![asked]).await, Ok(vec![(asked, Offset::new(1)..Offset::new(7))]));
     let group = GroupId::new("g").unwrap();
     for (stream, log_end) in [(7, Some(Offset::new(7))), (8, None)] {
         for (group, given) in [(Some(group.clone()), Some(Offset::ZERO..Offset::new(1))), (None, None)] {

@@ -6,8 +6,12 @@ use std::time::Duration;
 
 use liftbridge_broker::Broker;
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 use crate::metrics_page::MetricsPage;
+
+/// A debug bundle waits only a little longer than this for all parts of a server.
+const LISTING_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// A setting as the running server has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,13 +56,15 @@ pub trait Diagnostics: Debug + Send + Sync {
 pub(crate) struct Inspector {
     page: MetricsPage,
     pub(crate) process: Arc<dyn Diagnostics>,
-    /// Only one job runs at a time.
-    turn: Arc<Semaphore>,
+    /// One page is rendered at a time.
+    rendering: Arc<Semaphore>,
+    /// One listing runs at a time. A disk that hangs holds this turn, and delays no scrape.
+    listing: Arc<Semaphore>,
 }
 
 impl Inspector {
     pub(crate) fn new(page: MetricsPage, process: Arc<dyn Diagnostics>) -> Arc<Self> {
-        Arc::new(Self { page, process, turn: Arc::new(Semaphore::new(1)) })
+        Arc::new(Self { page, process, rendering: Arc::new(Semaphore::new(1)), listing: Arc::new(Semaphore::new(1)) })
     }
 
     /// The metrics page. `None` if rendering has failed.
@@ -66,7 +72,7 @@ impl Inspector {
         if let Some(broker) = &broker {
             broker.measure_group_lags().await;
         }
-        self.in_turn(move |inspector| {
+        self.in_turn(&self.rendering, move |inspector| {
             let mut page = inspector.page.render_with(|| {
                 inspector.process.show_metrics();
                 broker.iter().for_each(Broker::show_metrics);
@@ -77,12 +83,24 @@ impl Inspector {
         .await
     }
 
+    /// The log of the last `time`, and the state of the process. `None` if that has failed.
+    pub(crate) async fn log_and_process(self: &Arc<Self>, time: Duration) -> Option<(String, String)> {
+        self.in_turn(&self.rendering, move |it| (it.process.log(time), it.process.process())).await
+    }
+
+    /// The list of the files, or a line that says why there is none.
+    pub(crate) async fn files(self: &Arc<Self>) -> String {
+        let listed = timeout(LISTING_TIME_MAX, self.in_turn(&self.listing, |it| it.process.files())).await;
+        listed.ok().flatten().unwrap_or_else(|| format!("the disk has not listed the files in {LISTING_TIME_MAX:?}\n"))
+    }
+
     /// Runs a job on a thread of its own. With thousands of partitions it would delay other requests.
-    pub(crate) async fn in_turn<T: Send + 'static>(
+    async fn in_turn<T: Send + 'static>(
         self: &Arc<Self>,
+        turns: &Arc<Semaphore>,
         job: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> Option<T> {
-        let (turn, inspector) = (Arc::clone(&self.turn).acquire_owned().await.ok()?, Arc::clone(self));
+        let (turn, inspector) = (Arc::clone(turns).acquire_owned().await.ok()?, Arc::clone(self));
         tokio::task::spawn_blocking(move || (job(&inspector), turn).0).await.ok()
     }
 }

@@ -60,6 +60,13 @@ impl Shared {
     }
 }
 
+/// In the id of a session's token, this stands before the end of the session, in seconds since 1970.
+const SESSION_END: &str = "-until-";
+
+fn random_id() -> String {
+    format!("{:016x}", rand::random::<u64>())
+}
+
 impl Visitor {
     /// A token for a login by password. A token gives no further token, or it would never end.
     ///
@@ -69,9 +76,29 @@ impl Visitor {
         if login.expires_at.is_some() {
             return Err(Refusal::Malformed("a token is given for a name and a password"));
         }
+        self.sign(login, random_id(), now().plus(self.gate().config.token_lifetime)).await
+    }
+
+    /// A token for a session, which begins with a password and lasts for `length` at most. A token of the session gives
+    /// the next one. So a session that is not used ends as early as any token.
+    ///
+    /// # Errors
+    /// When the login was by another kind of token, or the cluster does not know this server's key.
+    pub async fn session_token(&self, login: &Login, length: Duration) -> Result<Token, Refusal> {
+        // The id is signed, and stays the same for the whole session.
+        let id = match login.expires_at {
+            None => format!("{}{SESSION_END}{}", random_id(), now().plus(length).since(Timestamp::EPOCH).as_secs()),
+            Some(_) => login.token_id.clone().unwrap_or_default(),
+        };
+        let seconds = id.split_once(SESSION_END).and_then(|(_, seconds)| seconds.parse().ok());
+        let end =
+            Timestamp::EPOCH.plus(Duration::from_secs(seconds.ok_or(Refusal::Malformed("this token is not renewed"))?));
+        self.sign(login, id, end.min(now().plus(self.gate().config.token_lifetime))).await
+    }
+
+    async fn sign(&self, login: &Login, id: String, expires_at: Timestamp) -> Result<Token, Refusal> {
         let gate = self.gate();
         gate.register_token_key().await?;
-        let (expires_at, id) = (now().plus(gate.config.token_lifetime), format!("{:016x}", rand::random::<u64>()));
         let claims = Claims { identity: login.identity.clone(), user_version: login.user_version, id, expires_at };
         let text = gate.logins.signing_key.sign(&gate.broker()?.cluster_id(), &claims);
         Jws::split(&text)

@@ -117,8 +117,8 @@ impl ApiService {
             return Ok(v1::DiagnoseResponse { metrics, ..v1::DiagnoseResponse::default() });
         }
         let time = if log_seconds == 0 { Duration::MAX } else { Duration::from_secs(log_seconds) };
-        let rest = self.inspector.in_turn(move |it| (it.process.log(time), it.process.process(), it.process.files()));
-        let (log, process, files) = rest.await.ok_or_else(failed)?;
+        let (texts, files) = tokio::join!(self.inspector.log_and_process(time), self.inspector.files());
+        let (log, process) = texts.ok_or_else(failed)?;
         Ok(v1::DiagnoseResponse { metrics, log, process, files })
     }
 }

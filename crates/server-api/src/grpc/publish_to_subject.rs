@@ -13,6 +13,7 @@ use super::admission::{Call, admit};
 use super::deadline::deadline;
 use super::publish::{ack_inbox, in_time};
 use super::{ApiService, convert, status};
+use crate::trace_headers::StoredContext;
 
 /// The broker waits this much longer for an outcome than the caller does. So if no stream is on the subject, the call
 /// ends at the caller's deadline and not with an error of the broker.
@@ -24,8 +25,10 @@ impl ApiService {
         Call { caller, request }: Call<api::PublishToSubjectRequest>,
     ) -> Result<(api::PublishToSubjectResponse, Duration), Status> {
         let deadline = deadline(&request)?;
-        let (publish, reply_to) =
+        let context = StoredContext::of(request.metadata().as_ref());
+        let (mut publish, reply_to) =
             convert::publish_to_subject(request.into_inner()).map_err(|error| status::invalid(&error))?;
+        context.add_to(&mut publish.message, self.broker.message_bytes_max());
         let (policy, subject) = (publish.ack_policy, publish.subject.clone());
         let waits = policy != AckPolicy::None;
         let publish = admit(&caller, publish)?;

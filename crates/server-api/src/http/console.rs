@@ -114,6 +114,7 @@ async fn try_answer(console: &Console, request: Request) -> Result<Response, Ref
     let value = match (&head.method, path.strip_prefix("api/")) {
         (&Method::GET, None) => return file(path),
         (&Method::POST, Some("login")) => return session::log_in(console, &head, body).await,
+        (&Method::POST, Some("renew")) => return session::renew(console, &head).await,
         (&Method::POST, Some("logout")) => return Ok(session::log_out(console)),
         (&Method::POST, Some(name)) => changes::change(&Call::new(console, &head).await?, name, body).await?,
         (&Method::GET, Some(name)) => {

@@ -13,7 +13,10 @@ pub(super) fn rules(call: &Call<'_>) -> Result<Value, Refusal> {
     let rules: Vec<String> =
         rules.iter().map(ToString::to_string).filter(|rule| is_found(rule, call.text("find"))).collect();
     Ok(json!({
-        "count": rules.len(), "rows": Vec::from_iter(call.page(&rules)?), "roles": caller.roles(), "superuser": caller.is_superuser(),
+        "count": rules.len(),
+        "rows": Vec::from_iter(call.page(&rules)?),
+        "roles": caller.roles(),
+        "superuser": caller.is_superuser(),
         "actions": Vec::from_iter(Action::ALL.iter().map(|action| action.name())),
     }))
 }

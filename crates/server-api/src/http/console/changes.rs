@@ -125,7 +125,10 @@ async fn publish(call: &Call<'_>, body: Body) -> Result<Value, Refusal> {
         .map_err(|_| Refusal::unacknowledged("no ack has come in time"))?
         .map_err(|it| Refusal::from(&it))?;
     let milliseconds = began.elapsed().as_secs_f64() * 1000.0;
-    Ok(
-        json!({ "partition": partition, "offset": acked.offset.to_string(), "duplicate": acked.duplicate.is_some(), "milliseconds": milliseconds }),
-    )
+    Ok(json!({
+        "partition": partition,
+        "offset": acked.offset.to_string(),
+        "duplicate": acked.duplicate.is_some(),
+        "milliseconds": milliseconds,
+    }))
 }

@@ -18,9 +18,9 @@ const WORST_COUNT: usize = 5;
 /// How many lines of the log the page shows.
 const LOG_LINES: usize = 500;
 
-async fn survey(call: &Call<'_>, with_use: bool) -> Result<(ClusterDescription, Vec<(BrokerId, Reported)>), Refusal> {
+async fn survey(call: &Call<'_>) -> Result<(ClusterDescription, Vec<(BrokerId, Reported)>), Refusal> {
     let (question, page) = (call.ask(Action::ClusterStatus)?, TroubledPage { skipped: 0, count_max: WORST_COUNT });
-    let reports = call.broker.admin().survey(&question, with_use).await;
+    let reports = call.broker.admin().survey(&question, false).await;
     Ok((
         call.broker.admin().describe_cluster(&question, page, |name| call.caller.sees(Resource::stream(name))),
         reports,
@@ -28,7 +28,7 @@ async fn survey(call: &Call<'_>, with_use: bool) -> Result<(ClusterDescription, 
 }
 
 pub(super) async fn overview(call: &Call<'_>) -> Result<Value, Refusal> {
-    let (cluster, reports) = survey(call, true).await?;
+    let (cluster, reports) = survey(call).await?;
     let (counts, count) =
         (cluster.counts, |count: usize, what| (count > 0).then(|| format!("Partitions {what}: {count}.")));
     let outages = [
@@ -66,10 +66,17 @@ pub(super) async fn overview(call: &Call<'_>) -> Result<Value, Refusal> {
         json!({ "stream": it.stream.as_str(), "partition": it.partition.get(), "trouble": trouble })
     };
     Ok(json!({
-        "health": health, "reasons": reasons, "servers": cluster.members.len(), "streams": counts.streams, "partitions": counts.partitions,
-        "worst": Vec::from_iter(cluster.troubled.iter().map(worst)), "interval": RATE_INTERVAL.as_secs(),
-        "messages_in": series(|it| it.messages_in), "bytes_in": series(|it| it.bytes_in),
-        "messages_out": series(|it| it.messages_out), "bytes_out": series(|it| it.bytes_out),
+        "health": health,
+        "reasons": reasons,
+        "servers": cluster.members.len(),
+        "streams": counts.streams,
+        "partitions": counts.partitions,
+        "worst": Vec::from_iter(cluster.troubled.iter().map(worst)),
+        "interval": RATE_INTERVAL.as_secs(),
+        "messages_in": series(|it| it.messages_in),
+        "bytes_in": series(|it| it.bytes_in),
+        "messages_out": series(|it| it.messages_out),
+        "bytes_out": series(|it| it.bytes_out),
     }))
 }
 
@@ -89,7 +96,7 @@ fn summed<'a>(reports: impl Iterator<Item = &'a ServerReport>) -> Vec<TrafficRat
 }
 
 pub(super) async fn servers(call: &Call<'_>) -> Result<Value, Refusal> {
-    let (cluster, reports) = survey(call, false).await?;
+    let (cluster, reports) = survey(call).await?;
     let server = |MemberDescription { id, state, is_voter, registration, .. }: &MemberDescription| {
         let report = reports.iter().find(|(of, _)| of == id).and_then(|(_, reported)| reported.as_ref().ok()?.as_ref());
         let (known, state) = (
@@ -102,10 +109,17 @@ pub(super) async fn servers(call: &Call<'_>) -> Result<Value, Refusal> {
             },
         );
         json!({
-            "id": id.as_str(), "state": state, "votes": is_voter, "controller": cluster.controller.as_ref() == Some(id),
-            "address": known.map(|it| format!("{}:{}", it.host, it.port)), "maintenance": known.is_some_and(|it| it.is_in_maintenance),
-            "keeps": known.map(|it| it.hosted_count), "leads": known.map(|it| it.led_count), "release": report.map(|it| &it.release),
-            "disk_free": report.and_then(|it| it.disk_free_bytes), "disk_size": report.and_then(|it| it.disk_size_bytes),
+            "id": id.as_str(),
+            "state": state,
+            "votes": is_voter,
+            "controller": cluster.controller.as_ref() == Some(id),
+            "address": known.map(|it| format!("{}:{}", it.host, it.port)),
+            "maintenance": known.is_some_and(|it| it.is_in_maintenance),
+            "keeps": known.map(|it| it.hosted_count),
+            "leads": known.map(|it| it.led_count),
+            "release": report.map(|it| &it.release),
+            "disk_free": report.and_then(|it| it.disk_free_bytes),
+            "disk_size": report.and_then(|it| it.disk_size_bytes),
         })
     };
     Ok(json!({ "level": cluster.feature_level, "servers": Vec::from_iter(cluster.members.iter().map(server)) }))

@@ -1,10 +1,10 @@
 //! Consumer groups with their lag, and moving a group.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use liftbridge_auth::Action;
-use liftbridge_broker::{CursorName, Fetch, FetchCursor, FetchGoal, GroupLag, SetCursor, StartPosition};
+use liftbridge_broker::{CursorName, Fetch, FetchCursor, FetchGoal, SetCursor, StartPosition};
 use liftbridge_gate::Need;
 use liftbridge_types::{PartitionId, cursor_of_group, parse_time};
 use serde::Deserialize;
@@ -18,20 +18,34 @@ const BEFORE_THE_FIRST: i64 = -2;
 /// The most partitions in which a page moves a group at once.
 const MOVED_PARTITIONS_MAX: u32 = 1024;
 
+/// One group, over all its partitions.
+#[derive(Default)]
+struct Summary {
+    members: usize,
+    messages: u64,
+    behind_for: Duration,
+}
+
 pub(super) async fn list(call: &Call<'_>) -> Result<Value, Refusal> {
     let question = call.ask(Action::DescribeConsumerGroups)?;
     let (reports, missing) = call.reports(&question).await;
     let is_wanted =
         |id: &str| is_found(id, call.text("find")) && call.caller.may(Need::on(Action::DescribeConsumerGroups, id));
     let with_members = call.broker.groups().describe_groups(&question, is_wanted, usize::MAX);
-    let mut groups: BTreeMap<(&str, &str), (Option<usize>, Vec<&GroupLag>)> =
-        with_members.iter().map(|it| ((it.id.as_str(), "liftbridge"), (Some(it.member_count), Vec::new()))).collect();
-    for lag in reports.iter().flat_map(|report| &report.lags).filter(|lag| is_wanted(&lag.group)) {
-        groups.entry((&lag.group, lag.protocol())).or_insert(((!lag.is_kafka).then_some(0), Vec::new())).1.push(lag);
+    let mut groups: BTreeMap<(&str, &str), Summary> = BTreeMap::new();
+    for group in &with_members {
+        groups.entry((group.id.as_str(), "liftbridge")).or_default().members = group.member_count;
     }
-    let rows = call.page(&groups)?.map(|((id, protocol), (members, lags))| {
-        let (messages, time) = (lags.iter().map(|lag| lag.messages()).sum::<u64>(), lags.iter().map(|lag| lag.behind_for).max());
-        json!({ "id": id, "protocol": protocol, "members": members, "lag": messages.to_string(), "seconds": time.unwrap_or_default().as_secs() })
+    for lag in reports.iter().flat_map(|report| &report.lags).filter(|lag| is_wanted(&lag.group)) {
+        let summary = groups.entry((&lag.group, lag.protocol())).or_default();
+        summary.messages += lag.messages();
+        summary.behind_for = summary.behind_for.max(lag.behind_for);
+    }
+    let rows = call.page(&groups)?.map(|((id, protocol), summary)| {
+        // Only the coordinator of a Kafka group knows its members.
+        let members = (*protocol != "kafka").then_some(summary.members);
+        let (lag, seconds) = (summary.messages.to_string(), summary.behind_for.as_secs());
+        json!({ "id": id, "protocol": protocol, "members": members, "lag": lag, "seconds": seconds })
     });
     Ok(json!({ "count": groups.len(), "rows": Vec::from_iter(rows), "missing": missing }))
 }
@@ -45,7 +59,14 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
     lags.sort_by_key(|lag| (&lag.stream, lag.partition));
     let rows = call.page(&lags)?.map(|lag| {
         let [position, end, messages] = [lag.position.get(), lag.end.get(), lag.messages()].map(|it| it.to_string());
-        json!({ "stream": lag.stream.as_str(), "partition": lag.partition.get(), "position": position, "end": end, "lag": messages, "seconds": lag.behind_for.as_secs() })
+        json!({
+            "stream": lag.stream.as_str(),
+            "partition": lag.partition.get(),
+            "position": position,
+            "end": end,
+            "lag": messages,
+            "seconds": lag.behind_for.as_secs(),
+        })
     });
     let members =
         call.broker.groups().describe_members(&question, id).filter(|_| !is_kafka).map(|(_, members)| members);
@@ -55,9 +76,13 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
         json!({ "id": member.id.as_str(), "reads": Vec::from_iter(reads.take(ROWS_MAX)) })
     });
     let may_move = !is_kafka && call.caller.may(Need::on(Action::JoinConsumerGroup, id));
-    Ok(
-        json!({ "count": lags.len(), "rows": Vec::from_iter(rows), "members": Vec::from_iter(members), "may_move": may_move, "missing": missing }),
-    )
+    Ok(json!({
+        "count": lags.len(),
+        "rows": Vec::from_iter(rows),
+        "members": Vec::from_iter(members),
+        "may_move": may_move,
+        "missing": missing,
+    }))
 }
 
 /// Moves a group without members, in all partitions of one stream.
@@ -84,6 +109,10 @@ pub(super) async fn move_group(Call { broker, caller, .. }: &Call<'_>, wanted: M
         broker.outline(&question, &wanted.stream).await.map_err(|error| Refusal::of_stream(&wanted.stream, &error))?;
     if stream.partition_count > MOVED_PARTITIONS_MAX {
         return Err(failed("the stream has too many partitions for the console: use `liftbridge-admin groups seek`"));
+    }
+    // Finding a position resumes a partition, and a preview must change nothing.
+    if broker.describe_stream(&question, &wanted.stream).is_some_and(|it| it.partitions.iter().any(|it| it.paused)) {
+        return Err(failed("the stream is paused: resume it by a search in its messages, and try again"));
     }
     let (mut moves, mut rows) = (Vec::new(), Vec::new());
     for partition in (0..stream.partition_count).filter_map(PartitionId::new) {

@@ -1,6 +1,7 @@
 //! Messages: a page of a search, the live view, and one whole value.
 
 use std::convert::Infallible;
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use liftbridge_broker::{Record, record_bytes};
 use liftbridge_types::TimeText;
 use memchr::memmem;
 use serde_json::{Value, json};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
 use crate::http::parameters::header_text;
@@ -33,6 +34,8 @@ const NAME_BYTES_MAX: usize = 1024;
 const HEADERS_MAX: usize = 64;
 /// The live view sends this many messages a second, and counts the others.
 const LIVE_MESSAGES_PER_SECOND: usize = 50;
+/// The least time between two events of the live view.
+const EVENT_INTERVAL: Duration = Duration::from_millis(200);
 /// After this time without a message, the live view sends its position. That keeps proxies from closing it.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -112,10 +115,11 @@ pub(super) async fn live(call: &Call<'_>) -> Result<Response, Refusal> {
     let place = place.map_err(|_| Refusal::unavailable("too many live views are open: close one"))?;
     let resumed = Some(header_text(&call.head.headers, "last-event-id")).filter(|id| !id.is_empty());
     let reader = open(call, resumed.unwrap_or(call.text("from"))).await?;
-    let mut live = Box::new(Live { reader, filter: Filter::of(call), second: Instant::now(), sent: 0 });
+    let (filter, second) = (Filter::of(call), Instant::now());
+    let mut live = Box::new(Live { reader, filter, second, taken: 0, messages: Vec::new(), skipped: 0 });
     let first = live.event();
     let rest = stream::unfold((live, place), async |(mut live, place)| {
-        timeout(HEARTBEAT_INTERVAL, live.reader.wait()).await.unwrap_or(Ok(())).ok()?;
+        live.gather().await.ok()?;
         Some((live.event(), (live, place)))
     });
     let events =
@@ -127,33 +131,50 @@ pub(super) async fn live(call: &Call<'_>) -> Result<Response, Refusal> {
 struct Live {
     reader: Reader,
     filter: Filter,
-    /// When the present second began, and how many messages were sent in it.
+    /// When the present second began, and how many messages were taken in it.
     second: Instant,
-    sent: usize,
+    taken: usize,
+    /// The content of the next event.
+    messages: Vec<Value>,
+    skipped: u64,
 }
 
 impl Live {
-    /// One event with the messages at hand.
-    fn event(&mut self) -> String {
-        if self.second.elapsed() >= Duration::from_secs(1) {
-            (self.second, self.sent) = (Instant::now(), 0);
+    /// Reads until the next event is due.
+    async fn gather(&mut self) -> Result<(), Refusal> {
+        let began = Instant::now();
+        loop {
+            let has_news = !self.messages.is_empty() || self.skipped > 0;
+            let due = began + if has_news { EVENT_INTERVAL } else { HEARTBEAT_INTERVAL };
+            // On a busy stream the wait is always ready, and would never time out.
+            if Instant::now() >= due || timeout_at(due, self.reader.wait()).await.ok().transpose()?.is_none() {
+                return Ok(());
+            }
+            self.take_items();
         }
-        let (mut messages, mut skipped) = (Vec::new(), 0);
+    }
+
+    fn take_items(&mut self) {
+        if self.second.elapsed() >= Duration::from_secs(1) {
+            (self.second, self.taken) = (Instant::now(), 0);
+        }
         while let Some((partition, item)) = self.reader.take_item() {
             match item {
-                Item::Message(record) if self.filter.passes(&record) => match self.sent + messages.len() {
-                    ..LIVE_MESSAGES_PER_SECOND => messages.push(view(partition, &record)),
-                    _ => skipped += 1,
-                },
+                Item::Message(record) if self.filter.passes(&record) => {
+                    self.taken += 1;
+                    match self.taken {
+                        ..=LIVE_MESSAGES_PER_SECOND => self.messages.push(view(partition, &record)),
+                        _ => self.skipped += 1,
+                    }
+                }
                 Item::Message(_) | Item::Gap(_) => {}
             }
         }
-        self.sent += messages.len();
-        format!(
-            "data: {}\nid: {}\n\n",
-            json!({ "messages": messages, "skipped": skipped }),
-            text_of(self.reader.position())
-        )
+    }
+
+    fn event(&mut self) -> String {
+        let data = json!({ "messages": take(&mut self.messages), "skipped": take(&mut self.skipped) });
+        format!("data: {data}\nid: {}\n\n", text_of(self.reader.position()))
     }
 }
 
@@ -176,13 +197,22 @@ pub(super) async fn download(call: &Call<'_>) -> Result<Response, Refusal> {
 }
 
 fn view(partition: u32, record: &Record) -> Value {
-    let bytes = |bytes: &[u8], most: usize| json!({ "base64": STANDARD.encode(&bytes[..bytes.len().min(most)]), "size": bytes.len() });
+    let bytes = |bytes: &[u8], most: usize| {
+        json!({
+            "base64": STANDARD.encode(&bytes[..bytes.len().min(most)]),
+            "size": bytes.len(),
+        })
+    };
     let headers =
         record.headers.iter().take(HEADERS_MAX).map(|it| [&it.name, &it.value].map(|part| bytes(part, NAME_BYTES_MAX)));
     json!({
-        "partition": partition, "offset": record.offset.to_string(), "time": String::from_utf8_lossy(TimeText::from(record.time).as_bytes()),
-        "key": record.key.as_ref().map(|key| bytes(key, NAME_BYTES_MAX)), "value": bytes(&record.value, VALUE_BYTES_MAX),
-        "headers": Vec::from_iter(headers), "header_count": record.headers.len(),
+        "partition": partition,
+        "offset": record.offset.to_string(),
+        "time": String::from_utf8_lossy(TimeText::from(record.time).as_bytes()),
+        "key": record.key.as_ref().map(|key| bytes(key, NAME_BYTES_MAX)),
+        "value": bytes(&record.value, VALUE_BYTES_MAX),
+        "headers": Vec::from_iter(headers),
+        "header_count": record.headers.len(),
     })
 }
 

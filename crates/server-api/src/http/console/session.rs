@@ -1,5 +1,7 @@
 //! The login of a page. A cookie holds a token of the cluster, so the server keeps no sessions.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -12,11 +14,12 @@ use serde_json::{Value, json};
 use super::Console;
 use super::call::{Call, read};
 use crate::http::login::Asker;
+use crate::http::parameters::header_text;
 use crate::http::refusal::{Refusal, json_line};
 
 const COOKIE: &str = "liftbridge_console=";
-/// A browser keeps the cookie for this many seconds at most. Its token may end earlier.
-const COOKIE_SECONDS: u32 = 8 * 60 * 60;
+/// An open page renews its token for this long.
+const SESSION_MAX: Duration = Duration::from_hours(8);
 const LOGIN_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Deserialize)]
@@ -42,26 +45,47 @@ pub(super) async fn log_in(console: &Console, head: &Parts, body: Body) -> Resul
     let visitor = asker.visitor()?;
     let token = match name.is_empty() {
         true => visitor.log_in(&Credentials::Token(secret.clone())).await.map(|_| secret)?,
-        false => visitor.token_for(&visitor.log_in(&Credentials::password(&name, &secret)).await?).await?.text,
+        false => {
+            visitor
+                .session_token(&visitor.log_in(&Credentials::password(&name, &secret)).await?, SESSION_MAX)
+                .await?
+                .text
+        }
     };
-    Ok(with_cookie(console, &token, COOKIE_SECONDS))
+    Ok(with_cookie(console, &token, SESSION_MAX))
+}
+
+/// Replaces the token of a login by password with one that ends later.
+pub(super) async fn renew(console: &Console, head: &Parts) -> Result<Response, Refusal> {
+    console.api.started().await?;
+    let (asker, token) = (Asker::of(head), header_text(&head.headers, "authorization").trim_start_matches("Bearer "));
+    let visitor = asker.visitor()?;
+    let login = visitor.log_in(&Credentials::Token(token.to_owned())).await?;
+    Ok(with_cookie(console, &visitor.session_token(&login, SESSION_MAX).await?.text, SESSION_MAX))
 }
 
 pub(super) fn log_out(console: &Console) -> Response {
-    with_cookie(console, "", 0)
+    with_cookie(console, "", Duration::ZERO)
 }
 
-fn with_cookie(console: &Console, token: &str, seconds: u32) -> Response {
-    let secure = if console.is_encrypted { "; Secure" } else { "" };
+fn with_cookie(console: &Console, token: &str, age_max: Duration) -> Response {
+    let (seconds, secure) = (age_max.as_secs(), if console.is_encrypted { "; Secure" } else { "" });
     let cookie = format!("{COOKIE}{token}; Path=/console/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
     ([(header::SET_COOKIE, cookie)], json_line(StatusCode::OK, &json!({}))).into_response()
 }
 
 /// The client, and what it may do on the cluster.
-pub(super) fn describe(Call { console, broker, caller, .. }: &Call<'_>) -> Value {
+pub(super) fn describe(Call { console, head, broker, caller, .. }: &Call<'_>) -> Value {
     let actions = [Action::ClusterStatus, Action::Diagnose, Action::MaintainCluster];
     let may: Vec<_> =
         actions.into_iter().filter(|action| caller.may(Need::on_cluster(*action))).map(Action::name).collect();
     let name = Some(caller.identity()).filter(|identity| !identity.is_anonymous()).map(|identity| &*identity.name);
-    json!({ "name": name, "server": broker.id().as_str(), "mode": console.gate.mode().name(), "may": may })
+    let has_token = header_text(&head.headers, "authorization").starts_with("Bearer ");
+    json!({
+        "name": name,
+        "has_token": has_token,
+        "server": broker.id().as_str(),
+        "mode": console.gate.mode().name(),
+        "may": may,
+    })
 }

@@ -61,8 +61,14 @@ pub(super) async fn list(call: &Call<'_>) -> Result<Value, Refusal> {
         states.sort_unstable();
         states.dedup();
         json!({
-            "name": stream.name.as_str(), "partitions": stream.partitions.len(), "rate": known.rate, "bytes": known.bytes,
-            "retention": Vec::from_iter(retention), "groups": known.lags.len(), "lag": known.worst_lag().map(|it| it.to_string()), "states": states,
+            "name": stream.name.as_str(),
+            "partitions": stream.partitions.len(),
+            "rate": known.rate,
+            "bytes": known.bytes,
+            "retention": Vec::from_iter(retention),
+            "groups": known.lags.len(),
+            "lag": known.worst_lag().map(|it| it.to_string()),
+            "states": states,
         })
     };
     Ok(json!({ "count": rows.len(), "rows": Vec::from_iter(call.page(&rows)?.map(row)), "missing": missing }))
@@ -88,12 +94,25 @@ pub(super) fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
     let ids = |ids: &[BrokerId]| Vec::from_iter(ids.iter().map(BrokerId::to_string));
     let partition = |it: &PartitionDescription| {
         let leader = it.leader.as_ref().map(BrokerId::as_str);
-        json!({ "id": it.id.get(), "leader": leader, "replicas": ids(&it.replicas), "in_sync": ids(&it.isr), "state": state(it) })
+        json!({
+            "id": it.id.get(),
+            "leader": leader,
+            "replicas": ids(&it.replicas),
+            "in_sync": ids(&it.isr),
+            "state": state(it),
+        })
     };
     Ok(json!({
-        "subject": stream.subject.as_str(), "count": stream.partitions.len(), "rows": Vec::from_iter(call.page(&stream.partitions)?.map(partition)),
-        "paused": stream.partitions.iter().any(|it| it.paused), "readonly": stream.partitions.iter().any(|it| it.readonly),
-        "settings": Vec::from_iter(settings.iter().map(|it| json!({ "name": it.setting.name(), "value": it.value, "own": it.is_own }))),
+        "subject": stream.subject.as_str(),
+        "count": stream.partitions.len(),
+        "rows": Vec::from_iter(call.page(&stream.partitions)?.map(partition)),
+        "paused": stream.partitions.iter().any(|it| it.paused),
+        "readonly": stream.partitions.iter().any(|it| it.readonly),
+        "settings": Vec::from_iter(settings.iter().map(|it| json!({
+            "name": it.setting.name(),
+            "value": it.value,
+            "own": it.is_own,
+        }))),
         "may": Vec::from_iter(Action::ALL.iter().filter(|action| may(action)).map(|action| action.name())),
     }))
 }

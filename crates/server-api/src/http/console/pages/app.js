@@ -14,6 +14,7 @@ const PAGES = new Map(Object.entries({ overview, streams, stream, groups, group,
 /** The list that a page belongs to. */
 const PARENTS = { stream: "streams", group: "groups" };
 const REFRESH_MILLISECONDS = 5000;
+const RENEWAL_MILLISECONDS = 30_000;
 const FOCUSABLE = "a, button, [tabindex]";
 const main = document.querySelector("main");
 
@@ -23,7 +24,7 @@ export class Visit {
   #refreshers = [];
   /** Tells that the user has left the page. */
   signal = this.#left.signal;
-  session = { name: null, server: "", mode: "", may: [] };
+  session = { name: null, server: "", mode: "", may: [], has_token: false };
 
   constructor() {
     const [page, ...query] = location.hash.slice(1).split("?");
@@ -59,7 +60,7 @@ export class Visit {
         (it) => [null, it],
       );
       if (turn !== newest || this.signal.aborted) return;
-      if (error?.status === 401) return show();
+      if (error?.status === 401) return show(() => login(error.message));
       fill(failure, error && error.message + (content.hasChildNodes() ? " The figures below are old." : ""));
       if (!error) replace(content, drawn);
       wait();
@@ -87,20 +88,22 @@ function replace(content, drawn) {
 
 let visit = new Visit();
 
-async function show() {
+/** Shows the page that the address names, or `instead`. @param {() => any} [instead] */
+async function show(instead) {
   visit.leave();
   const own = (visit = new Visit());
   let content;
   try {
     own.session = await get("session");
-    content = await PAGES.get(own.page)(own);
+    content = await (instead ?? PAGES.get(own.page))(own);
   } catch (error) {
     content = error.status === 401 ? login(error.message) : [element("h1", {}, "No page"), note(error.message, "bad")];
   }
   if (own.signal.aborted) return;
-  const { name, server } = own.session;
+  const { name, server, mode } = own.session;
   fill(document.getElementById("session"), server && `${name ? `${name} on ` : ""}server ${server}`);
   document.getElementById("logout").hidden = !name;
+  document.getElementById("login").hidden = Boolean(name) || mode === "open";
   for (const it of document.querySelectorAll("nav a")) {
     it.ariaCurrent = it.getAttribute("href") === address(PARENTS[own.page] ?? own.page) ? "page" : null;
   }
@@ -111,7 +114,7 @@ async function show() {
 }
 
 function login(reason) {
-  const logIn = (values) => post("login", values).then(show);
+  const logIn = (values) => post("login", values).then(() => show());
   const name = field("Name (empty for a token)", "name", { autocomplete: "username", autofocus: true });
   const secret = field("Password or token", "secret", {
     type: "password",
@@ -176,8 +179,11 @@ document.getElementById("theme").onclick = () => {
   paint();
 };
 document.getElementById("help").onclick = help;
-document.getElementById("logout").onclick = () => post("logout", {}).then(show, show);
+document.getElementById("login").onclick = () => show(() => login(""));
+document.getElementById("logout").onclick = () => post("logout", {}).finally(() => show());
+// If a renewal fails, the token ends, and the next call asks for a login.
+setInterval(() => visit.session.has_token && post("renew", {}).catch(() => {}), RENEWAL_MILLISECONDS);
 systemIsDark.onchange = paint;
-addEventListener("hashchange", show);
+addEventListener("hashchange", () => show());
 paint();
 show();

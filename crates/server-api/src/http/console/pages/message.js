@@ -5,6 +5,9 @@ import { button, dialog, element, fill, form, note, row, status, submit, table }
 import { stored } from "./publish.js";
 import { base64Of, bytesOf, hexDump, indented, isCut, readable, size, textOf } from "./text.js";
 
+/** With one of these headers, the server would take the copy for a repetition. */
+const IDS = /^(Liftbridge-Message-Id|Nats-Msg-Id)$/i;
+
 /** @type {import("./dom.js").Column[]} */
 const HEADERS = [
   ["Header", ([name]) => readable(name), "code"],
@@ -50,7 +53,7 @@ function sender(stream, { partition, key, value, headers, header_count }, whole)
       );
     }
     const bytes = isCut(value) ? base64Of(new Uint8Array(await (await call(whole)).arrayBuffer())) : value.base64;
-    const pairs = headers.map(([name, content]) => [textOf(name), content.base64]);
+    const pairs = headers.map(([name, content]) => [textOf(name), content.base64]).filter(([name]) => !IDS.test(name));
     const copy = { partition, key: key?.base64, headers: pairs, value: bytes, waits_for_all: true };
     fill(outcome, stored(stream, await post("publish", copy, { stream })));
   };

@@ -11,9 +11,15 @@ const RETRY_MILLISECONDS = 1000;
 /** How many partitions a search names with their offsets. The others are folded away. */
 const RANGES_SHOWN = 4;
 
+const STARTS = { "": "automatic", end: "the newest", earliest: "from the start" };
+
+/** A condition is looked for in the whole stream. Without one, the newest messages matter most. */
+const startOf = (values) =>
+  values.at || values.start || (values.key || values.text || values.header ? "earliest" : "end");
+
 /** @param {import("./app.js").Visit} visit */
 export function messages(visit, { may, paused }) {
-  const { stream, partition, key, text, header, start = "end", at } = visit.parameters;
+  const { stream, partition, key, text, header, start, at } = visit.parameters;
   const open = (message) => openMessage(stream, message, may.includes("Publish"));
   /** @type {import("./dom.js").Column[]} */
   const columns = [
@@ -39,7 +45,7 @@ export function messages(visit, { may, paused }) {
   const search = (values) => {
     setLive(false);
     visit.change(values);
-    return view.search(filterOf(values), values.at || values.start);
+    return view.search(filterOf(values), startOf(values));
   };
   const liveButton = button("Watch live", () => {
     setLive(!isLive());
@@ -53,14 +59,14 @@ export function messages(visit, { may, paused }) {
     field("Key", "key", { value: key, size: 10 }),
     field("Header, or name=value", "header", { value: header, size: 12 }),
     field("Partition", "partition", { type: "number", min: 0, placeholder: "all", value: partition }),
-    choice("Search", "start", Object.entries({ end: "the newest", earliest: "from the start" }), start),
+    choice("Search", "start", Object.entries(STARTS), start),
     field("Or from offset or time", "at", { value: at, placeholder: "2026-01-31T10:00:00Z", size: 18 }),
     submit("Search"),
     liveButton,
   );
   // Reading would resume the stream, so that must be the user's choice.
   if (paused) fill(view.state, "This stream is paused. A search or the live view resumes it.");
-  else view.search(filterOf(visit.parameters), at || start);
+  else view.search(filterOf(visit.parameters), startOf(visit.parameters));
   return [controls, view.state, view.more, view.results];
 }
 
@@ -103,18 +109,21 @@ class MessageView {
     const searched = ranges.length
       ? `Searched ${ranges.slice(0, RANGES_SHOWN).join(", ")}`
       : "There was nothing to search";
-    const end = found.trouble ?? (found.at_end ? "" : "The stream has more.");
+    const hasOlder = from === "end" && found.searched.some((it) => it.from !== "0");
+    const rest = hasOlder ? "Older messages were not searched." : found.at_end ? "" : "The stream has more.";
+    const end = found.trouble ?? rest;
     this.#say(`${count(rows.length)} found. ${searched}. ${end}`, found.trouble ? "warn" : "quiet");
     const others = ranges.slice(RANGES_SHOWN);
     const searchOn = async () => {
-      await this.search(filter, found.next);
+      await this.search(filter, hasOlder ? "earliest" : found.next);
       this.more.querySelector("button")?.focus();
     };
     fill(
       this.more,
       others.length > 0 &&
         element("details", {}, element("summary", {}, `and ${others.length} more`), others.join(", ")),
-      !found.at_end && element("p", {}, button("Search on", searchOn)),
+      (hasOlder || !found.at_end) &&
+        element("p", {}, button(hasOlder ? "Search from the start" : "Search on", searchOn)),
     );
   }
 

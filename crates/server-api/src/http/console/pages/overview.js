@@ -36,7 +36,7 @@ function draw(it) {
     cards(
       card("Health", toned(it.health, TONES[it.health])),
       card("Servers", count(it.servers)),
-      card("Streams", count(it.streams)),
+      card("Streams, with internal ones", count(it.streams)),
       card("Partitions", count(it.partitions)),
     ),
     it.reasons.map((reason) => note(reason, TONES[it.health])),

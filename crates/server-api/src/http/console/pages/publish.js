@@ -5,8 +5,9 @@ import { choice, element, field, fill, form, link, row, status, submit } from ".
 import { base64Of, rate } from "./text.js";
 
 /** Says where a message was stored. */
-export function stored(stream, { partition, offset, milliseconds }) {
+export function stored(stream, { partition, offset, milliseconds, duplicate }) {
   const place = link(`partition ${partition}, offset ${offset}`, "stream", { stream, partition, at: offset });
+  if (duplicate) return ["Not stored: a message with this id is at ", place, "."];
   return ["Stored at ", place, ` in ${rate(milliseconds)} ms.`];
 }
 

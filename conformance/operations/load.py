@@ -7,16 +7,17 @@ from collections import Counter
 
 from server import DEADLINE, wait_until
 
-# The seconds between two bursts of messages.
+# The publisher gets so many messages at a time, with this pause in seconds between them.
+BURST = 3
 PAUSE = 0.05
 
 
 class Load:
     """Publishes numbered messages under `ALL` during a `with` block. Each of them must be acknowledged."""
 
-    def __init__(self, cluster, stream, name="load", *flags, programs=None, burst=3):
+    def __init__(self, cluster, stream, name="load", *flags, programs=None):
         self.stream, self.name, self.sent = stream, name, []
-        self.cluster, self.burst = cluster, burst
+        self.cluster = cluster
         addresses = ",".join(server.grpc for server in cluster)
         self.command = [(programs or cluster.a.programs) / "liftbridge-admin", "--address", addresses]
         self.command += ["--timeout", f"{DEADLINE}s", "publish", stream, "--stdin", "--ack", "all", *flags]
@@ -43,7 +44,7 @@ class Load:
     def _feed(self):
         with self.process.stdin as lines:
             while not self.is_over.wait(PAUSE):
-                burst = [f"{self.name}-{len(self.sent) + number}" for number in range(self.burst)]
+                burst = [f"{self.name}-{len(self.sent) + number}" for number in range(BURST)]
                 self.sent += burst
                 try:
                     lines.write("".join(f"{value}\n" for value in burst).encode())

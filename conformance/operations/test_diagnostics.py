@@ -133,6 +133,17 @@ def test_a_reload_applies_a_change_and_refuses_a_file_with_a_mistake_as_a_whole(
     assert "stopping at once" in server.logged()
 
 
+def test_a_refused_secret_is_not_logged(new_server):
+    server = new_server()
+    flags = with_file(server, "logging.level: info")
+    server.start_with(*flags)
+
+    log = reload(server, "nats.password: [PLANTED]")
+
+    for text in (log, server.try_start("--check-config", *flags).stderr):
+        assert "nats.password" in text and "PLANTED" not in text
+
+
 def test_each_line_of_a_json_log_is_an_object_from_the_start_to_the_stop(new_server):
     server = new_server(settings=ALL_SLOW | {"logging.format": "json", "logging.raft": "true"})
     server.start_with(*with_file(server, "telemetry.enabled: true"))

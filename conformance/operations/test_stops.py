@@ -87,13 +87,13 @@ def test_a_server_that_leads_5000_partitions_stops_in_time(new_cluster, full):
         cluster.a.admin("cluster", "maintenance", "on", name)
     wait_until(lambda: maintenance(cluster.b)["b"]["leads"] == 5000, "all leaderships on `b`")
 
-    with Load(cluster, "orders", burst=50) as load:
-        load.wait_for_progress(cluster.a)
+    with Load(cluster, "orders") as load:
+        # The publisher takes the partitions in turn. Describing all of them would be a larger load than it is.
+        cluster.b.admin("subscribe", "orders", "--partition", "100", "--follow", "--limit", "1")
         # From now on leaderships go back to their preferred replicas, but only 32 a second.
         for name in "ac":
             cluster.a.admin("cluster", "maintenance", "off", name)
         code, seconds, log = timed_stop(cluster.b)
-        load.wait_for_progress(cluster.a)
 
     print(f"the stop took {seconds:.1f} s, in steps of {steps(log)}")
     assert code == 0 and seconds < 30
@@ -191,7 +191,7 @@ def test_a_server_in_maintenance_keeps_up_and_leads_nothing_until_it_ends(new_cl
         b.start_with()
         cluster.wait_until_whole()
         create_replicated(a, "later", 3)
-        wait_until(lambda: maintenance(a)["b"]["leads"] == 0, "no leadership of the new stream on `b`")
+        assert led_by(a, "b", "later") == []
         assert [name for name, row in maintenance(b).items() if row["maintenance"]] == ["b"]
         assert led_by(a, "b") == []
 

@@ -196,6 +196,10 @@ def test_servers_roll_forward_back_and_forward_again_and_after_finalizing_the_ol
     installation.roll(new, b, c)
     wait_for_status(a, 1, "ready to finalize")
     installation.use_features(a)
+    if installation.old_level < 8:
+        # The old release could not read this rule, so the way back would be gone.
+        refused = a.try_admin("acl", "add", "ada", "--allow", "Diagnose", "--cluster")
+        assert refused.returncode == 1 and "feature level" in refused.stderr
 
     installation.crash(c, old)
     installation.roll(old, b, a)

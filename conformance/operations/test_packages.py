@@ -349,8 +349,10 @@ def test_the_image_starts_a_server_without_root(dist, tmp_path):
     if not libraries:
         # Static programs must ignore this file, because a module of the host can crash them.
         (root / "etc/nsswitch.conf").write_text("hosts: myhostname\n")
-    # A container engine provides this file.
+    # A container engine provides these files. Static programs take their random numbers from the devices.
     (root / "etc/hosts").write_text("127.0.0.1 localhost\n")
+    (root / "dev").mkdir(exist_ok=True)
+    run("cp", "--archive", "/dev/random", "/dev/urandom", root / "dev")
 
     inside = [shutil.which("chroot"), f"--userspec={config['User']}", root]
     inside = ["env", "--ignore-environment", *config["Env"], *inside]

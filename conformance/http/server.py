@@ -58,8 +58,8 @@ class Server:
         self.log = directory / "server.log"
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("LIFTBRIDGE_")}
         self.settings = settings
-        self.ports = [reserve_port(), reserve_port()]
-        self.grpc, self.http = (f"127.0.0.1:{holder.getsockname()[1]}" for holder in self.ports)
+        self.ports = []
+        self.grpc, self.http = self.reserve_address(), self.reserve_address()
         self.url = f"http://{self.http}"
         self.process = None
 
@@ -67,9 +67,17 @@ class Server:
         """Adds settings by their names in the manual, for the next start."""
         self.settings |= {"LIFTBRIDGE_" + key.upper().replace(".", "_"): str(value) for key, value in settings.items()}
 
+    def reserve_address(self):
+        self.ports.append(reserve_port())
+        return f"127.0.0.1:{self.ports[-1].getsockname()[1]}"
+
+    def command(self, *flags):
+        """The command line that starts this server."""
+        addresses = ["--listen", self.grpc, "--http-listen", self.http]
+        return [self.programs / "liftbridged", *addresses, "--data-dir", self.directory / "data", *flags]
+
     def start(self):
-        command = [self.programs / "liftbridged", "--listen", self.grpc, "--http-listen", self.http]
-        command += ["--data-dir", self.directory / "data"]
+        command = self.command()
         with self.log.open("ab") as log:
             start = log.tell()
             self.process = subprocess.Popen(command, env=self.environment | self.settings, stdout=log, stderr=log)

@@ -7,7 +7,7 @@ import subprocess
 import httpx
 
 from parts import Part, free_port, launch
-from server import Server, reserve_port, run, wait_until
+from server import Server, run, wait_until
 
 # Short-lived tools start faster without the optimising compiler.
 QUICK = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
@@ -38,8 +38,7 @@ class Liftbridge(Server):
 
     def __init__(self, directory, settings):
         super().__init__(directory, {})
-        self.ports += [reserve_port(), reserve_port()]
-        self.address, self.peer = (f"127.0.0.1:{holder.getsockname()[1]}" for holder in self.ports[2:])
+        self.address, self.peer = self.reserve_address(), self.reserve_address()
         self.configure({"kafka.listen": self.address, "kafka.groups.initial.rebalance.delay": "0s"} | settings)
 
     def publish_by_http(self, stream, **parameters):

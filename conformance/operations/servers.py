@@ -6,7 +6,7 @@ import subprocess
 
 import httpx
 
-from server import DEADLINE, Server, reserve_port, wait_until
+from server import DEADLINE, Server, wait_until
 
 SECRET = "a sentence that only these servers know"
 
@@ -18,15 +18,6 @@ class Liftbridge(Server):
         directory.mkdir(exist_ok=True)
         super().__init__(directory, {})
         self.configure(settings)
-
-    def reserve_address(self):
-        self.ports.append(reserve_port())
-        return f"127.0.0.1:{self.ports[-1].getsockname()[1]}"
-
-    def command(self, *flags):
-        """The command line that starts this server."""
-        addresses = ["--listen", self.grpc, "--http-listen", self.http]
-        return [self.programs / "liftbridged", *addresses, "--data-dir", self.directory / "data", *flags]
 
     def try_start(self, *flags):
         """Runs a `liftbridged` that is expected to end by itself."""

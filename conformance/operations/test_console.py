@@ -8,11 +8,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import grpc
 import httpx
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
+from observing.clients import call
 from server import DEADLINE, run, wait_until
 
 PLANTED = "<img src=x onerror=alert(1)>"
@@ -70,14 +70,6 @@ def publish(server, value, key=None, headers=(), stream="weather"):
     pairs = [[name, encoded(content)] for name, content in headers]
     message = {"value": encoded(value), "key": key and encoded(key), "headers": pairs, "waits_for_all": True}
     change(server, "publish", message, stream=stream)
-
-
-def join(server, group, consumer, stream="weather"):
-    """Joins a group. The request has three short strings, so it needs no generated code."""
-    texts = (text.encode() for text in (group, consumer, stream))
-    request = b"".join(bytes([number << 3 | 2, len(text)]) + text for number, text in enumerate(texts, 1))
-    with grpc.insecure_channel(server.grpc) as channel:
-        channel.unary_unary("/proto.API/JoinConsumerGroup")(request, timeout=DEADLINE)
 
 
 def position(server, group):
@@ -190,7 +182,7 @@ def test_the_daily_work_by_keyboard(page, server):
 
 def test_markup_is_shown_as_text(page, server):
     publish(server, PLANTED, key=PLANTED, headers=[(PLANTED, PLANTED)])
-    join(server, PLANTED, PLANTED)
+    call(server, "JoinConsumerGroup", groupId=PLANTED, consumerId=PLANTED, streams=["weather"])
     visit(page, server, "stream?stream=weather")
     expect(cell(page, PLANTED)).to_have_count(3)
     page.get_by_role("region", name="Messages").get_by_role("button").click()
@@ -249,9 +241,9 @@ def test_a_session_is_renewed_up_to_its_end_and_another_token_is_not(new_server)
     server = new_server(settings=LOGINS)
     server.start()
 
-    def post(call, token="", **body):
+    def post(path, token="", **body):
         headers = {"Origin": server.url, "Cookie": f"liftbridge_console={token}"}
-        return httpx.post(f"{server.url}/console/api/{call}", json=body, headers=headers, timeout=DEADLINE)
+        return httpx.post(f"{server.url}/console/api/{path}", json=body, headers=headers, timeout=DEADLINE)
 
     def claims(token):
         return json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))
@@ -302,8 +294,8 @@ def test_a_user_logs_in_and_sees_only_what_the_rules_allow(page, new_server):
     expect(page.get_by_role("button", name="Delete")).to_have_count(0)
     api = f"{server.url}/console/api"
     assert page.request.post(f"{api}/delete", data={"name": "weather"}, headers={"Origin": server.url}).status == 403
-    for call in ["messages?stream=salaries&from=earliest", "log", "cluster"]:
-        assert page.request.get(f"{api}/{call}").status == 403, call
+    for path in ["messages?stream=salaries&from=earliest", "log", "cluster"]:
+        assert page.request.get(f"{api}/{path}").status == 403, path
 
     page.get_by_role("link", name="Access").click()
     page.get_by_label("Resource").fill("stream:weather")

@@ -10,11 +10,11 @@ import json
 import os
 from pathlib import Path
 
-import grpc
 import pytest
 
 from load import Load, create_replicated, partitions
-from server import DEADLINE, wait_until
+from observing.clients import call
+from server import wait_until
 
 MANUAL = {"clustering.upgrade.finalize": "manual"}
 
@@ -154,7 +154,7 @@ class Installation:
 
         group = f"readers-of-{stream}"
         server.admin("groups", "seek", group, "--stream", stream, "--to", "offset:7")
-        join_group(server, group, "first-reader", stream)
+        call(server, "JoinConsumerGroup", groupId=group, consumerId="first-reader", streams=[stream])
         for asked in self.cluster:
             wait_until(lambda: "first-reader" in asked.try_admin("groups", "describe", group).stdout, "the member")
             assert [row["lag"] for row in asked.shown("groups", "lag", group)] == [1]
@@ -167,13 +167,6 @@ class Installation:
 def is_out_of_sync(asked, name):
     shown = asked.try_admin("streams", "describe", "orders", "--format", "json")
     return shown.returncode == 0 and all(name not in it["isr"] for it in json.loads(shown.stdout)["partitions"])
-
-
-def join_group(server, *fields):
-    """Joins with the id of the group, that of the consumer and a stream. `liftbridge-admin` has no command for it."""
-    request = b"".join(bytes([number << 3 | 2, len(text)]) + text.encode() for number, text in enumerate(fields, 1))
-    with grpc.insecure_channel(server.grpc, options=[("grpc.enable_http_proxy", 0)]) as channel:
-        channel.unary_unary("/proto.API/JoinConsumerGroup")(request, timeout=DEADLINE)
 
 
 def checksums(server):

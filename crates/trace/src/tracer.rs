@@ -84,7 +84,13 @@ impl Tracer {
     /// Whether messages get this context of their request. A context that is not sampled is needed only to keep chance
     /// from beginning a trace. See [`Sampling::stores_context`].
     pub fn stores(&self, context: TraceContext) -> bool {
-        self.0.sampling.stores_context && (context.is_sampled || self.0.sampling.parts_per_billion > 0)
+        self.0.sampling.stores_context && (context.is_sampled || self.begins_traces())
+    }
+
+    /// Whether chance can begin a trace for a request without a context.
+    #[inline]
+    pub fn begins_traces(&self) -> bool {
+        self.0.sampling.parts_per_billion > 0
     }
 
     /// Begins a span if its parent is sampled. Without a parent, chance decides.

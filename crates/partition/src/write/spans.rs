@@ -26,6 +26,8 @@ const PUBLISHES_MAX: usize = 128;
 #[derive(Debug)]
 pub(crate) struct PartitionTracer<'a> {
     tracer: Tracer,
+    /// Whether a message without a context can begin a trace.
+    begins_traces: bool,
     route: &'a PartitionRoute,
 }
 
@@ -34,11 +36,21 @@ impl<'a> PartitionTracer<'a> {
     #[inline]
     pub(crate) fn of(route: &'a PartitionRoute) -> Option<Self> {
         let tracer = liftbridge_trace::tracer().filter(|_| !route.stream.as_str().starts_with("__"))?;
-        Some(Self { tracer, route })
+        Some(Self { begins_traces: tracer.begins_traces(), tracer, route })
     }
 
     /// Begins the span of a message if it is sampled, and makes `reply` end it.
+    #[inline]
     pub(crate) fn publish(&self, message: &Message, reply: &mut PublishReply) -> Option<TraceContext> {
+        // Most messages have no headers. A call for each of them would cost 2 % of a publish.
+        if message.headers.is_empty() && !self.begins_traces {
+            return None;
+        }
+        self.sample(message, reply)
+    }
+
+    #[inline(never)]
+    fn sample(&self, message: &Message, reply: &mut PublishReply) -> Option<TraceContext> {
         let span = self.begin("publish", Kind::Server, Carried::by(message.header_pairs()))?;
         end_with(reply, vec![(0, span)]).pop()
     }

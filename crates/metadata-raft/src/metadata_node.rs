@@ -59,6 +59,11 @@ impl MetadataNode {
         self.node.applied()
     }
 
+    /// The feature level that every snapshot of this server has.
+    pub fn stored_feature_level(&self) -> u32 {
+        self.node.stored_feature_level()
+    }
+
     /// Sets the current time, counted from any fixed moment.
     ///
     /// # Errors

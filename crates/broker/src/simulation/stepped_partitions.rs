@@ -17,8 +17,8 @@ use liftbridge_metadata_raft::{
     RaftId, Stream,
 };
 use liftbridge_partition::{
-    AdmissionPermit, AgreedProducers, BatchOrder, Clock, HostConfig, KnownLogs, LeaseChange, LogKey, MetadataRequest,
-    Missing, Partition, PartitionHost, PartitionLinks, PartitionMessage, PartitionSpec, PeerEvent, ProducersQuery,
+    AdmissionPermit, BatchOrder, Clock, HostConfig, KnownLogs, LeaseChange, LogKey, MetadataRequest, Missing,
+    Partition, PartitionHost, PartitionLinks, PartitionMessage, PartitionSpec, PeerEvent, ProducersQuery,
     ProducersReport, Publish, PublishBatch, PublishOutcome, PublishReply, RunState, SharedFiles, clean_stop,
 };
 use liftbridge_types::{
@@ -93,8 +93,6 @@ impl SteppedPartitions {
         let journal = Journal::open(Arc::clone(&volume), config.syncs.journal).map_err(io::Error::other)?;
         let files = SharedFiles { known_logs: Arc::clone(&known_logs), journal };
         let host = PartitionHost::without_threads(&host_config, files, for_host);
-        // All simulated servers run this version.
-        host.allow_journal();
         let requests = host.take_requests().expect("no other part has the host yet");
         Ok(Self {
             me: config.server_id.clone(),
@@ -124,16 +122,20 @@ impl SteppedPartitions {
         Ok(self.lost.logs())
     }
 
-    /// Begins the registration of this incarnation.
-    pub fn registration(&self, config: &BrokerConfig, raft_id: RaftId, directory: DirectoryId) -> Registration {
-        Registration::new(
-            config,
-            self.me.clone(),
-            raft_id,
-            directory,
-            self.missing,
-            liftbridge_metadata_raft::CLUSTER_LEVEL,
-        )
+    /// Lets the partitions use the journal.
+    pub fn allow_journal(&self) {
+        self.host.allow_journal();
+    }
+
+    /// Begins the registration of this incarnation, in a cluster that has reached the feature level `level`.
+    pub fn registration(
+        &self,
+        config: &BrokerConfig,
+        raft_id: RaftId,
+        directory: DirectoryId,
+        level: u32,
+    ) -> Registration {
+        Registration::new(config, self.me.clone(), raft_id, directory, self.missing, level)
     }
 
     /// The cluster has registered this incarnation, and its metadata tells which logs are lost.
@@ -181,8 +183,7 @@ impl SteppedPartitions {
 
     /// Gives the partitions the epochs of producers from `state`.
     pub fn follow_producers(&self, state: &ClusterState) {
-        // All simulated servers run this version.
-        self.host.set_agreed_producers(AgreedProducers { compares_ids: true, ..agreed_producers(state) });
+        self.host.set_agreed_producers(agreed_producers(state));
     }
 
     /// The producers and message ids of a partition. Does all queued work.

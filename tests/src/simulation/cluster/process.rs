@@ -15,8 +15,9 @@ use std::time::Duration;
 
 use liftbridge_broker::{BrokerConfig, CommittedChanges, PartitionMessage, Registration, Session, SteppedPartitions};
 use liftbridge_metadata_raft::{
-    Applied, CallReply, ClusterState, DirectoryId, FEATURE_LEVEL, Join, JoinAnswer, LogIndex, MetadataNode,
-    MetadataOptions, Part, Ports, Presence, ProposalOutcome, RaftId, Standing, metadata_presence, note_joined,
+    Applied, CLUSTER_LEVEL, CallReply, ClusterState, DirectoryId, FEATURE_LEVEL, JOURNAL_LEVEL, Join, JoinAnswer,
+    LogIndex, MetadataNode, MetadataOptions, Part, Ports, Presence, ProposalOutcome, RaftId, Standing,
+    metadata_presence, note_joined,
 };
 use liftbridge_types::{BrokerId, BrokerIncarnation, Timestamp};
 use parking_lot::Mutex;
@@ -51,6 +52,8 @@ pub(super) struct Beginning {
     pub(super) voters_max: usize,
     /// Whether it founds the cluster if its volume is empty.
     pub(super) founds: bool,
+    /// Whether it offers only the old feature level. `None` in a world that never had that level.
+    pub(super) holds_level: Option<bool>,
     pub(super) seed: u64,
     pub(super) now: Duration,
 }
@@ -142,7 +145,11 @@ impl Process {
         let mut config = beginning.settings.of_server(id.clone(), volume, beginning.boot);
         config.cluster.peer_address = Some(format!("h:{}", beginning.number));
         config.cluster.session_timeout = SESSION_TIMEOUT;
+        config.cluster.holds_feature_level = beginning.holds_level == Some(true);
         let partitions = SteppedPartitions::begin(&config, links.clone()).map_err(|error| error.to_string())?;
+        if beginning.holds_level.is_none() {
+            partitions.allow_journal();
+        }
         let mut process = Self {
             groups: Groups::new(id.clone()),
             changes: CommittedChanges::new(id.clone(), Vec::new()),
@@ -189,6 +196,7 @@ impl Process {
             session_timeout: SESSION_TIMEOUT,
             voters_max: *voters_max,
             seed: *seed,
+            new_feature_level: if self.holds_level() { CLUSTER_LEVEL } else { FEATURE_LEVEL },
             ..MetadataOptions::new("simulated".to_owned())
         };
         let Collected { applied, standing, .. } = self.collected.clone();
@@ -203,9 +211,9 @@ impl Process {
         self.raft_id = recovery.raft_id;
         self.changes = CommittedChanges::new(self.id.clone(), self.partitions.remove(recovery.deleted));
         self.on_carried_out(recovery.index);
+        let (directory, level) = (self.beginning.directory.clone(), metadata.state().feature_level());
         self.metadata = Some(metadata);
-        let directory = self.beginning.directory.clone();
-        self.registration = Some(self.partitions.registration(&self.config, recovery.raft_id, directory));
+        self.registration = Some(self.partitions.registration(&self.config, recovery.raft_id, directory, level));
         self.look_for_lost()
     }
 
@@ -227,6 +235,11 @@ impl Process {
     /// Whether it has joined and its metadata works.
     pub(super) fn has_metadata(&self) -> bool {
         self.metadata.is_some()
+    }
+
+    /// Whether it offers only the old feature level.
+    pub(super) fn holds_level(&self) -> bool {
+        self.config.cluster.holds_feature_level
     }
 
     /// Whether a part of it has failed so that only a restart helps.
@@ -343,6 +356,9 @@ impl Process {
     fn settle(&mut self) {
         let reported = self.reported;
         self.with_metadata(|metadata, _| metadata.settle(reported));
+        if self.metadata.as_ref().is_some_and(|metadata| metadata.stored_feature_level() >= JOURNAL_LEVEL) {
+            self.partitions.allow_journal();
+        }
         let applied = std::mem::take(&mut *self.collected.applied.lock());
         for applied in applied {
             self.outbox.say(Said::Applied(applied.clone()));

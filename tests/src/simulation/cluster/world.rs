@@ -15,6 +15,7 @@ mod producer_judging;
 mod producers;
 mod reading;
 mod set_back;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -39,6 +40,7 @@ use crate::simulation::trace::Trace;
 use clocks::Clocks;
 use producers::Producers;
 use reading::Question;
+use upgrade::Upgrade;
 
 /// The most servers in a world.
 pub(super) const SERVERS_MAX: u64 = 5;
@@ -84,6 +86,7 @@ pub(super) struct World {
     dice: Dice,
     /// Whether an operator changes rules. Only some seeds have one, so the others keep the runs that once found bugs.
     changes_access: bool,
+    upgrade: Option<Upgrade>,
     now: Duration,
     clocks: Clocks,
     servers: BTreeMap<u64, Server>,
@@ -147,6 +150,7 @@ impl World {
         let mut world = Self {
             dice,
             changes_access: seed % 5 == 1,
+            upgrade: Upgrade::of_seed(seed),
             now: Duration::ZERO,
             clocks: Clocks::new(seed),
             servers,
@@ -202,7 +206,7 @@ impl World {
         let accident = Accident::roll(&mut self.dice);
         let told = self.happen(accident)?;
         self.trace.tell(format!("{step} {:?} {accident:?}: {told}", self.now));
-        Ok(())
+        self.check_levels()
     }
 
     pub(super) fn trace(&self) -> &Trace {
@@ -323,7 +327,7 @@ impl World {
         for _ in 0..STARTS_MAX {
             self.lives += 1;
             let (now, lives, voters_max) = (self.now, self.lives, self.voters_max);
-            let ask = self.another_server(number);
+            let (ask, holds_level) = (self.another_server(number), self.holds_level(number));
             let Some(server) = self.servers.get_mut(&number) else { return Ok(()) };
             server.lives += 1;
             server.paused = false;
@@ -335,6 +339,7 @@ impl World {
                 boot: server.power.boot(),
                 voters_max,
                 founds: number == FOUNDER && server.disks == 1,
+                holds_level,
                 seed: lives,
                 now,
             };

@@ -33,6 +33,7 @@ impl World {
             server.mend_volume();
         }
         self.set_clocks_right();
+        self.finish_upgrade();
         self.become_well()?;
         self.disturb_consumers_only()?;
         self.become_well()?;
@@ -43,6 +44,7 @@ impl World {
         if self.try_set_back()? {
             self.become_well()?;
         }
+        self.check_upgraded()?;
         self.check_end()
     }
 

@@ -111,11 +111,15 @@ impl DescribedServers {
     /// How far the upgrade has come. Finalizing goes by the same answer.
     pub fn state(&self) -> UpgradeState {
         match self.obstacle() {
-            _ if self.newest_level() == self.feature_level => UpgradeState::Finalized,
+            _ if self.is_final() => UpgradeState::Finalized,
             Some(server) if server.silence.is_some() => UpgradeState::Blocked,
             Some(_) => UpgradeState::Mixed,
             None => UpgradeState::Ready,
         }
+    }
+
+    fn is_final(&self) -> bool {
+        self.newest_level() == self.feature_level
     }
 
     /// A server that is silent, or else one with an older release.
@@ -142,17 +146,16 @@ impl AdminCalls<'_> {
         _request: Authorized<FinalizeUpgrade>,
     ) -> Result<DescribedServers, OperationError> {
         let described = self.describe_servers(&Authorized::internal(())).await;
-        let level = described.newest_level();
-        match described.obstacle() {
-            _ if level == described.feature_level => return Ok(described),
-            Some(DescribedServer { id, silence, .. }) => {
-                return Err(OperationError::Blocked(match silence {
-                    Some(_) => format!("`{id}` does not answer: start it, or remove it from the cluster"),
-                    None => format!("`{id}` runs an older release: upgrade it"),
-                }));
-            }
-            None => {}
+        if described.is_final() {
+            return Ok(described);
         }
+        if let Some(DescribedServer { id, silence, .. }) = described.obstacle() {
+            return Err(OperationError::Blocked(match silence {
+                Some(_) => format!("`{id}` does not answer: start it, or remove it from the cluster"),
+                None => format!("`{id}` runs an older release: upgrade it"),
+            }));
+        }
+        let level = described.newest_level();
         let life = |server: &DescribedServer| BrokerLife { id: server.id.clone(), incarnation: server.incarnation };
         let command = metadata::FinalizeUpgrade { level, brokers: described.servers.iter().map(life).collect() };
         let changed = || OperationError::Blocked("a server is starting or joining: try again".to_owned());

@@ -155,12 +155,7 @@ impl CursorCalls<'_> {
     }
 
     /// The extent of a partition, from its leader; `None` if it does not answer.
-    pub(crate) async fn extent_of(
-        self,
-        stream: &LocalStream,
-        id: PartitionId,
-        group: Option<GroupId>,
-    ) -> Option<PartitionExtent> {
+    async fn extent_of(self, stream: &LocalStream, id: PartitionId, group: Option<GroupId>) -> Option<PartitionExtent> {
         let Some(partition) = stream.partition(id) else { return Some(NOTHING) };
         match partition.leader()? {
             leader if leader == self.node.member.id => self.node.led_extent((stream.id, id), group.as_ref()),

@@ -2,9 +2,10 @@
 
 import pytest
 
-pytest.register_assert_rewrite("server", "servers")
+pytest.register_assert_rewrite("server", "servers", "tiers")
 
 from servers import Cluster, Liftbridge  # noqa: E402
+from tiers import any_store, double, folder, tiered  # noqa: E402, F401
 
 
 def pytest_addoption(parser):

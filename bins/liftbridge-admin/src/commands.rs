@@ -2,7 +2,9 @@
 
 mod acl;
 mod activity;
+mod archive;
 mod audit;
+mod backup;
 mod bench;
 mod bridge;
 mod changed;
@@ -12,6 +14,7 @@ mod config;
 mod cursors;
 mod debug;
 mod groups;
+mod import;
 mod keys;
 mod log;
 mod login;
@@ -19,6 +22,7 @@ mod partitions;
 mod publish;
 mod quotas;
 mod replica_moves;
+mod restore;
 mod roles;
 mod servers;
 mod streams;
@@ -62,6 +66,16 @@ pub(crate) enum Command {
     /// Look at the keys that files are encrypted with, and change them.
     #[command(subcommand)]
     Keys(keys::KeysCommand),
+    /// Look at the object store of tiered storage, check it, and clean it.
+    #[command(subcommand)]
+    Archive(archive::ArchiveCommand),
+    /// Create, list and delete backups in the object store.
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
+    /// Create streams from the archive or a backup of any cluster.
+    Restore(restore::RestoreArguments),
+    /// Take over the streams and cursors from the data directories of stopped Go servers.
+    Import(import::ImportArguments),
     /// Say who may do what, and find out why a request is denied.
     #[command(subcommand)]
     Acl(acl::AclCommand),
@@ -114,6 +128,10 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Groups(command) => groups::run(&command, &connection.connect().await?, &mut output).await,
         Command::Cursors(command) => cursors::run(&command, &connection.connect().await?, &mut output).await,
         Command::Keys(command) => keys::run(command, &connection.connect().await?, &mut output).await,
+        Command::Archive(command) => archive::run(&command, &connection.connect().await?, &mut output).await,
+        Command::Backup(command) => backup::run(&command, &connection.connect().await?, &mut output).await,
+        Command::Restore(command) => restore::run(command, &connection.connect().await?, &mut output).await,
+        Command::Import(command) => import::run(&command, &connection, &mut output).await,
         Command::Acl(command) => acl::run(&command, &connection, program, &mut output).await,
         Command::Roles(command) => roles::run(&command, &connection.connect().await?.access(), &mut output).await,
         Command::Users(command) => users::run(&command, &connection, &mut output).await,

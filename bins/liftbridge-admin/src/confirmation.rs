@@ -21,6 +21,17 @@ pub(crate) struct TerminalConfirmationArguments {
 }
 
 impl ConfirmationArguments {
+    /// Whether the user has not confirmed yet.
+    pub(crate) fn asks(self) -> bool {
+        !self.yes
+    }
+
+    /// Like [`Self::confirm`], after it has shown the `plan` on standard error.
+    pub(crate) fn confirm_after(self, plan: &str, deed: &str) -> Result<(), Failure> {
+        let _ = writeln!(io::stderr(), "{plan}");
+        self.confirm(deed)
+    }
+
     /// Returns an error unless the user confirms `deed`, with `--yes` or by answering the question.
     pub(crate) fn confirm(self, deed: &str) -> Result<(), Failure> {
         if self.yes {

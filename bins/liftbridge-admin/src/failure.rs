@@ -38,6 +38,12 @@ pub(crate) enum Failure {
     #[error(transparent)]
     Bridge(#[from] liftbridge_kafka_bridge::Trouble),
     #[error(transparent)]
+    GoDirectory(#[from] liftbridge_go_directory::GoError),
+    #[error(transparent)]
+    Archive(#[from] liftbridge_tiered_storage::ArchiveError),
+    #[error("the archive has faults: see the list on standard output")]
+    ArchiveFaults,
+    #[error(transparent)]
     CreateStream(#[from] CreateStreamError),
     #[error(transparent)]
     ChangeStream(#[from] ChangeStreamError),

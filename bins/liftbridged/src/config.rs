@@ -22,6 +22,7 @@ mod nearest;
 mod operations;
 mod policy_file;
 mod settings;
+mod tiered;
 mod user_stores;
 mod value;
 
@@ -91,6 +92,7 @@ pub(crate) struct Config {
     pub(crate) snapshot_threshold: u64,
     pub(crate) snapshot_retain: usize,
     pub(crate) stream_defaults: StreamSettings,
+    pub(crate) tiered: tiered::Tiered,
     /// The streams that get their own metrics.
     pub(crate) stream_metrics: StreamMetrics,
     pub(crate) master_keys: MasterKeySources,
@@ -141,6 +143,8 @@ pub(crate) enum ConfigError {
     Access(#[from] AccessError),
     #[error(transparent)]
     Tracing(#[from] operations::TracingError),
+    #[error(transparent)]
+    Tiered(#[from] tiered::TieredError),
     #[error("`listen`: {0}")]
     Listen(AddressError),
     #[error("`host`: {0}")]
@@ -235,6 +239,7 @@ impl Config {
             snapshot_threshold: positive(settings.number("clustering.raft.snapshot.threshold")).unwrap_or(8192),
             snapshot_retain: size(&settings, "clustering.raft.snapshot.retain"),
             stream_defaults: stream_defaults(&settings),
+            tiered: tiered::Tiered::new(&settings, &mut warnings)?,
             stream_metrics: stream_metrics(&settings),
             master_keys,
             nats: nats::attachment(&settings, &namespace)?,
@@ -424,6 +429,9 @@ fn stream_defaults(settings: &Settings) -> StreamSettings {
         encryption: settings.flag("streams.encryption"),
         sync: settings.sync("log.sync"),
         duplicate_window: settings.duration("streams.duplicate.window").min(StreamSettings::DUPLICATE_WINDOW_MAX),
+        tiered: settings.flag("storage.tiered.enabled"),
+        local_retention: positive(settings.number("storage.tiered.local.retention.hours")).map(Duration::from_hours),
+        local_retention_bytes: positive(settings.number("storage.tiered.local.retention.bytes")),
         ..built_in
     }
 }

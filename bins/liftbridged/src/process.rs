@@ -264,6 +264,7 @@ fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>)
         }),
         group_timeouts: config.group_timeouts,
         cluster: cluster(config, peers),
+        archive: config.tiered.for_broker(),
         ..BrokerConfig::new(volume, server_id)
     }
 }

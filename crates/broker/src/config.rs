@@ -10,6 +10,7 @@ use liftbridge_metadata_raft::ActivityEvent;
 use liftbridge_partition::{HostConfig, PartitionLinks, ProducerLimits, StreamMetrics, SyncRules};
 use liftbridge_types::{AckPolicy, BrokerId, StreamSettings};
 
+use crate::archive_access::ArchiveConfig;
 use crate::cluster_config::ClusterConfig;
 
 /// A place to read master keys from.
@@ -89,6 +90,8 @@ pub struct BrokerConfig {
     pub stream_metrics: StreamMetrics,
     /// The settings as a member of a cluster.
     pub cluster: ClusterConfig,
+    /// The object store.
+    pub archive: ArchiveConfig,
 }
 
 impl BrokerConfig {
@@ -125,6 +128,7 @@ impl BrokerConfig {
             activity: None,
             stream_metrics: StreamMetrics::default(),
             cluster: ClusterConfig::default(),
+            archive: ArchiveConfig::default(),
         }
     }
 
@@ -133,6 +137,7 @@ impl BrokerConfig {
         HostConfig {
             volume: Arc::clone(&self.volume),
             links: Arc::clone(&self.cluster.peers) as Arc<dyn PartitionLinks>,
+            archive: None,
             log_options: self.log_options,
             keys: self.keys.clone(),
             boot_id: self.boot_id.clone(),

@@ -5,6 +5,7 @@ use liftbridge_partition::MetadataUnavailable;
 use thiserror::Error;
 
 mod administration;
+mod archive;
 mod not_agreed;
 mod producers;
 mod start;
@@ -13,6 +14,7 @@ pub use administration::{
     AddPartitionsError, ElectLeaderError, ExplainError, MoveReplicasError, PreferLeaderError, RemoveMemberError,
     TrimError,
 };
+pub use archive::ArchiveCallError;
 pub(crate) use not_agreed::NotAgreed;
 pub use producers::{DescribeProducersError, OpenProducerError};
 pub use start::StartError;

@@ -3,6 +3,8 @@
 use std::fmt::Debug;
 use std::pin::Pin;
 
+use liftbridge_metadata_raft::Stream;
+use liftbridge_types::{Message, Offset, PartitionId, StreamId};
 use thiserror::Error;
 
 /// A group of Kafka's clients.
@@ -63,4 +65,25 @@ pub type KafkaGroupsFuture = Pin<Box<dyn Future<Output = Result<Vec<KafkaGroup>,
 pub trait KafkaGroups: Debug + Send + Sync {
     /// Groups in this partition of `__kafka_groups`, by id.
     fn describe(&self, partition: i32, query: KafkaGroupQuery) -> KafkaGroupsFuture;
+
+    /// Translates a record of another cluster's `__kafka_groups` to one for `groups`, and names its partition there.
+    /// `None` unless it is an offset in a partition that `find` knows by its old topic, stream id and number.
+    fn restored(
+        &self,
+        key: &[u8],
+        value: &[u8],
+        groups: &Stream,
+        find: &dyn Fn(&str, Option<StreamId>, i32) -> Option<RestoredPartition>,
+    ) -> Option<(PartitionId, Message)>;
+}
+
+/// A partition that was just restored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestoredPartition {
+    /// The new name of its stream.
+    pub stream: String,
+    /// The new id.
+    pub stream_id: StreamId,
+    /// The offset after its last message.
+    pub end: Offset,
 }

@@ -14,12 +14,15 @@
 //! | `read` | subscriptions, consumer groups, cursors |
 //! | `kafka` | what only the Kafka listener asks for: addresses, reads by offset, the log of its groups |
 //! | `access` | commits changes of rules, users and quotas, and tells the gate about them |
+//! | `archive` | uploads to an object store, backups, restores and imports |
 //! | `admin` | descriptions, troubles, metrics, moves of replicas and leaders |
 //! | `simulation` | the same partitions without threads, for tests that control time |
 
 mod access;
 mod access_follower;
 mod admin;
+mod archive;
+mod archive_access;
 mod broker;
 mod cluster;
 mod cluster_config;
@@ -48,18 +51,25 @@ pub use admin::{
     OperationError, PartitionCounts, PartitionExplanation, PartitionTrouble, RemoveMember, ReplicaMove, ReplicaStorage,
     Reported, SetMaintenance, StorageTroubles, TroubledPage, TroubledPartition, TroubledReplica, UpgradeState,
 };
+pub use archive::{
+    ArchiveStatus, Backup, BeginImport, ChangeArchive, ImportBatches, LaggingPartition, Restore, RestoreMode, Restored,
+    RestoredStream,
+};
+pub use archive_access::ArchiveConfig;
 pub use broker::{AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls};
 pub use cluster::{FrameInbox, PeerFrames};
 pub use cluster_config::{ClusterConfig, Discovery, Found};
 pub use config::{ActivityConfig, BrokerConfig, CursorsConfig, GroupTimeouts, KeySource, ScrubConfig};
 pub use errors::{
-    AddPartitionsError, ChangeStreamError, CreateStreamError, DescribeError, DescribeProducersError, ElectLeaderError,
-    ExplainError, LevelNotReached, MinimumAboveReplicas, MoveReplicasError, OpenProducerError, PreferLeaderError,
-    RemoveMemberError, StartError, TrimError,
+    AddPartitionsError, ArchiveCallError, ChangeStreamError, CreateStreamError, DescribeError, DescribeProducersError,
+    ElectLeaderError, ExplainError, LevelNotReached, MinimumAboveReplicas, MoveReplicasError, OpenProducerError,
+    PreferLeaderError, RemoveMemberError, StartError, TrimError,
 };
 pub use follow::{RequestedChange, TransferPace};
 pub use kafka::{AdvertiseError, GroupLog, GroupLogError, KafkaNode, LedPartition, NotLed};
-pub use kafka_groups::{KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError, KafkaGroupsFuture, KafkaMember};
+pub use kafka_groups::{
+    KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError, KafkaGroupsFuture, KafkaMember, RestoredPartition,
+};
 pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, ChangeKeys, Copies, Delivery, Duplicate, EventTimes, GoOn, LeaseChange,
     MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, ProducerLimits,

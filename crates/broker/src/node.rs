@@ -2,7 +2,8 @@
 //! partitions takes the [`LocalReplicas`]. Only code that serves clients or starts the broker takes the whole node.
 
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use liftbridge_partition::RunState;
 use liftbridge_types::{GroupId, PartitionId, StreamId};
@@ -48,6 +49,12 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    /// The node after a pause of a task. `None` once it has begun to stop.
+    pub(crate) async fn after(node: &Weak<Self>, pause: Duration) -> Option<Arc<Self>> {
+        tokio::time::sleep(pause).await;
+        node.upgrade().filter(|node| node.member.lifecycle.is_running())
+    }
+
     /// The log end of a partition that is open and led here, and what the reader of `group` was given; else `None`.
     pub(crate) fn led_extent(&self, key: (StreamId, PartitionId), group: Option<&GroupId>) -> Option<PartitionExtent> {
         let (stream, partition) = key;

@@ -18,8 +18,8 @@ use liftbridge_types::{Offset, PartitionId, Timestamp};
 pub(crate) use address::Address;
 pub(crate) use batch_support::BatchSupport;
 pub(crate) use connections::{
-    AccessClient, AdminClient, ApiClient, AuthClient, BatchesClient, Connections, LoginClient, OperationsClient,
-    ProducersClient, Service,
+    AccessClient, AdminClient, ApiClient, ArchiveClient, AuthClient, BatchesClient, Connections, LoginClient,
+    OperationsClient, ProducersClient, Service,
 };
 pub(crate) use metadata_cache::MetadataCache;
 pub(crate) use reach::Reach;

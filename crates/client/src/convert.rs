@@ -38,6 +38,8 @@ pub(crate) fn create_stream_request(stream: NewStream) -> wire::CreateStreamRequ
         compression,
         sync,
         duplicate_window,
+        tiered,
+        local_retention,
         // Only Kafka's protocol sets these.
         topic_configs: _,
     } = stream.settings;
@@ -70,6 +72,8 @@ pub(crate) fn create_stream_request(stream: NewStream) -> wire::CreateStreamRequ
         compression: compression.map(|compression| compression.to_string()).unwrap_or_default(),
         sync: sync.map(|sync| sync.to_string()).unwrap_or_default(),
         duplicate_window: milliseconds(duplicate_window),
+        tiered: flag(tiered),
+        local_retention: milliseconds(local_retention),
     }
 }
 

@@ -39,6 +39,7 @@
 mod access;
 mod activity;
 mod admin;
+pub mod archive;
 mod builder;
 mod client;
 mod cluster;

@@ -87,8 +87,8 @@ pub struct Diagnosis {
 /// Calls that one server answers for itself. See [`Client::server`].
 #[derive(Clone, Debug)]
 pub struct ServerCalls<'a> {
-    client: &'a Client,
-    address: Address,
+    pub(crate) client: &'a Client,
+    pub(crate) address: Address,
 }
 
 impl Client {

@@ -7,6 +7,7 @@
 
 mod builder;
 pub(crate) mod condenser;
+mod copies;
 mod encoded;
 mod header;
 mod kafka_body;

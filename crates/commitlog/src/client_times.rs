@@ -102,7 +102,7 @@ impl ClientTimes {
         let (mut bytes, mut latest) = (0, NO_TIME);
         let end = visit(view, &offsets, STRETCH_BYTES, |batch| {
             bytes += batch.bytes().len();
-            latest = latest.max(latest_time(batch));
+            latest = latest.max(batch.latest_client_time());
         })?;
         match self.stretches.last_mut().filter(|last| last.bytes < STRETCH_BYTES) {
             Some(last) => {
@@ -136,11 +136,25 @@ fn visit(
     Ok(reader.next_offset())
 }
 
-fn latest_time(batch: &Batch) -> i64 {
-    match batch.header() {
-        header if header.record_count == 0 => NO_TIME,
-        header if header.is_kafka => batch.kafka_section().map_or(NO_TIME, |section| section.head().max_time),
-        header => kafka_time(header.append_time),
+impl Batch {
+    /// The latest time that Kafka's consumers see in this batch, in milliseconds since 1970. -1 if it has none.
+    pub fn latest_client_time(&self) -> i64 {
+        match self.header() {
+            header if header.record_count == 0 => NO_TIME,
+            header if header.is_kafka => self.kafka_section().map_or(NO_TIME, |section| section.head().max_time),
+            header => kafka_time(header.append_time),
+        }
+    }
+
+    /// The first record among `offsets` for which Kafka's consumers see this time or a later one.
+    pub fn find_client_time(&self, wanted: i64, offsets: &Range<Offset>) -> Option<TimedOffset> {
+        let (mut found, leader_epoch) = (None, self.header().leader_epoch);
+        visit_times(self, |offset, time| {
+            if found.is_none() && time >= wanted && offsets.contains(&offset) {
+                found = Some(TimedOffset { offset, time, leader_epoch });
+            }
+        });
+        found
     }
 }
 

@@ -120,7 +120,7 @@ pub use log_records::LogRecords;
 pub use options::{CompactionOptions, LogOptions, RetentionLimits};
 pub use parked_log::LogEnds;
 pub use paths_to::paths_to;
-pub use reader::{ForwardReader, LogView};
+pub use reader::{ForwardReader, LogView, SegmentSummary};
 pub use record::{RECORD_HEADERS_MAX, Record, RecordFault, RecordTooLarge};
 pub use recovery::RecoveryReport;
 pub use rehearsal::Rehearsal;

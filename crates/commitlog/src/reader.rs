@@ -2,9 +2,10 @@
 //! a reader may go.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
-use liftbridge_types::Offset;
+use liftbridge_types::{Offset, Timestamp};
 
 use crate::batch::Batch;
 use crate::batch_scanner::{BatchScanner, Scanned};
@@ -18,6 +19,19 @@ use crate::storage::StorageFile;
 #[derive(Clone, Debug)]
 pub struct LogView {
     pub(crate) shared: Arc<Shared>,
+}
+
+/// The size and age of one segment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SegmentSummary {
+    /// The offsets that it covers.
+    pub offsets: Range<Offset>,
+    /// Bytes of its batches.
+    pub bytes: u64,
+    /// The number of its records.
+    pub record_count: u64,
+    /// The times of its first and its newest record. `None` if it has none that can be read.
+    pub times: Option<(Timestamp, Timestamp)>,
 }
 
 impl LogView {
@@ -43,6 +57,16 @@ impl LogView {
     /// Bytes of batches in the log.
     pub fn size_bytes(&self) -> u64 {
         self.shared.segments().iter().map(|segment| segment.log_bytes()).sum()
+    }
+
+    /// The segments, oldest first. The last one is active, and the others are sealed.
+    pub fn segments(&self) -> Vec<SegmentSummary> {
+        let summary = |segment: &Arc<Segment>| {
+            let extent = segment.extent();
+            let (offsets, times) = (segment.base()..extent.end, segment.times());
+            SegmentSummary { offsets, bytes: extent.log_bytes, record_count: extent.record_count, times }
+        };
+        self.shared.segments().iter().map(summary).collect()
     }
 
     /// A reader that starts at `start`, or at the oldest remaining record if that is later.

@@ -4,10 +4,11 @@ use std::ops::Range;
 
 use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
-    AddPartitions, AlterStream, AppendBatches, ChangeKeys, CreateStream, CursorName, DeleteStream, ElectLeader, Fetch,
-    FetchAssignments, FetchCursor, FinalizeUpgrade, JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader,
-    Publish, PublishToSubject, RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, SetCursor,
-    SetMaintenance, SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
+    AddPartitions, AlterStream, AppendBatches, BeginImport, ChangeArchive, ChangeKeys, CreateStream, CursorName,
+    DeleteStream, ElectLeader, Fetch, FetchAssignments, FetchCursor, FinalizeUpgrade, ImportBatches, JoinGroup,
+    LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject, RemoveMember, ReplicaChange,
+    ReplicationFactor, ReportCoordinator, Restore, SetCursor, SetMaintenance, SetStreamReadonly, SubjectMessage,
+    Subscribe, TrimPartition, TrimPoint,
 };
 use liftbridge_types::{SettingOverrides, StreamSettings, Subject, TimeText, group_of_cursor};
 
@@ -83,6 +84,10 @@ governed! {
     ChangeKeys: MasterKeys on |_it| Resource::CLUSTER.name;
     SetMaintenance: MaintainCluster on |_it| Resource::CLUSTER.name;
     FinalizeUpgrade: MaintainCluster on |_it| Resource::CLUSTER.name;
+    ChangeArchive: ManageArchive on |_it| Resource::CLUSTER.name;
+    Restore: ManageArchive on |_it| Resource::CLUSTER.name;
+    BeginImport: ManageArchive on |_it| Resource::CLUSTER.name;
+    ImportBatches: ManageArchive on |_it| Resource::CLUSTER.name;
     LeaveGroup: LeaveConsumerGroup on |it| it.group.as_str();
     FetchAssignments: FetchConsumerGroupAssignments on |it| it.group.as_str();
     ReportCoordinator: ReportConsumerGroupCoordinator on |it| it.group.as_str();
@@ -232,6 +237,9 @@ changes! {
     RemoveMember: |it| format!("server={} forced={}", it.id, it.forced);
     SetMaintenance: |it| format!("server={} maintenance={}", shortened(&it.server), it.is_on);
     FinalizeUpgrade: |_it| "finalize upgrade".to_owned();
+    ChangeArchive: |it| shortened(&format!("{it:?}")).to_owned();
+    Restore: |it| shortened(&format!("{it:?}")).to_owned();
+    BeginImport: |it| format!("import stream={} {}", it.stream.name, it.stream.details());
     // It has the name of a key at most.
     ChangeKeys: |it| format!("{it:?}");
 }

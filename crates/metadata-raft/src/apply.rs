@@ -2,6 +2,7 @@
 //! kind of object.
 
 mod activity;
+mod archive;
 mod brokers;
 mod groups;
 #[cfg(test)]

@@ -56,8 +56,10 @@ pub enum ClusterEvent {
     BrokerRemoved(BrokerId),
     /// Partitions of one stream have another leader, other replicas or other in-sync replicas.
     PartitionsReassigned(ReassignedPartitions),
-    /// Records at the beginning of a partition were removed: it starts at a later offset.
+    /// The replicas of partitions begin at a later offset. The records before it were removed, or are in the archive.
     PartitionTrimmed(ReassignedPartitions),
+    /// Partitions have other pointers to the archive.
+    PartitionsArchived(ReassignedPartitions),
     /// A server joined the raft group, or its vote or its address changed.
     NodeChanged {
         /// Its raft id.

@@ -9,19 +9,19 @@ use liftbridge_auth::AccessState;
 
 use crate::apply::activity_of_consumer;
 use crate::cluster_event::ClusterEvent;
-use crate::command::{Command, OPERATIONS_LEVEL};
+use crate::command::{ARCHIVE_LEVEL, Command};
 use crate::digest::Digest;
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
-use crate::state::{ActivityBacklog, Brokers, Groups, Nodes, Producers, Streams};
+use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Nodes, Producers, Streams};
 
 /// The newest feature level this software supports. A state with a higher one was written by a newer version.
 ///
 /// Level 1 is a cluster of one server. Level 2 allows several: members, fencing, and changes of the in-sync replicas.
 /// Level 3 is not used. Level 4 allows the journal. Level 5 allows rules, users and quotas. Level 6 allows
 /// idempotent producers, message ids and atomic batches. Level 7 allows Kafka's protocol and adding partitions.
-/// Level 8 allows maintenance and stops in steps.
-pub const FEATURE_LEVEL: u32 = OPERATIONS_LEVEL;
+/// Level 8 allows maintenance and stops in steps. Level 9 allows an archive, restores and imports.
+pub const FEATURE_LEVEL: u32 = ARCHIVE_LEVEL;
 
 /// The feature level that a cluster of several servers needs. Every release supports it.
 pub const CLUSTER_LEVEL: u32 = 2;
@@ -54,6 +54,7 @@ pub struct ClusterState {
     pub(crate) activity: Option<ActivityBacklog>,
     pub(crate) access: Arc<AccessState>,
     pub(crate) producers: Arc<Producers>,
+    pub(crate) archive: ArchiveState,
 }
 
 impl ClusterState {
@@ -70,6 +71,7 @@ impl ClusterState {
             activity: None,
             access: Arc::default(),
             producers: Arc::default(),
+            archive: ArchiveState::default(),
         }
     }
 
@@ -125,6 +127,11 @@ impl ClusterState {
     /// The producers that have a name.
     pub fn producers(&self) -> &Producers {
         &self.producers
+    }
+
+    /// The archives, the servers that upload, and the requests for rounds.
+    pub fn archive(&self) -> &ArchiveState {
+        &self.archive
     }
 
     /// Adds the bytes of the entry at `index` to the digest, whether or not its command is rejected.
@@ -184,6 +191,7 @@ impl ClusterState {
             Command::MoveLeaders(moves) => {
                 Ok(moves.into_iter().filter_map(|one| self.move_leader(index, one).ok()).flatten().collect())
             }
+            Command::Archive(command) => self.change_archive(index, command),
             Command::ChangeAccess(change) => {
                 Arc::make_mut(&mut self.access).apply(index.get(), *change).map_err(Rejection::Access)?;
                 Ok(Vec::new())

@@ -4,6 +4,7 @@
 //! The bytes come from disk and from other servers. So decoding trusts no length, number or name, and every error has
 //! a type.
 
+mod archive;
 mod command;
 mod kafka;
 mod membership;

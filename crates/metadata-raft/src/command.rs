@@ -3,6 +3,7 @@
 //! A command carries everything its effect depends on, including the time. Every server applies it independently, and
 //! all servers must reach the same state.
 
+mod archive;
 mod groups;
 mod kafka;
 mod operations;
@@ -22,6 +23,9 @@ use liftbridge_types::{
 use crate::log_index::LogIndex;
 use crate::node_id::{DirectoryId, RaftId};
 
+pub use archive::{
+    ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, AnnounceUploader, ArchiveCommand, ArchivedPartition, AttachArchive, CommitArchive,
+};
 pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
 pub use kafka::{AddPartitions, AdvertiseKafka, KAFKA_LEVEL};
 pub use operations::{FinalizeUpgrade, OPERATIONS_LEVEL, SetMaintenance};
@@ -105,6 +109,8 @@ pub enum Command {
     AnnounceStop(BrokerLife),
     /// Several leaderships move. A move that is no longer possible is left out.
     MoveLeaders(Vec<MoveLeader>),
+    /// Change what the cluster knows about its archive.
+    Archive(ArchiveCommand),
 }
 
 impl Command {
@@ -113,6 +119,8 @@ impl Command {
         match self {
             // These commands raise the level. They are proposed only when every server understands the new one.
             Self::SetFeatureLevel(_) | Self::FinalizeUpgrade(_) => 1,
+            Self::Archive(_) => ARCHIVE_LEVEL,
+            _ if archive::names_archive(self) => ARCHIVE_LEVEL,
             Self::SetMaintenance(_) | Self::AnnounceStop(_) | Self::MoveLeaders(_) => OPERATIONS_LEVEL,
             Self::AddPartitions(_) | Self::AdvertiseKafka(_) => KAFKA_LEVEL,
             Self::CreateStream(CreateStream { overrides, .. })

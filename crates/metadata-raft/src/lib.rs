@@ -10,6 +10,7 @@ mod apply;
 mod assignment;
 mod balance;
 mod call_reply;
+mod catalogue;
 mod cluster_event;
 mod cluster_state;
 mod codec;
@@ -47,11 +48,13 @@ mod test_commands;
 pub use admission::{Admitted, Join, JoinRefusal};
 pub use assignment::Assignment;
 pub use call_reply::{CallReply, JoinAnswer, Unanswered};
+pub use catalogue::{Catalogue, CataloguedCursor, CataloguedStream, CataloguedWriter};
 pub use cluster_event::{AlteredStream, Applied, ChangedPartitions, ClusterEvent, DeletedStream, ReassignedPartitions};
 pub use cluster_state::{CLUSTER_LEVEL, ClusterState, FEATURE_LEVEL, JOURNAL_LEVEL};
 pub use codec::DecodeError;
 pub use command::{
-    ACCESS_LEVEL, AddPartitions, AdvertiseKafka, AlterStream, AssignReplicas, BrokerLife, ChangeInSync, Command,
+    ACCESS_LEVEL, ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, AddPartitions, AdvertiseKafka, AlterStream, AnnounceUploader,
+    ArchiveCommand, ArchivedPartition, AssignReplicas, AttachArchive, BrokerLife, ChangeInSync, Command, CommitArchive,
     CreateStream, DeleteStream, DrainBroker, ElectUnclean, FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay, JoinGroup,
     KAFKA_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup, Member, MoveLeader, OPERATIONS_LEVEL, OpenProducer,
     PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionName, PauseStream, PreferLeader,
@@ -75,6 +78,7 @@ pub use rejection::Rejection;
 pub use sessions::{Heartbeat, HeartbeatAnswer, SESSION_TIMEOUT_MAX};
 pub use standing::{CONTROLLER_LEASE, ControllerAddress, Part, Standing};
 pub use state::{
-    Activity, ActivityBacklog, ActivityEvent, Broker, BrokerChange, Brokers, ChangeTimes, CoordinatorReports, Group,
-    GroupMember, Groups, NamedProducer, Node, Nodes, Partition, Producers, ReassignedPartition, Stream, Streams,
+    Activity, ActivityBacklog, ActivityEvent, ArchiveLocation, ArchiveState, Broker, BrokerChange, Brokers,
+    ChangeTimes, CoordinatorReports, Group, GroupMember, Groups, NamedProducer, Node, Nodes, Partition,
+    PartitionArchive, Producers, ReassignedPartition, RoundAnswer, Stream, Streams, Uploader,
 };

@@ -2,6 +2,7 @@
 //! them are in `apply`.
 
 mod activity;
+mod archive;
 mod brokers;
 mod groups;
 mod nodes;
@@ -11,6 +12,7 @@ mod streams;
 
 pub(crate) use activity::REASSIGNED_NAMED_MAX;
 pub use activity::{Activity, ActivityBacklog, ActivityEvent, BrokerChange, ReassignedPartition};
+pub use archive::{ArchiveLocation, ArchiveState, PartitionArchive, RoundAnswer, Uploader};
 pub use brokers::{Broker, Brokers};
 pub use groups::{CoordinatorReports, Group, GroupMember, Groups};
 pub use nodes::{Node, Nodes};

@@ -354,6 +354,8 @@ fn any_overrides() -> impl Strategy<Value = SettingOverrides> {
         compression: flags.4.map(|text| text.parse().unwrap()),
         sync: counts.4.map(|millis| SyncPolicy::Interval(Duration::from_millis(u64::from(millis) + 1))),
         duplicate_window: spans.0.filter(|_| flags.0 == Some(true)),
+        tiered: None,
+        local_retention: None,
         topic_configs: counts.2.iter().map(|bytes| ("max.message.bytes".to_owned(), bytes.to_string())).collect(),
     })
 }

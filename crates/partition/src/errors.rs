@@ -119,6 +119,12 @@ pub enum SubscribeError {
         /// The limit.
         limit: usize,
     },
+    /// A time has to be looked up in the archive, and the store does not answer.
+    #[error("{reason}")]
+    Archive {
+        /// Names the store and the cause.
+        reason: String,
+    },
     /// The partition's files cannot be read.
     #[error("Failed to create stream reader: {reason}")]
     Reader {
@@ -174,6 +180,12 @@ pub enum SubscriptionEnd {
         last: Offset,
         /// How to read the records behind the damage.
         go_on: GoOn,
+    },
+    /// The next records are in the archive, and the store does not answer. A later subscription can go on there.
+    #[error("{reason}")]
+    Archive {
+        /// Names the store and the cause.
+        reason: String,
     },
     /// The partition's files could not be read.
     #[error("failed to read the log: {reason}")]

@@ -2,12 +2,13 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use liftbridge_commitlog::KeyFileError;
+use liftbridge_commitlog::{KeyFileError, LogView};
 use liftbridge_replication::{Assignment, Explanation};
-use liftbridge_types::{BrokerIncarnation, StreamSettings};
+use liftbridge_types::{BrokerIncarnation, Offset, StreamSettings};
 use tokio::sync::oneshot;
 
 use crate::errors::PublishError;
@@ -102,7 +103,7 @@ impl Partition {
         Terms {
             message_bytes_max: server.limits.message_bytes_max,
             batch_messages_max: server.limits.batch_messages_max,
-            expects_offsets: self.expects_offsets,
+            expects_offsets: self.expects_offsets.load(Ordering::Relaxed),
             compares_ids: server.agreed_producers.read().compares_ids,
             now: server.clock.elapsed(),
             tracer: PartitionTracer::of(self.route()),
@@ -146,6 +147,21 @@ impl Partition {
         self.command(Command::DiskFull)
     }
 
+    /// Removes the local files before `end` now, as far as the archive has their messages.
+    pub fn shed_archived(self: &Arc<Self>, end: Offset) -> Completion {
+        self.command(Command::ShedArchived(end))
+    }
+
+    /// A view of the log, even if the partition is paused. `None` if the log cannot be opened.
+    pub async fn view_for_upload(self: &Arc<Self>) -> Option<LogView> {
+        if let (_, Some(view)) = self.published_state().view() {
+            return Some(view);
+        }
+        let (reply, view) = oneshot::channel();
+        drop(self.command(Command::View(reply)));
+        view.await.ok()
+    }
+
     /// Refuses publishes from now on, or accepts them again. A pause does not change this.
     pub fn set_readonly(self: &Arc<Self>, readonly: bool) -> Completion {
         self.command(Command::SetReadonly(readonly))
@@ -153,6 +169,7 @@ impl Partition {
 
     /// Applies new stream settings.
     pub fn set_settings(self: &Arc<Self>, settings: StreamSettings) -> Completion {
+        self.expects_offsets.store(settings.optimistic_concurrency_control, Ordering::Relaxed);
         self.command(Command::Settings(Box::new(settings)))
     }
 

@@ -117,6 +117,11 @@ impl PartitionHost {
         self.server.syncers.allow_journal();
     }
 
+    /// The most bytes a second that a search for damage reads.
+    pub fn scrub_rate(&self) -> u64 {
+        self.scrub_rate
+    }
+
     /// Makes all partitions go by this state of the metadata.
     pub fn set_agreed_producers(&self, agreed: AgreedProducers) {
         *self.server.agreed_producers.write() = agreed;

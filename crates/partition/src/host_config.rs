@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use liftbridge_commitlog::{JournalOptions, KeyRing, LogOptions, Volume};
 
+use crate::archive_reads::ArchiveReads;
 use crate::links::{NoLinks, PartitionLinks};
 use crate::producers::ProducerLimits;
 use crate::traffic::StreamMetrics;
@@ -16,6 +17,8 @@ pub struct HostConfig {
     pub volume: Arc<dyn Volume>,
     /// The links to the replicas on other servers.
     pub links: Arc<dyn PartitionLinks>,
+    /// Reads the messages that have left the disk; `None` = there are none.
+    pub archive: Option<Arc<dyn ArchiveReads>>,
     /// The log options that the settings of a stream do not cover, such as how densely logs are indexed.
     pub log_options: LogOptions,
     /// The master keys of encrypted streams.
@@ -63,6 +66,7 @@ impl HostConfig {
         Self {
             volume,
             links: Arc::new(NoLinks),
+            archive: None,
             log_options: LogOptions::default(),
             keys: KeyRing::default(),
             boot_id: None,

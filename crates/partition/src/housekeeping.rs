@@ -6,6 +6,7 @@ mod compacting;
 mod compaction_budget;
 mod compaction_pass;
 mod keys;
+mod local_retention;
 mod log_options;
 mod maintenance;
 mod pace;

@@ -18,6 +18,7 @@
 //! `LogOpening` recovers the log, `Leading` and `Following` are the roles of an open log, and `LogMaintenance` is the
 //! regular work on it. Logs and roles know a `PartitionContext`, but not the partition that they belong to.
 
+mod archive_reads;
 mod clock;
 mod context;
 mod errors;
@@ -44,6 +45,7 @@ mod traffic;
 mod turn;
 mod write;
 
+pub use archive_reads::{ArchiveFuture, ArchiveReads, ArchivedBlock};
 pub use clock::{Clock, SystemClock};
 pub use errors::{AckRefusal, GoOn, MetadataUnavailable, NoMajority, PublishError, SubscribeError, SubscriptionEnd};
 pub use files::{DoubtedLogs, KnownLogs, Line, LogKey, Missing, ServerShortage, clean_stop, one_line_file, place_of};

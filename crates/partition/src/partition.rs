@@ -8,6 +8,7 @@
 //! The broker decides which streams exist and which clients may publish, and it sends the answers.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -24,7 +25,7 @@ pub struct Partition {
     pub(crate) host: Arc<PartitionHost>,
     pub(crate) context: Arc<PartitionContext>,
     /// Whether publishers name the offset that each message must get.
-    pub(crate) expects_offsets: bool,
+    pub(crate) expects_offsets: AtomicBool,
     pub(crate) mailbox: Mutex<Mailbox>,
     /// Wakes the turn that waits for more publishers, see `Wake::Gathered`.
     pub(crate) more_came: Condvar,

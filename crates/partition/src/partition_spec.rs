@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use liftbridge_replication::Assignment;
-use liftbridge_types::{BrokerId, BrokerIncarnation, StreamId, StreamSettings};
+use liftbridge_types::{ArchivePointer, BrokerId, BrokerIncarnation, StreamId, StreamSettings};
 
 use crate::requests::PartitionRoute;
 
@@ -27,6 +27,8 @@ pub struct PartitionSpec {
     pub assignment: Assignment,
     /// The settings of its stream.
     pub settings: StreamSettings,
+    /// Its messages in the archive.
+    pub archived: Option<Arc<ArchivePointer>>,
     /// Whether it begins read-only.
     pub readonly: bool,
     /// Whether it begins paused. Then none of its files stays open, and none is created.

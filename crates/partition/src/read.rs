@@ -1,6 +1,7 @@
 //! From the log to a subscriber.
 
 mod batch_reads;
+mod both_tiers;
 mod delivery;
 mod position;
 mod read_budget;

@@ -9,6 +9,7 @@ use liftbridge_types::Timestamp;
 use parking_lot::RwLock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+use crate::archive_reads::ArchiveReads;
 use crate::clock::Clock;
 use crate::files::{FileShortages, KnownLogs, UnsyncedStreams};
 use crate::host_config::HostConfig;
@@ -91,6 +92,7 @@ pub(crate) struct ServerResources {
     pub(crate) agreed_producers: RwLock<AgreedProducers>,
     pub(crate) metrics: Metrics,
     pub(crate) links: Arc<dyn PartitionLinks>,
+    pub(crate) archive: Option<Arc<dyn ArchiveReads>>,
     /// The metadata changes that partitions ask for. Each partition asks for at most one within about a second.
     requests: mpsc::UnboundedSender<MetadataRequest>,
     pub(crate) file_shortages: FileShortages,
@@ -128,6 +130,7 @@ impl ServerResources {
             agreed_producers: RwLock::default(),
             metrics: Metrics::new(config.stream_metrics),
             links: Arc::clone(&config.links),
+            archive: config.archive.clone(),
             requests,
             file_shortages: FileShortages::default(),
             lease: Lease::endless(),

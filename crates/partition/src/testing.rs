@@ -115,6 +115,7 @@ pub(crate) fn spec(number: u32) -> PartitionSpec {
     let stream = StreamName::new("orders").unwrap();
     let broker_id = BrokerId::new("a").unwrap();
     PartitionSpec {
+        archived: None,
         route: Arc::new(PartitionRoute { stream, partition, stream_subject: subject, partition_subject }),
         directory: format!("streams/orders/{number}"),
         stream_id: StreamId::new(7),

@@ -7,6 +7,7 @@ mod access;
 mod admin;
 mod admission;
 mod append;
+mod archive;
 mod arriving_body;
 mod auth;
 mod batches;

@@ -5,6 +5,7 @@
 //! This crate uses no clock, file, socket or async runtime.
 
 mod ack_policy;
+mod archive;
 mod compression;
 mod damage;
 mod duration_text;
@@ -12,6 +13,7 @@ mod go_duration;
 mod host_port;
 mod message;
 mod message_id;
+mod name_pattern;
 mod names;
 mod position;
 mod producer;
@@ -30,6 +32,7 @@ mod trace_context;
 pub mod span_attributes;
 
 pub use ack_policy::AckPolicy;
+pub use archive::{ArchiveId, ArchivePointer, ArchiveWriter, ObjectId, Place};
 pub use compression::{Codec, Compression, InvalidCompression, InvalidStreamCompression, StreamCompression};
 pub use damage::Damage;
 pub use duration_text::{
@@ -45,6 +48,7 @@ pub use message_id::{
     DUPLICATE_HEADER, InvalidMessageId, MESSAGE_ID_BYTES_MAX, MESSAGE_ID_HEADER, NATS_MESSAGE_ID_HEADER, message_id,
     refuses_duplicate,
 };
+pub use name_pattern::matches_name;
 pub use names::{
     BrokerId, ConsumerId, GroupId, InvalidName, KAFKA_GROUPS, NAME_BYTES_MAX, PartitionId, ProducerName, StreamId,
     StreamName, cursor_of_group, group_of_cursor,
@@ -53,7 +57,7 @@ pub use position::{BrokerIncarnation, GroupEpoch, LeaderEpoch, Offset, Partition
 pub use producer::{InvalidStamp, ProducerEpoch, ProducerId, Sequence, Stamp};
 pub use rfc3339::TimeText;
 pub use setting_texts::AppliedSetting;
-pub use size_text::{InvalidSize, parse as parse_size, write as size_text};
+pub use size_text::{InvalidSize, parse as parse_size, readable as readable_size, write as size_text};
 pub use stream_settings::{
     InvalidSetting, SettingOverrides, StreamSetting, StreamSettings, UnknownSetting, minimum_in_sync,
 };

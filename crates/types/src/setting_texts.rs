@@ -28,6 +28,7 @@ impl AppliedSetting {
             | StreamSetting::SegmentMaxAge
             | StreamSetting::AutoPauseTime
             | StreamSetting::DuplicateWindow
+            | StreamSetting::LocalRetention
             | StreamSetting::Sync => duration_text::parse(&self.value).ok().map(duration_text::readable),
             StreamSetting::RetentionMaxMessages
             | StreamSetting::CompactMaxGoroutines
@@ -36,6 +37,7 @@ impl AppliedSetting {
             | StreamSetting::MinIsr
             | StreamSetting::OptimisticConcurrencyControl
             | StreamSetting::Encryption
+            | StreamSetting::Tiered
             | StreamSetting::Compression => None,
         };
         readable.unwrap_or_else(|| self.value.clone())
@@ -53,7 +55,7 @@ impl StreamSettings {
         StreamSetting::all().filter_map(applied).collect()
     }
 
-    /// The value of the setting as text. `None` if the setting is not set, and each server uses its own default.
+    /// The value of the setting as text. `None` if it is not set and has no effect.
     fn text_of(&self, setting: StreamSetting, own: &SettingOverrides) -> Option<String> {
         let count = |count: Option<u64>| count.unwrap_or(0).to_string();
         Some(match setting {
@@ -72,6 +74,9 @@ impl StreamSettings {
             StreamSetting::Encryption => self.encryption.to_string(),
             StreamSetting::Compression => self.compression.to_string(),
             StreamSetting::DuplicateWindow => duration(self.duplicate_window),
+            StreamSetting::Tiered => (self.tiered || own.tiered.is_some()).then(|| self.tiered.to_string())?,
+            StreamSetting::LocalRetention => (self.tiered || own.local_retention.is_some())
+                .then(|| duration(self.local_retention.unwrap_or_default()))?,
             StreamSetting::Sync => match self.sync {
                 SyncPolicy::Interval(interval) => duration(interval),
                 policy @ (SyncPolicy::Commit | SyncPolicy::Never) => policy.to_string(),

@@ -65,7 +65,7 @@ pub fn write(bytes: u64) -> String {
 }
 
 /// The size, rounded for people to read: `10GB`, `9.8MiB`.
-pub(crate) fn readable(bytes: u64) -> String {
+pub fn readable(bytes: u64) -> String {
     let bytes = u128::from(bytes);
     let exact = short(in_units(bytes, &BINARY, "")).or_else(|| short(in_units(bytes, &DECIMAL, "")));
     exact.unwrap_or_else(|| with_one_decimal(bytes, &BINARY, ""))

@@ -58,6 +58,10 @@ pub struct SettingOverrides {
     pub sync: Option<SyncPolicy>,
     /// For how long a message with the id of a stored one is not stored again; zero = ids are not compared.
     pub duplicate_window: Option<Duration>,
+    /// Whether messages are uploaded to the archive, and leave the local disks after `local_retention`.
+    pub tiered: Option<bool>,
+    /// How long archived messages stay on the local disks; zero = as long as the log keeps them.
+    pub local_retention: Option<Duration>,
     /// The settings that only Kafka's protocol can set. The Liftbridge API leaves them as they are.
     pub topic_configs: TopicConfigs,
 }
@@ -87,6 +91,8 @@ impl SettingOverrides {
             compression: changes.compression.or(self.compression),
             sync: changes.sync.or(self.sync),
             duplicate_window: changes.duplicate_window.or(self.duplicate_window),
+            tiered: changes.tiered.or(self.tiered),
+            local_retention: changes.local_retention.or(self.local_retention),
             topic_configs: self.topic_configs.changed_by(&changes.topic_configs),
         }
     }
@@ -112,6 +118,8 @@ impl SettingOverrides {
                 StreamSetting::Compression => self.compression = None,
                 StreamSetting::Sync => self.sync = None,
                 StreamSetting::DuplicateWindow => self.duplicate_window = None,
+                StreamSetting::Tiered => self.tiered = None,
+                StreamSetting::LocalRetention => self.local_retention = None,
             }
         }
         self
@@ -138,6 +146,8 @@ pub enum StreamSetting {
     Compression,
     Sync,
     DuplicateWindow,
+    Tiered,
+    LocalRetention,
 }
 
 /// There is no setting with this name.
@@ -150,7 +160,7 @@ pub struct UnknownSetting {
 
 impl StreamSetting {
     /// Every setting with its name. The names are stored in the metadata, so never reuse one.
-    const NAMES: [(Self, &'static str); 16] = [
+    const NAMES: [(Self, &'static str); 18] = [
         (Self::RetentionMaxBytes, "retention-max-bytes"),
         (Self::RetentionMaxMessages, "retention-max-messages"),
         (Self::RetentionMaxAge, "retention-max-age"),
@@ -167,6 +177,8 @@ impl StreamSetting {
         (Self::Compression, "compression"),
         (Self::Sync, "sync"),
         (Self::DuplicateWindow, "duplicate-window"),
+        (Self::Tiered, "tiered"),
+        (Self::LocalRetention, "local-retention"),
     ];
 
     /// Every setting.
@@ -243,6 +255,12 @@ pub struct StreamSettings {
     pub sync: SyncPolicy,
     /// For how long a message with the id of a stored one is not stored again; zero = ids are not compared.
     pub duplicate_window: Duration,
+    /// Whether messages are uploaded to the archive in every round.
+    pub tiered: bool,
+    /// How long archived messages stay on the local disks; `None` = as long as the log keeps them.
+    pub local_retention: Option<Duration>,
+    /// The most archived bytes of a partition on a local disk; `None` = no limit.
+    pub local_retention_bytes: Option<u64>,
     /// The settings that only Kafka's protocol can set.
     pub topic_configs: TopicConfigs,
 }
@@ -267,6 +285,9 @@ impl Default for StreamSettings {
             encryption: false,
             sync: SyncPolicy::Commit,
             duplicate_window: Duration::from_mins(2),
+            tiered: false,
+            local_retention: Some(Duration::from_hours(24)),
+            local_retention_bytes: None,
             topic_configs: TopicConfigs::default(),
         }
     }
@@ -287,12 +308,18 @@ impl StreamSettings {
     /// The age at which the newest segment is closed, from whichever setting applies; `None` = never.
     pub fn applied_segment_max_age(&self) -> Option<Duration> {
         let of_compacted = self.compact_enabled.then_some(Self::COMPACTED_SEGMENT_MAX_AGE);
-        self.segment_max_age.or_else(|| self.retention_max_age.into_iter().chain(of_compacted).min())
+        let own = self.segment_max_age.or_else(|| self.retention_max_age.into_iter().chain(of_compacted).min());
+        own.into_iter().chain(self.local_retention.filter(|_| self.leaves_local_disks())).min()
+    }
+
+    /// Whether replicas remove archived files early. Compaction needs the whole log on the disk.
+    pub fn leaves_local_disks(&self) -> bool {
+        self.tiered && !self.compact_enabled
     }
 
     /// Whether the passing of time alone can make more records removable, without an append.
     pub fn is_cleaned_by_time(&self) -> bool {
-        self.retention_max_age.is_some() || self.applied_segment_max_age().is_some()
+        self.retention_max_age.is_some() || self.applied_segment_max_age().is_some() || self.leaves_local_disks()
     }
 
     /// These settings, with the stream's own overrides applied.
@@ -327,6 +354,9 @@ impl StreamSettings {
             encryption: overrides.encryption.unwrap_or(self.encryption),
             sync: overrides.sync.unwrap_or(self.sync),
             duplicate_window: overrides.duplicate_window.unwrap_or(self.duplicate_window),
+            tiered: overrides.tiered.unwrap_or(self.tiered),
+            local_retention: age(overrides.local_retention, self.local_retention).map(|d| d.max(Self::INTERVAL_MIN)),
+            local_retention_bytes: self.local_retention_bytes,
             topic_configs: configs.clone(),
         }
     }

@@ -13,6 +13,8 @@ impl TopicConfigs {
     pub const LISTENS: &str = "liftbridge.listens";
     /// `true` while the stream is a copy of a topic in another cluster. Only the bridge writes to it.
     pub const MIRROR: &str = "liftbridge.mirror";
+    /// Why the servers themselves write to a mirror: a restore, an import or a mount. Stored in the metadata.
+    pub const INFLOW: &str = "liftbridge.inflow";
     /// The shortest time before compaction removes a message.
     pub const COMPACTION_LAG_MIN: &str = "min.compaction.lag.ms";
     /// The longest time before compaction removes a replaced message.

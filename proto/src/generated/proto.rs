@@ -81,6 +81,12 @@ pub struct CreateStreamRequest {
     /// For how long a message with the id of a stored one is not stored again, at most 24 hours. 0: ids are not compared.
     #[prost(message, optional, tag = "1003")]
     pub duplicate_window: ::core::option::Option<NullableInt64>,
+    /// Messages are uploaded to the object store, and leave the local disks after `localRetention`.
+    #[prost(message, optional, tag = "1004")]
+    pub tiered: ::core::option::Option<NullableBool>,
+    /// How long archived messages stay on the local disks, in milliseconds. 0: as long as the log keeps them.
+    #[prost(message, optional, tag = "1005")]
+    pub local_retention: ::core::option::Option<NullableInt64>,
 }
 /// The stream exists and its partitions are being led, or will be in a moment.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

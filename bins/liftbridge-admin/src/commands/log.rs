@@ -23,6 +23,7 @@ use clap::Subcommand;
 use crate::arguments::ConnectionArguments;
 use crate::failure::Failure;
 use crate::output::Output;
+pub(super) use keys::{KEY_VARIABLE, VARIABLE_KEY_ID};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {

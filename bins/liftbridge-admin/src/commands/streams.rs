@@ -10,6 +10,7 @@ mod truncate;
 use clap::Subcommand;
 use liftbridge_client::Client;
 
+use super::restore;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -31,6 +32,8 @@ pub(crate) enum StreamsCommand {
     Pause(change::PauseArguments),
     /// Make partitions refuse publishes, or take them again.
     SetReadonly(change::SetReadonlyArguments),
+    /// Make a read-only stream that follows a stream in the archive of another cluster.
+    Mount(restore::MountArguments),
 }
 
 pub(crate) async fn run(command: StreamsCommand, client: &Client, output: &mut Output) -> Result<(), Failure> {
@@ -42,6 +45,7 @@ pub(crate) async fn run(command: StreamsCommand, client: &Client, output: &mut O
         StreamsCommand::Truncate(arguments) => truncate::run(arguments, client, output).await,
         StreamsCommand::Delete(arguments) => change::delete(arguments, client, output).await,
         StreamsCommand::Pause(arguments) => change::pause(arguments, client, output).await,
+        StreamsCommand::Mount(arguments) => restore::mount(arguments, client, output).await,
         StreamsCommand::SetReadonly(arguments) => change::set_readonly(arguments, client, output).await,
     }
 }

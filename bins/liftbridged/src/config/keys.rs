@@ -15,6 +15,7 @@ mod operations;
 mod own_streams;
 mod storage;
 mod streams;
+mod tiered;
 mod tls;
 mod user_stores;
 
@@ -30,6 +31,7 @@ const TOPICS: &[&[Key]] = &[
     access::KEYS,
     user_stores::KEYS,
     streams::KEYS,
+    tiered::KEYS,
     clustering::KEYS,
     nats::KEYS,
     kafka::KEYS,

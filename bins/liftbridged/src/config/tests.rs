@@ -102,6 +102,9 @@ clustering:
         compression: "zstd:1".parse().unwrap(),
         encryption: true,
         duplicate_window: Duration::from_mins(2),
+        tiered: false,
+        local_retention: Some(Duration::from_hours(24)),
+        local_retention_bytes: None,
         topic_configs: liftbridge_types::TopicConfigs::default(),
     };
     assert_eq!((config.stream_defaults, config.compactors), (streams, 3));

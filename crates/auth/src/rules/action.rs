@@ -111,6 +111,8 @@ actions! {
     Diagnose on Cluster in MANAGE;
     /// Begin and end the maintenance of a server, and finalize an upgrade.
     MaintainCluster on Cluster in MANAGE;
+    /// Make, delete and restore backups, import streams, and sweep the archive. Its holder can restore other rules.
+    ManageArchive on Cluster in ALL;
 }
 
 impl Action {

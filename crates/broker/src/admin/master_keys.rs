@@ -98,6 +98,10 @@ impl AdminCalls<'_> {
                 }
             }
         }
+        // The next round of uploads wraps the data keys of these manifests with the current key.
+        let state = self.node.member.metadata.state();
+        let archived = state.streams().iter().flat_map(|stream| &stream.partitions).filter_map(|it| it.archived());
+        archived.for_each(|pointer| report.add(pointer.master_keys.iter().map(|id| (id.clone(), 1)).collect()));
         Ok(report)
     }
 

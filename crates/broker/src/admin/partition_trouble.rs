@@ -81,6 +81,7 @@ mod tests {
             joined: [].into(),
             majority_of: replicas,
             trimmed_to: Offset::ZERO,
+            archive: Default::default(),
         }
     }
 

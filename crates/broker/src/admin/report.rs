@@ -89,7 +89,14 @@ impl Broker {
             (!storage.damaged_metadata.is_empty()).then(|| "files of the metadata are damaged".to_owned()),
             storage.network_trouble.map(|trouble| format!("it misses messages from NATS: {trouble}")),
         ];
-        troubles.into_iter().flatten().chain(storage.shortages.iter().map(ToString::to_string)).collect()
+        let of_archive =
+            self.node.replicas.archive.troubles().into_iter().map(|it| format!("its archive is in trouble {it}"));
+        troubles
+            .into_iter()
+            .flatten()
+            .chain(storage.shortages.iter().map(ToString::to_string))
+            .chain(of_archive)
+            .collect()
     }
 }
 

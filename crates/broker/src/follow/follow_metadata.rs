@@ -168,6 +168,7 @@ impl MetadataFollower {
             Work::Alter(stream) => alter::alter(&node.replicas, &stream.name, stream.id, &stream.overrides).await,
             Work::Reassign(reassigned) => reassign::reassign(node, reassigned).await,
             Work::Trim(trimmed) => reassign::trim(node, trimmed).await,
+            Work::ShowArchived(archived) => reassign::show_archived(node, &archived),
             Work::SetPaused(partitions, paused) => {
                 let begin = |replica: &Arc<Partition>| if paused { replica.pause() } else { replica.resume() };
                 change(node, &partitions, |partition| partition.note_paused(paused), begin).await;

@@ -54,6 +54,7 @@ mod tests {
             joined: [].into(),
             majority_of: replicas.len(),
             trimmed_to: Offset::ZERO,
+            archive: Default::default(),
         }
     }
 

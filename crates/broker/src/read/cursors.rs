@@ -19,6 +19,7 @@ mod read_ahead;
 mod record;
 mod replaying;
 mod requests;
+pub(crate) mod stored_cursor;
 mod stream;
 
 use std::sync::Arc;

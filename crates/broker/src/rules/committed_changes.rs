@@ -38,6 +38,8 @@ pub enum Work {
     Reassign(ReassignedPartitions),
     /// Remove the beginning of the partitions. Afterwards no subscriber here sees the removed records.
     Trim(ReassignedPartitions),
+    /// Tell the replicas which of their messages the archive has.
+    ShowArchived(ReassignedPartitions),
     /// Pause the partitions, or resume them.
     SetPaused(ChangedPartitions, bool),
     /// Make the partitions read-only, or writable.
@@ -110,6 +112,7 @@ impl CommittedChanges {
             ClusterEvent::StreamAltered(stream) => Work::Alter(stream),
             ClusterEvent::PartitionsReassigned(reassigned) => Work::Reassign(reassigned),
             ClusterEvent::PartitionTrimmed(trimmed) => Work::Trim(trimmed),
+            ClusterEvent::PartitionsArchived(archived) => Work::ShowArchived(archived),
             ClusterEvent::PartitionsPaused(partitions) => Work::SetPaused(partitions, true),
             ClusterEvent::PartitionsResumed(partitions) => Work::SetPaused(partitions, false),
             ClusterEvent::ReadonlyChanged { partitions, readonly } => Work::SetReadonly(partitions, readonly),

@@ -165,6 +165,7 @@ impl SteppedPartitions {
             incarnation: self.incarnation,
             assignment: assignment(state, Some(stream), agreed),
             settings: self.stream_defaults.with_overrides(&stream.overrides),
+            archived: agreed.archived(),
             readonly: agreed.readonly,
             paused: agreed.paused,
         });

@@ -200,6 +200,7 @@ impl Start {
         tokio::spawn(send_heartbeats(Arc::downgrade(&node.replicas), config.cluster.session_timeout(), question));
         be_heard_of(&node, config.cluster.voters_max, config.cluster.session_timeout()).await;
         keep_own_streams(&node, &config).await;
+        crate::archive::begin(&node);
         node.member.readiness.send_replace(Readiness::Started);
         tracing::info!(id = %node.member.id, founded = recovery.founded, "broker started");
         Ok(())

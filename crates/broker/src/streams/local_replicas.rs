@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use liftbridge_commitlog::Volume;
 use liftbridge_metadata_raft::{ClusterState, Partition as AgreedPartition, Stream};
-use liftbridge_partition::{Clock, Partition, PartitionHost, PartitionRoute, PartitionSpec, SharedFiles};
+use liftbridge_partition::{Clock, HostConfig, Partition, PartitionHost, PartitionRoute, PartitionSpec, SharedFiles};
 use liftbridge_replication::{Assignment, BrokerLife};
 use liftbridge_types::{BrokerId, BrokerIncarnation, PartitionEpoch, PartitionId, StreamName, StreamSettings, Subject};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::archive_access::{ArchiveAccess, ColdReads};
 use crate::cluster::ClusterMember;
 use crate::config::BrokerConfig;
 use crate::follow::{in_sync_limit, in_sync_minimum};
@@ -29,6 +30,7 @@ pub(crate) struct LocalReplicas {
     pub(crate) stream_defaults: StreamSettings,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) host: Arc<PartitionHost>,
+    pub(crate) archive: Arc<ArchiveAccess>,
     pub(crate) streams: LocalStreams,
     pub(crate) subjects: Subjects<Arc<LocalPartition>>,
     /// Which partitions led here started or stopped accepting messages from their subjects.
@@ -45,11 +47,20 @@ impl LocalReplicas {
         files: SharedFiles,
         clock: Arc<dyn Clock>,
     ) -> Self {
+        let archive = ArchiveAccess::new(
+            config.archive.clone(),
+            member.metadata.clone(),
+            config.keys.clone(),
+            Arc::clone(&clock),
+        );
+        let of_partitions =
+            HostConfig { archive: Some(Arc::new(ColdReads(Arc::clone(&archive)))), ..config.of_partitions() };
         Self {
+            archive,
             member,
             volume: Arc::clone(&config.volume),
             stream_defaults: config.stream_defaults.clone(),
-            host: PartitionHost::start(&config.of_partitions(), files, Arc::clone(&clock)),
+            host: PartitionHost::start(&of_partitions, files, Arc::clone(&clock)),
             clock,
             streams: LocalStreams::default(),
             subjects: Subjects::new(),
@@ -133,6 +144,7 @@ impl LocalReplicas {
             incarnation: self.member.incarnation(),
             assignment: self.assignment(&stream.name, agreed),
             settings: stream.settings.clone(),
+            archived: agreed.archived(),
             readonly: agreed.readonly,
             paused: agreed.paused,
         })
@@ -197,7 +209,7 @@ pub(crate) fn assignment(state: &ClusterState, stream: Option<&Stream>, agreed: 
         in_sync_min: stream.map(|stream| in_sync_limit(stream, agreed)),
         joined: agreed.joined.iter().map(joined).collect(),
         majority_of: agreed.majority_of,
-        trimmed_to: agreed.trimmed_to,
+        trimmed_to: agreed.local_start_min(),
     }
 }
 

@@ -32,6 +32,8 @@ pub(crate) type ApiClient = api_client::ApiClient<Transport>;
 pub(crate) type AdminClient = admin_client::AdminClient<Transport>;
 /// The same for the service for maintenance and diagnostics.
 pub(crate) type OperationsClient = operations_client::OperationsClient<Transport>;
+/// The same for the service for backups and the archive.
+pub(crate) type ArchiveClient = liftbridge_proto::v1::archive_client::ArchiveClient<Transport>;
 /// The same for the service that takes and gives whole batches.
 pub(crate) type BatchesClient = batches_client::BatchesClient<Transport>;
 /// The same for the service of idempotent producers and atomic batches.
@@ -63,7 +65,16 @@ macro_rules! services {
     )*};
 }
 
-services!(ApiClient, AdminClient, BatchesClient, ProducersClient, AccessClient, AuthClient, OperationsClient);
+services!(
+    ApiClient,
+    AdminClient,
+    BatchesClient,
+    ProducersClient,
+    AccessClient,
+    AuthClient,
+    OperationsClient,
+    ArchiveClient
+);
 
 impl Service for LoginClient {
     const IS_LOGIN: bool = true;

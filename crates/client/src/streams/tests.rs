@@ -55,6 +55,8 @@ async fn a_new_stream_is_sent_as_asked_for() {
     let broker = MockBroker::start().await;
     let settings = SettingOverrides {
         duplicate_window: Some(Duration::from_secs(9)),
+        tiered: Some(true),
+        local_retention: Some(Duration::from_secs(10)),
         retention_max_bytes: Some(1),
         retention_max_messages: Some(2),
         retention_max_age: Some(Duration::from_secs(3)),
@@ -84,6 +86,8 @@ async fn a_new_stream_is_sent_as_asked_for() {
     let flag = |value| Some(wire::NullableBool { value });
     let expected = wire::CreateStreamRequest {
         duplicate_window: Some(wire::NullableInt64 { value: 9000 }),
+        tiered: Some(wire::NullableBool { value: true }),
+        local_retention: Some(wire::NullableInt64 { value: 10_000 }),
         subject: "bar.*".to_owned(),
         name: "foo".to_owned(),
         group: "baz".to_owned(),

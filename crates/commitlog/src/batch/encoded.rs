@@ -124,6 +124,8 @@ pub struct EncodedBatch {
     payload_bytes: usize,
     has_message_ids: bool,
     has_trace_contexts: bool,
+    /// The time that the batch keeps, if it is a copy from another log.
+    copied_time: Option<Timestamp>,
 }
 
 impl EncodedBatch {
@@ -147,7 +149,24 @@ impl EncodedBatch {
         };
         let (payload_bytes, has_message_ids, has_trace_contexts) =
             check_records(&header, plain.as_deref().unwrap_or(&bytes), rules)?;
-        Ok(Self { header, bytes, payload_bytes, has_message_ids, has_trace_contexts })
+        Ok(Self { header, bytes, payload_bytes, has_message_ids, has_trace_contexts, copied_time: None })
+    }
+
+    /// A batch of another log, which keeps its times and the offsets that it covers. It loses its producer, whose other
+    /// batches may be missing. Bytes after the batch are ignored.
+    ///
+    /// # Errors
+    /// When the batch does not verify.
+    pub fn copy_of(bytes: &Bytes) -> Result<Self, BatchError> {
+        let batch = Batch::parse(bytes)?;
+        let (header, mut bytes) = (BatchHeader { producer: None, ..*batch.header() }, batch.bytes().to_vec());
+        header.encode_into(&mut bytes);
+        let (payload_bytes, copied_time) = (bytes.len() - HEADER_BYTES, Some(header.append_time));
+        Ok(Self { header, bytes, payload_bytes, has_message_ids: false, has_trace_contexts: false, copied_time })
+    }
+
+    pub(crate) fn copied_time(&self) -> Option<Timestamp> {
+        self.copied_time
     }
 
     /// The number of messages.
@@ -162,7 +181,7 @@ impl EncodedBatch {
 
     /// Whether a log has to store it unchanged, because our own encoding would lose some of it.
     pub fn is_verbatim(&self) -> bool {
-        self.header.is_kafka || self.record_count() != self.offset_count()
+        self.header.is_kafka || self.copied_time.is_some() || self.record_count() != self.offset_count()
     }
 
     /// The size of the batch in bytes, header included.

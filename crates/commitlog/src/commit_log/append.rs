@@ -78,7 +78,7 @@ impl CommitLog {
         now: Timestamp,
     ) -> Result<Appended, AppendError> {
         let base = self.log_end();
-        let time = next_time(self.newest_time, now);
+        let time = batch.copied_time().unwrap_or_else(|| next_time(self.newest_time, now));
         self.check_usable()?;
         let end = base.plus(u64::from(batch.offset_count()));
         self.prepare_active((time, time), (batch.bytes() + ENCRYPTION_BYTES) as u64, end)?;

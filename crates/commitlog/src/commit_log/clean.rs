@@ -163,8 +163,9 @@ impl CommitLog {
 
     fn drop_oldest(&mut self, segments: &Segments, count: usize) {
         let staying = segments.get(count..).unwrap_or_default();
-        self.shared.replace_segments(staying.to_vec());
+        // The start moves first. So a reader that has skipped records can tell that from the log start.
         self.begin_at_least(staying.first().map_or(self.log_end(), |segment| segment.base()));
+        self.shared.replace_segments(staying.to_vec());
     }
 
     fn begin_at_least(&mut self, log_start: Offset) {

@@ -132,6 +132,16 @@ impl KeyRing {
         self.keys.read().iter().map(|key| key.id().to_owned()).collect()
     }
 
+    /// The name of each key with a check value, which tells different keys apart and reveals none. The last key wraps
+    /// new data keys.
+    pub fn check_values(&self) -> Vec<(String, u32)> {
+        let check = |key: &MasterKey| {
+            let hash = digest(&SHA256, &[b"check value".as_slice(), &key.digest].concat());
+            (key.id().to_owned(), hash.as_ref().first_chunk().map_or(0, |bytes| u32::from_le_bytes(*bytes)))
+        };
+        self.keys.read().iter().map(check).collect()
+    }
+
     /// Whether the ring has no key.
     pub fn is_empty(&self) -> bool {
         self.keys.read().is_empty()

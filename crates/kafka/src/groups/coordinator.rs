@@ -7,13 +7,16 @@ use std::time::Duration;
 
 use liftbridge_broker::{
     AgreedStream, Broker, KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError, KafkaGroupsFuture, KafkaMember,
+    RestoredPartition,
 };
-use liftbridge_commitlog::kafka_time;
+use liftbridge_commitlog::{kafka_offset, kafka_time};
 use liftbridge_kafka_codec::{ErrorCode, consumer_protocol};
+use liftbridge_types::{Message, PartitionId, StreamId};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::group::{Deferred, Group, Member, Ticket};
+use super::record::{Committed, GroupRecord};
 use super::shard::Shard;
 use super::state::Groups;
 use crate::config::GroupRules;
@@ -112,6 +115,24 @@ impl Coordinator {
 struct ForOperators(Weak<Coordinator>);
 
 impl KafkaGroups for ForOperators {
+    fn restored(
+        &self,
+        key: &[u8],
+        value: &[u8],
+        groups: &AgreedStream,
+        find: &dyn Fn(&str, Option<StreamId>, i32) -> Option<RestoredPartition>,
+    ) -> Option<(PartitionId, Message)> {
+        let GroupRecord::Offset(group, (topic, partition), Some(old)) = GroupRecord::decode(key, value).ok()?? else {
+            return None;
+        };
+        let new = find(&topic, Some(StreamId::new(old.stream_id.cast_unsigned())), partition)?;
+        let (stream_id, offset) = (new.stream_id.get().cast_signed(), old.offset.min(kafka_offset(new.end)));
+        // The epochs of the old cluster mean nothing here.
+        let committed = Committed { stream_id, offset, leader_epoch: -1, ..old };
+        let home = PartitionId::from_wire(partition_of_group(&group, groups))?;
+        Some((home, GroupRecord::Offset(group, (new.stream, partition), Some(committed)).encode()))
+    }
+
     fn describe(&self, partition: i32, query: KafkaGroupQuery) -> KafkaGroupsFuture {
         let coordinator = self.0.upgrade();
         Box::pin(async move {

@@ -95,6 +95,7 @@ fn activity_of(event: &ClusterEvent, streams: &Streams) -> Option<Activity> {
         // The event lists the reassigned partitions themselves. The other changes are internal.
         ClusterEvent::PartitionsReassigned(_)
         | ClusterEvent::PartitionTrimmed(_)
+        | ClusterEvent::PartitionsArchived(_)
         | ClusterEvent::StreamAltered(_)
         | ClusterEvent::PartitionsAdded(_)
         | ClusterEvent::NodeChanged { .. }

@@ -85,6 +85,7 @@ impl ClusterState {
         let leader = unclean_leader(&partition.replicas, command.to.as_ref(), &self.brokers);
         let leader = leader.ok_or(Rejection::NoCandidate)?;
         let roles = led_uncleanly(ReplicaRoles::of(partition), leader);
+        self.prefer_archive(&command.partition);
         self.seat_one(index, &command.partition, roles)
     }
 

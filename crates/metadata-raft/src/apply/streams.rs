@@ -16,7 +16,7 @@ use crate::failover::ReplicaRoles;
 use crate::log_index::LogIndex;
 use crate::placement::{Placement, place};
 use crate::rejection::Rejection;
-use crate::state::{Brokers, ChangeTimes, Partition, Stream};
+use crate::state::{Brokers, ChangeTimes, Partition, PartitionArchive, Stream};
 
 impl ClusterState {
     pub(crate) fn create_stream(
@@ -238,6 +238,7 @@ fn new_partition(index: LogIndex, place: Placement, overrides: &SettingOverrides
         pause_changes: None,
         readonly_changes: None,
         trimmed_to: Offset::ZERO,
+        archive: PartitionArchive::default(),
     }
 }
 

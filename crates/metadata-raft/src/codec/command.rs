@@ -18,7 +18,8 @@ use liftbridge_types::{
 use prost::Message;
 
 use super::{
-    DecodeError, broker_id, check_version, directory_id, kafka, overrides, partition_id, port, producers, raft_id,
+    DecodeError, archive, broker_id, check_version, directory_id, kafka, overrides, partition_id, port, producers,
+    raft_id,
 };
 use crate::command::{
     AddPartitions, AdvertiseKafka, AlterStream, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream,
@@ -97,6 +98,7 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
         Command::SetMaintenance(command) => Wire::SetMaintenance(operations::encode_maintenance(&command)),
         Command::AnnounceStop(life) => Wire::AnnounceStop(encode_life(&life)),
         Command::MoveLeaders(moves) => Wire::MoveLeaders(operations::encode_moves(&moves)),
+        Command::Archive(command) => archive::encode_command(command),
         Command::ChangeAccess(change) => Wire::ChangeAccess(v1::AccessCommand { change: Some(change.to_wire()) }),
     };
     v1::MetadataCommand { version: VERSION, command: Some(command) }.encode_to_vec()
@@ -106,7 +108,10 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
 pub(crate) fn decode_command(data: &[u8]) -> Result<Command, DecodeError> {
     let message = v1::MetadataCommand::decode(data)?;
     check_version("MetadataCommand", message.version, VERSION)?;
-    let command = message.command.ok_or(DecodeError::UnknownKind { message: "command" })?;
+    decode_kind(message.command.ok_or(DecodeError::UnknownKind { message: "command" })?)
+}
+
+fn decode_kind(command: Wire) -> Result<Command, DecodeError> {
     Ok(match command {
         Wire::RegisterBroker(wire) => Command::RegisterBroker(RegisterBroker {
             id: BrokerId::new(&wire.id).map_err(|source| DecodeError::Name { field: "id", source })?,
@@ -138,10 +143,7 @@ pub(crate) fn decode_command(data: &[u8]) -> Result<Command, DecodeError> {
         Wire::ChangeInSync(wire) => Command::ChangeInSync(decode_in_sync(wire)?),
         Wire::MoveLeader(wire) => Command::MoveLeader(operations::decode_move(wire)?),
         Wire::GiveWay(wire) => Command::GiveWay(decode_give_way(wire)?),
-        Wire::ElectUnclean(wire) => Command::ElectUnclean(ElectUnclean {
-            partition: decode_partition(wire.partition)?,
-            to: wire.to.as_deref().map(broker_id).transpose()?,
-        }),
+        Wire::ElectUnclean(wire) => Command::ElectUnclean(decode_election(wire)?),
         Wire::RemoveBroker(wire) => {
             Command::RemoveBroker(RemoveBroker { id: broker_id(&wire.id)?, forced: wire.forced })
         }
@@ -164,6 +166,11 @@ pub(crate) fn decode_command(data: &[u8]) -> Result<Command, DecodeError> {
         Wire::SetMaintenance(wire) => Command::SetMaintenance(operations::decode_maintenance(&wire)?),
         Wire::AnnounceStop(wire) => Command::AnnounceStop(decode_life(&wire)?),
         Wire::MoveLeaders(wire) => Command::MoveLeaders(operations::decode_moves(wire)?),
+        wire @ (Wire::AnnounceUploader(_)
+        | Wire::RequestRound(_)
+        | Wire::CommitArchive(_)
+        | Wire::AttachArchive(_)
+        | Wire::FinishCopy(_)) => Command::Archive(archive::decode_command(wire)?),
         Wire::ChangeAccess(wire) => Command::ChangeAccess(Box::new(decode_access(wire)?)),
     })
 }
@@ -206,6 +213,13 @@ fn decode_trim(wire: v1::TrimPartitionCommand) -> Result<TrimPartition, DecodeEr
 fn encode_election(ElectUnclean { partition, to }: &ElectUnclean) -> v1::ElectUncleanCommand {
     let to = to.as_ref().map(|id| id.as_str().to_owned());
     v1::ElectUncleanCommand { partition: Some(encode_partition(partition)), to }
+}
+
+fn decode_election(wire: v1::ElectUncleanCommand) -> Result<ElectUnclean, DecodeError> {
+    Ok(ElectUnclean {
+        partition: decode_partition(wire.partition)?,
+        to: wire.to.as_deref().map(broker_id).transpose()?,
+    })
 }
 
 fn decode_pause(wire: &v1::PauseStreamCommand) -> Result<PauseStream, DecodeError> {
@@ -285,20 +299,20 @@ pub(super) fn decode_timeout(milliseconds: u32) -> Option<Duration> {
     (milliseconds > 0).then(|| Duration::from_millis(milliseconds.into()))
 }
 
-fn encode_life(life: &BrokerLife) -> v1::BrokerLife {
+pub(super) fn encode_life(life: &BrokerLife) -> v1::BrokerLife {
     v1::BrokerLife { id: life.id.as_str().to_owned(), incarnation: life.incarnation.get() }
 }
 
-fn decode_life(wire: &v1::BrokerLife) -> Result<BrokerLife, DecodeError> {
+pub(super) fn decode_life(wire: &v1::BrokerLife) -> Result<BrokerLife, DecodeError> {
     Ok(BrokerLife { id: broker_id(&wire.id)?, incarnation: BrokerIncarnation::new(wire.incarnation) })
 }
 
-fn encode_partition(name: &PartitionName) -> v1::PartitionName {
+pub(super) fn encode_partition(name: &PartitionName) -> v1::PartitionName {
     let (stream, stream_id) = (name.stream.as_str().to_owned(), name.stream_id.get());
     v1::PartitionName { stream, stream_id, partition: name.partition.get() }
 }
 
-fn decode_partition(wire: Option<v1::PartitionName>) -> Result<PartitionName, DecodeError> {
+pub(super) fn decode_partition(wire: Option<v1::PartitionName>) -> Result<PartitionName, DecodeError> {
     let wire = wire.ok_or(DecodeError::Missing { field: "partition" })?;
     Ok(PartitionName {
         stream: stream_name(&wire.stream)?,
@@ -307,7 +321,7 @@ fn decode_partition(wire: Option<v1::PartitionName>) -> Result<PartitionName, De
     })
 }
 
-fn encode_create(command: CreateStream) -> v1::CreateStreamCommand {
+pub(super) fn encode_create(command: CreateStream) -> v1::CreateStreamCommand {
     v1::CreateStreamCommand {
         name: command.name.as_str().to_owned(),
         subject: command.subject.as_str().to_owned(),
@@ -330,7 +344,7 @@ fn decode_give_way(wire: v1::GiveWayCommand) -> Result<GiveWay, DecodeError> {
     Ok(GiveWay { partition, epoch: PartitionEpoch::new(wire.epoch), to })
 }
 
-fn decode_create(wire: v1::CreateStreamCommand) -> Result<CreateStream, DecodeError> {
+pub(super) fn decode_create(wire: v1::CreateStreamCommand) -> Result<CreateStream, DecodeError> {
     Ok(CreateStream {
         name: stream_name(&wire.name)?,
         subject: Subject::new(&wire.subject)?,

@@ -25,6 +25,8 @@ pub(super) fn encode(overrides: &SettingOverrides) -> v1::StreamOverrides {
         compression: overrides.compression.map(|compression| compression.to_string()),
         sync: overrides.sync.map(|sync| sync.to_string()),
         duplicate_window: overrides.duplicate_window.map(encode_span),
+        tiered: overrides.tiered,
+        local_retention: overrides.local_retention.map(encode_span),
         topic_configs: Vec::from_iter(overrides.topic_configs.iter().map(encode_config)),
     }
 }
@@ -47,6 +49,8 @@ pub(super) fn decode(overrides: v1::StreamOverrides) -> Result<SettingOverrides,
         compression: overrides.compression.as_deref().map(str::parse).transpose()?,
         sync: overrides.sync.as_deref().map(str::parse).transpose()?,
         duplicate_window: overrides.duplicate_window.map(decode_span).transpose()?,
+        tiered: overrides.tiered,
+        local_retention: overrides.local_retention.map(decode_span).transpose()?,
         topic_configs: overrides.topic_configs.into_iter().map(|config| (config.name, config.value)).collect(),
     })
 }

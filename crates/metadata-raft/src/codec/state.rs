@@ -21,7 +21,7 @@ use prost::Message;
 use super::command::{
     decode_join, decode_replicas, decode_timeout, encode_join, encode_replicas, encode_timeout, stream_name,
 };
-use super::{DecodeError, broker_id, check_version, directory_id, kafka, overrides, port, producers, raft_id};
+use super::{DecodeError, archive, broker_id, check_version, directory_id, kafka, overrides, port, producers, raft_id};
 use crate::cluster_state::{ClusterState, FEATURE_LEVEL};
 use crate::command::{PARTITIONS_PER_STREAM_MAX, ReplicaCount};
 use crate::digest::Digest;
@@ -92,6 +92,7 @@ pub(crate) fn encode_snapshot(
             put_out: state.groups().all_put_out().map(|join| encode_join(join)).collect(),
             access: (state.access.revision > 0).then(|| state.access.to_wire()),
             producers: producers::encode(state.producers()),
+            archive: archive::encode_state(state.archive()),
         }),
     };
     message.encode_to_vec()
@@ -144,6 +145,7 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotContents, DecodeEr
             activity: state.activity.map(activity::decode).transpose()?,
             access: Arc::new(state.access.map(AccessState::from_wire).transpose()?.unwrap_or_default()),
             producers: Arc::new(producers::decode(state.producers)?),
+            archive: archive::decode_state(state.archive.unwrap_or_default())?,
         }
         .with_loads_counted(),
     })
@@ -221,6 +223,7 @@ fn encode_stream(stream: &Stream, positions: &BTreeMap<&BrokerId, u32>) -> v1::S
         readonly_changes: partition.readonly_changes.map(encode_times),
         eligible: partition.eligible.iter().filter_map(|id| positions.get(id).copied()).collect(),
         trimmed_to: partition.trimmed_to.get(),
+        archive: archive::encode_of_partition(&partition.archive),
         leaving: partition.leaving.iter().filter_map(|id| positions.get(id).copied()).collect(),
         joined: partition.joined.iter().filter_map(|joined| encode_joined(joined, positions)).collect(),
         majority_of: match partition.majority_of {
@@ -297,6 +300,7 @@ fn decode_partition(
             some => usize::try_from(some).map_or(staying_count, |some| some.min(staying_count)),
         },
         trimmed_to: Offset::new(wire.trimmed_to),
+        archive: wire.archive.map(archive::decode_of_partition).unwrap_or_default(),
     })
 }
 

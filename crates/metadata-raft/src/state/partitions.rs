@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch, Timestamp, minimum_in_sync};
+use liftbridge_types::{
+    ArchivePointer, BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch, Timestamp, minimum_in_sync,
+};
+
+use crate::state::PartitionArchive;
 
 /// The first and the latest time of a repeated change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,9 +62,23 @@ pub struct Partition {
     pub majority_of: usize,
     /// All records before this offset were removed by a request, even if retention would keep them.
     pub trimmed_to: Offset,
+    /// Its messages in an object store.
+    pub archive: PartitionArchive,
 }
 
 impl Partition {
+    /// The archived messages, without those that a request has removed.
+    pub fn archived(&self) -> Option<Arc<ArchivePointer>> {
+        let pointer = self.archive.pointer.as_ref()?;
+        let is_trimmed = pointer.start < self.trimmed_to;
+        Some(if is_trimmed { Arc::new(pointer.starting_at(self.trimmed_to)) } else { Arc::clone(pointer) })
+    }
+
+    /// Replicas keep nothing before this offset.
+    pub fn local_start_min(&self) -> Offset {
+        self.trimmed_to.max(self.archive.local_start)
+    }
+
     /// The incarnation of a replica: that of its broker's process, or a later one if the replica was added to the
     /// partition after the process had started.
     pub fn life_of(&self, id: &BrokerId, broker: BrokerIncarnation) -> BrokerIncarnation {

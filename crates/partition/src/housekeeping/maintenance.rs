@@ -8,6 +8,7 @@ use liftbridge_commitlog::{AppendError, SyncPolicy};
 use liftbridge_types::{Offset, StreamSettings};
 
 use crate::housekeeping::begin_at::unless_short;
+use crate::housekeeping::local_retention::removable_end;
 use crate::partition::Partition;
 use crate::replica::{Replica, RoleHere};
 use crate::state::{Core, Schedule, State};
@@ -118,6 +119,14 @@ impl<'a> LogMaintenance<'a> {
         // Remove records that an earlier trim could not remove.
         let trimmed = log.trim(trimmed_to, high_watermark);
         let cleaned = trimmed.and_then(|()| log.clean(context.server.clock.now(), high_watermark));
+        let cleaned = cleaned.and_then(|_| {
+            if !self.settings.leaves_local_disks() {
+                return Ok(());
+            }
+            let archived_end = context.published_state.archived_end().min(high_watermark);
+            let end = removable_end(&log.view().segments(), archived_end, self.settings, context.server.clock.now());
+            log.trim(end, high_watermark)
+        });
         self.replica.follow_log_start();
         let open = &mut self.replica.open;
         let recorded = match (open.parked, open.log.is_parked()) {
@@ -126,7 +135,7 @@ impl<'a> LogMaintenance<'a> {
             (true, false) => open.log.park(high_watermark),
             (false, _) => open.log.checkpoint(high_watermark),
         };
-        self.tolerate_shortage(cleaned.map(drop).and(recorded))?;
+        self.tolerate_shortage(cleaned.and(recorded))?;
         self.maybe_compact()?;
         if self.settings.is_cleaned_by_time() {
             self.plan_cleaning();

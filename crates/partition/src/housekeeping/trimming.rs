@@ -14,7 +14,7 @@ impl LogMaintenance<'_> {
     pub(crate) fn trim(&mut self, start: Offset) -> Result<(), AppendError> {
         let route = self.partition.route();
         tracing::info!(stream = %route.stream, partition = %route.partition, %start,
-            "everything before this offset is removed on request");
+            "the local files begin at this offset from now on");
         let open = &mut self.replica.open;
         let trimmed = begin_at(&mut open.log, (&mut open.producers, &mut open.damaged), start);
         self.replica.open.parked = false;

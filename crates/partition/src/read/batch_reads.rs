@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use liftbridge_commitlog::{Batch, ClientTimes, LogView, ReadError, TimeGoal, TimeSearch, TimedOffset};
 use liftbridge_types::{LeaderEpoch, Offset};
@@ -12,6 +13,11 @@ use crate::partition::Partition;
 use crate::read::delivery::{Hidden, READ_BYTES_MODEST};
 use crate::read::read_budget::ReadShare;
 use crate::turn::PeerEvent;
+
+/// How long a request waits for a block of the archive. It may also ask for partitions whose messages are at hand.
+const ARCHIVE_PATIENCE: Duration = Duration::from_millis(200);
+/// How many blocks are fetched for the next requests.
+const BLOCKS_AHEAD: usize = 4;
 
 /// Committed batches. They count against the server's memory for reads until this is dropped.
 #[derive(Debug, Default)]
@@ -50,10 +56,10 @@ pub(crate) type TimeNotes = Option<((u64, u64), Arc<Mutex<ClientTimes>>)>;
 
 impl Partition {
     /// Committed batches from the one that has `start` on: at least one if there is any, and up to about `bytes_max`
-    /// bytes. Never waits for new ones.
+    /// bytes. Never waits for new ones. There are none, too, while they are on their way from the archive.
     pub async fn read_batches(self: &Arc<Self>, start: Offset, bytes_max: usize) -> Result<ReadBatches, ReadFailure> {
         let (seen, view) = self.readable()?;
-        let (end, server) = (seen.high_watermark, &self.context.server);
+        let (mut end, server) = (seen.high_watermark, &self.context.server);
         let (batches, share) = if let Some(batches) = view.read_tail(start, end, bytes_max) {
             let share = server.read_budget.share(batches.iter().map(|batch| batch.bytes().len()).sum());
             let count = if share.is_some() { batches.len() } else { 1 };
@@ -61,7 +67,7 @@ impl Partition {
         } else {
             let share = server.read_budget.share(bytes_max);
             let bytes = if share.is_some() { bytes_max } else { READ_BYTES_MODEST };
-            (self.read_files(&view, move |view| view.reader(start).read(end, bytes)).await?, share)
+            (self.read_either_tier(&view, start, &mut end, bytes).await?, share)
         };
         let compared_end = self.published_state().is_compacted().then(|| view.compared_end());
         let hidden = Hidden { view: &view, now: server.now(), compared_end };
@@ -71,9 +77,48 @@ impl Partition {
         Ok(ReadBatches { batches: batches.map_err(|error| ReadFailure::Storage(error.to_string()))?, share })
     }
 
+    /// Reads the files, or else the archive. Lowers `end` to the end of an archived block.
+    async fn read_either_tier(
+        self: &Arc<Self>,
+        view: &LogView,
+        start: Offset,
+        end: &mut Offset,
+        bytes_max: usize,
+    ) -> Result<Vec<Batch>, ReadFailure> {
+        let local = match start < view.log_start() && self.archive_with(view, start).is_some() {
+            true => Ok(Vec::new()),
+            false => self.read_stored(view, start..*end, bytes_max).await,
+        };
+        // The files may have been removed during the read, and then the reader has skipped their records.
+        let is_missing =
+            start < view.log_start() || matches!(local, Err(ReadFailure::Damaged(_) | ReadFailure::Healing));
+        let Some((pointer, archive)) = self.archive_with(view, start).filter(|_| is_missing) else { return local };
+        let block = archive.block(pointer, start, BLOCKS_AHEAD, Some(ARCHIVE_PATIENCE)).await;
+        let Some(block) = block.map_err(ReadFailure::Storage)? else { return Ok(Vec::new()) };
+        *end = block.offsets.end.min(*end);
+        block.take(start, false, bytes_max).map_err(ReadFailure::Damaged)
+    }
+
+    /// Batches from the local files as they are stored, with their expired records. See `ForwardReader::read`.
+    pub async fn read_stored(
+        self: &Arc<Self>,
+        view: &LogView,
+        offsets: Range<Offset>,
+        bytes_max: usize,
+    ) -> Result<Vec<Batch>, ReadFailure> {
+        self.read_files(view, move |view| view.reader(offsets.start).read(offsets.end, bytes_max)).await
+    }
+
     /// Finds a committed record by the time that Kafka's consumers see. Cancel safe: the next lookup goes on.
     pub async fn find_by_client_time(self: &Arc<Self>, goal: TimeGoal) -> Result<Option<TimedOffset>, ReadFailure> {
         let (seen, view) = self.readable()?;
+        let cold = match self.before_files(&view) {
+            Some((pointer, archive)) => archive.find_client_time(pointer, goal).await.map_err(ReadFailure::Storage)?,
+            None => None,
+        };
+        if cold.is_some() && goal != TimeGoal::Latest {
+            return Ok(cold);
+        }
         // Only another leader can replace committed records.
         let about = (seen.generation, seen.leadership);
         let notes = {
@@ -85,7 +130,7 @@ impl Partition {
             let notes = Arc::clone(&notes);
             let step = self.read_files(&view, move |view| notes.lock().search(view, goal, seen.high_watermark));
             if let TimeSearch::Done(found) = step.await? {
-                return Ok(found);
+                return Ok(cold.filter(|cold| found.is_none_or(|found| found.time <= cold.time)).or(found));
             }
         }
     }

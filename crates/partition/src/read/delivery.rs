@@ -226,6 +226,11 @@ impl Chunk {
         Ok(Self { span, reverse, batches: VecDeque::new(), current: Some(copied), _share: None })
     }
 
+    /// Whether it may have records before `offset`.
+    pub(crate) fn begins_before(&self, offset: Offset) -> bool {
+        self.span.start < offset
+    }
+
     /// Does not deliver records before `start` any more.
     pub(crate) fn let_go_before(&mut self, start: Offset) {
         self.span.start = self.span.start.max(start.min(self.span.end));

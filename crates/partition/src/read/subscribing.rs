@@ -8,7 +8,8 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::errors::SubscribeError;
 use crate::partition::Partition;
-use crate::read::position::{LogBounds, LogByClock, ReadRange, needs_lookup, resolve};
+use crate::read::both_tiers::FoundTimes;
+use crate::read::position::{LogBounds, LogByClock, ReadRange, TimeIndex, needs_lookup, resolve};
 use crate::read::subscription::Subscription;
 use crate::requests::{StartPosition, StopPosition};
 use crate::state::{RunState, StateSnapshot};
@@ -31,7 +32,7 @@ impl Partition {
     /// The first committed offset at or after `start`, or the high watermark if there is none.
     pub async fn find(self: &Arc<Self>, start: StartPosition) -> Result<Offset, SubscribeError> {
         let (seen, view) = self.readable()?;
-        match self.lookup(start, StopPosition::OnCancel, false, bounds(&seen, &view), view).await? {
+        match self.lookup(start, StopPosition::OnCancel, false, self.bounds(&seen, &view), view).await? {
             ReadRange::Forward { next, .. } => Ok(next),
             ReadRange::Reverse { lowest, .. } => Ok(lowest),
         }
@@ -54,7 +55,7 @@ impl Partition {
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<Subscription, SubscribeError> {
         let (seen, view) = self.readable()?;
-        let bounds = bounds(&seen, &view);
+        let bounds = self.bounds(&seen, &view);
         if !reverse && start.is_beyond(seen.log_end) && !self.knows_log_end(&seen) {
             return Err(SubscribeError::NotLeader);
         }
@@ -104,24 +105,30 @@ impl Partition {
     ) -> Result<ReadRange, SubscribeError> {
         self.touch();
         let permit = self.context.server.admit_read().await;
-        let now = self.context.server.now();
+        let (now, local) = (self.context.server.now(), view.clone());
+        let start_time = if let StartPosition::Timestamp(time) = start { Some(time) } else { None };
+        let stop_time = if let StopPosition::Timestamp(time) = stop { Some(time) } else { None };
         let lookup = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            resolve(start, stop, reverse, bounds, &LogByClock { view: &view, now })
+            let (_permit, log) = (permit, LogByClock { view: &local, now });
+            let first = start_time.map(|time| (time, log.first_at_or_after(time, bounds.log_end)));
+            (first, stop_time.map(|time| (time, log.last_at_or_before(time, bounds.log_end))))
         });
-        match lookup.await {
-            Ok(resolved) => resolved,
-            // The runtime is shutting down, or the lookup panicked.
-            Err(error) => Err(SubscribeError::TimestampLookup { reason: error.to_string() }),
-        }
+        // The runtime is shutting down, or the lookup panicked.
+        let (first, last) =
+            lookup.await.map_err(|error| SubscribeError::TimestampLookup { reason: error.to_string() })?;
+        let first = match first {
+            Some((time, local)) => Some(self.first_in_both(&view, time, local).await?),
+            None => None,
+        };
+        let last = match last {
+            Some((time, local)) => Some(self.last_in_both(&view, time, local).await?),
+            None => None,
+        };
+        resolve(start, stop, reverse, bounds, &FoundTimes { first: first.into(), last: last.into() })
     }
-}
 
-fn bounds(seen: &StateSnapshot, view: &LogView) -> LogBounds {
-    LogBounds {
-        log_start: view.log_start(),
-        log_end: seen.log_end,
-        high_watermark: seen.high_watermark,
-        readonly: seen.readonly,
+    fn bounds(&self, seen: &StateSnapshot, view: &LogView) -> LogBounds {
+        let StateSnapshot { log_end, high_watermark, readonly, .. } = *seen;
+        LogBounds { log_start: self.log_start(view), log_end, high_watermark, readonly }
     }
 }

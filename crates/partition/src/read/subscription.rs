@@ -4,6 +4,8 @@
 //! otherwise a few records. Near the end of the log the chunk comes from memory. Further back, a blocking read gets
 //! it from the segment files. The server bounds how many of these reads run at once.
 
+mod from_archive;
+
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
@@ -20,6 +22,7 @@ use crate::read::delivery::{Chunk, Form, Hidden, READ_BYTES_MODEST, Step, record
 use crate::read::position::ReadRange;
 use crate::read::read_budget::ReadShare;
 use crate::requests::{BatchDelivery, Delivery, PartitionRoute};
+use from_archive::ColdRead;
 
 /// A running subscription. Dropping it leaves nothing behind.
 #[derive(Debug)]
@@ -38,6 +41,8 @@ pub struct Subscription {
     reader: Option<LogReader>,
     /// A read under way. Kept here and not in the future, so that dropping the future loses nothing.
     reading: Option<Reading>,
+    /// Its use of the archive.
+    cold: ColdRead,
     /// Why it ended.
     end: Option<SubscriptionEnd>,
     /// The permit under the limit on subscriptions; `None` = a subscription of the server itself.
@@ -113,6 +118,7 @@ impl Subscription {
             chunk: None,
             reader: None,
             reading: None,
+            cold: ColdRead::default(),
             end: None,
             _permit: permit,
         }
@@ -135,6 +141,7 @@ impl Subscription {
     pub fn end(&mut self, end: SubscriptionEnd) {
         self.chunk = None;
         self.reader = None;
+        self.cold = ColdRead::default();
         self.end = Some(end);
     }
 
@@ -178,7 +185,7 @@ impl Subscription {
 
     /// The first offset that the log still has.
     pub fn log_start(&self) -> Offset {
-        self.view.log_start()
+        self.partition.log_start(&self.view)
     }
 
     async fn next_records(&mut self, at_end: AtEnd) -> Result<Delivery, SubscriptionEnd> {
@@ -248,6 +255,7 @@ impl Subscription {
             Step::Wait => {
                 // A subscriber that waits keeps no file open.
                 self.reader = None;
+                self.cold = ColdRead::default();
                 changed.await;
             }
         }
@@ -272,7 +280,9 @@ impl Subscription {
         let Some(chunk) = &mut self.chunk else { return Ok(Vec::new()) };
         // The log may have removed records since they were read, and batches may hold more records than the log
         // keeps.
-        chunk.let_go_before(self.view.log_start());
+        if chunk.begins_before(self.view.log_start()) {
+            chunk.let_go_before(self.partition.log_start(&self.view));
+        }
         let compared_end = self.partition.published_state().is_compacted().then(|| self.view.compared_end());
         let hidden = Hidden { view: &self.view, now: self.partition.context.server.now(), compared_end };
         let delivery = deliver(chunk, &mut self.range, hidden);
@@ -285,6 +295,10 @@ impl Subscription {
 
     /// Gets a chunk from memory, or starts to read one from the files. Cancel safe: it waits only for the permit.
     async fn read(&mut self, span: Range<Offset>) -> Result<(), SubscriptionEnd> {
+        if let Some(offset) = self.next_in_archive(&span) {
+            return self.read_archive(offset, span).await;
+        }
+        self.cold.leave();
         let form = self.form;
         let reverse = matches!(self.range, ReadRange::Reverse { .. });
         let bytes_target = form.read_bytes_target();
@@ -324,10 +338,14 @@ impl Subscription {
         let Some(Reading { span, .. }) = self.reading.take() else { return Ok(()) };
         // The runtime is shutting down, or the read panicked.
         let (reader, fetched) = finished.map_err(|error| SubscriptionEnd::Storage { reason: error.to_string() })?;
+        // The files may have been removed during the read, and then the reader has skipped their records.
+        if self.next_in_archive(&span).is_some() {
+            return Ok(());
+        }
         self.reader = Some(reader);
         match fetched {
             Ok(fetched) => self.take_in(&span, fetched),
-            Err(error) => Err(self.why_unreadable(error)),
+            Err(error) => self.on_unreadable(&span, error),
         }
     }
 
@@ -336,7 +354,7 @@ impl Subscription {
         if self.chunk.is_some() {
             return Ok(());
         }
-        if self.view.log_start() >= span.end {
+        if self.log_start() >= span.end {
             // Retention removed the whole span. For a reverse subscription there is nothing older left.
             self.range.pass(span);
             return Ok(());
@@ -356,19 +374,30 @@ impl Subscription {
         SubscriptionEnd::Storage { reason }
     }
 
-    fn why_unreadable(&self, error: ReadError) -> SubscriptionEnd {
-        let PartitionRoute { stream, partition, .. } = self.route().as_ref();
-        match self.partition.on_read_error(error) {
+    /// Ends the subscription, unless the archive has the records that are damaged here.
+    fn on_unreadable(&mut self, span: &Range<Offset>, error: ReadError) -> Result<(), SubscriptionEnd> {
+        if let ReadError::Damaged { offsets, .. } = &error {
+            self.cold.damaged_here = offsets.clone();
+        }
+        let failure = self.partition.on_read_error(error);
+        if self.next_in_archive(span).is_some() {
+            return Ok(());
+        }
+        Err(match failure {
             ReadFailure::Closed(_) => SubscriptionEnd::Deleted,
             ReadFailure::Storage(reason) => SubscriptionEnd::Storage { reason },
             ReadFailure::Healing => SubscriptionEnd::LeadershipMoved,
-            ReadFailure::Damaged(offsets) => SubscriptionEnd::DataLoss {
-                stream: stream.to_string(),
-                partition: *partition,
-                start: offsets.start,
-                last: offsets.end.previous().unwrap_or(offsets.start),
-                go_on: self.range.behind(&offsets, self.view.log_start()),
-            },
+            ReadFailure::Damaged(offsets) => self.data_loss(&offsets),
+        })
+    }
+
+    fn data_loss(&self, offsets: &Range<Offset>) -> SubscriptionEnd {
+        SubscriptionEnd::DataLoss {
+            stream: self.route().stream.to_string(),
+            partition: self.route().partition,
+            start: offsets.start,
+            last: offsets.end.previous().unwrap_or(offsets.start),
+            go_on: self.range.behind(offsets, self.log_start()),
         }
     }
 }

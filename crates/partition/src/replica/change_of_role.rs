@@ -67,7 +67,8 @@ impl Turn<'_> {
         }
         replica.open.log.restore_claims();
         let OpenLog { log, producers, damaged, .. } = &mut replica.open;
-        if let Err(error) = begin_at(log, (producers, damaged), self.core.metadata.assignment.trimmed_to) {
+        let start = self.core.metadata.start_min(self.context, log.log_end());
+        if let Err(error) = begin_at(log, (producers, damaged), start) {
             return self.become_offline(error.to_string());
         }
         self.context.published_state.show_log_end(replica.open.log.log_end());

@@ -21,7 +21,7 @@ impl PartitionHost {
     /// Opens a partition and recovers its log if necessary. Blocks on file I/O. Never fails: if the log cannot be
     /// opened, the partition is offline and says why.
     pub fn open(self: &Arc<Self>, spec: PartitionSpec) -> Arc<Partition> {
-        let expects_offsets = spec.settings.optimistic_concurrency_control;
+        let expects_offsets = spec.settings.optimistic_concurrency_control.into();
         let context = Arc::new(PartitionContext {
             server: Arc::clone(&self.server),
             route: spec.route,
@@ -41,6 +41,7 @@ impl PartitionHost {
         };
         context.published_state.show_replicated(metadata.is_replicated());
         context.published_state.show_compacted(metadata.settings.compact_enabled);
+        context.published_state.show_archived(spec.archived);
         let core = Core { state: State::Paused, metadata, found_end: None, schedule: Schedule::default() };
         let partition = Arc::new(Partition {
             host: Arc::clone(self),

@@ -1,7 +1,9 @@
 //! What the metadata log says about a partition, as far as this partition has applied it.
 
 use liftbridge_replication::{Assignment, BrokerLife, Role};
-use liftbridge_types::{BrokerId, BrokerIncarnation, StreamSettings};
+use liftbridge_types::{BrokerId, BrokerIncarnation, Offset, StreamSettings};
+
+use crate::context::PartitionContext;
 
 /// What the metadata log says about a partition.
 #[derive(Debug)]
@@ -45,6 +47,14 @@ impl PartitionMetadata {
     pub(crate) fn life_of(&self, broker: &BrokerId) -> BrokerLife {
         let incarnation = self.incarnation.max(joined(&self.assignment, broker)).unwrap_or_default();
         BrokerLife { id: broker.clone(), incarnation }
+    }
+
+    /// The offset at which a log with this end has to begin at least. A leader that has lost archived records continues
+    /// after them. Otherwise it would give their offsets to other records.
+    pub(crate) fn start_min(&self, context: &PartitionContext, log_end: Offset) -> Offset {
+        let archived_end = context.published_state.archived_end();
+        let lacks_archived = self.is_led_by(&context.broker_id) && log_end < archived_end;
+        if lacks_archived { archived_end.max(self.assignment.trimmed_to) } else { self.assignment.trimmed_to }
     }
 
     /// Whether this broker leads the partition.

@@ -115,11 +115,8 @@ impl LogOpening<'_> {
         // Damage that this finds is found again when the state is needed.
         let mut damaged = Damage::default();
         let mut producers = self.open_producers(&mut log, &mut damaged)?;
-        self.tolerate_shortage(begin_at(
-            &mut log,
-            (&mut producers, &mut damaged),
-            self.metadata.assignment.trimmed_to,
-        ))?;
+        let start = self.metadata.start_min(context, log.log_end());
+        self.tolerate_shortage(begin_at(&mut log, (&mut producers, &mut damaged), start))?;
         Ok((log, producers, report))
     }
 

@@ -1,11 +1,12 @@
 //! The state that a partition's worker shows to readers. Reading it never waits for the worker.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use liftbridge_commitlog::{Damage, LogEnds, LogView};
-use liftbridge_types::{Offset, Timestamp};
+use liftbridge_types::{ArchivePointer, Offset, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -64,6 +65,8 @@ struct Shown {
     log_start: Offset,
     /// The view for reading the log, while it can be read.
     view: Option<LogView>,
+    /// The messages in the archive.
+    archived: Option<Arc<ArchivePointer>>,
     /// The size of the log when it was last closed.
     closed_bytes: u64,
     /// The offsets that are known to be unreadable. Kept while the log is closed.
@@ -89,6 +92,7 @@ impl PublishedState {
             messages_received,
             log_start: Offset::ZERO,
             view: None,
+            archived: None,
             closed_bytes: 0,
             damage: Damage::default(),
         };
@@ -119,17 +123,32 @@ impl PublishedState {
     /// The full status, now.
     pub fn status(&self) -> PartitionStatus {
         let shown = self.shown.lock();
-        let seen = shown.seen.clone();
+        let (seen, local_start) = (shown.seen.clone(), shown.view.as_ref().map_or(shown.log_start, LogView::log_start));
         PartitionStatus {
             state: seen.state,
             readonly: seen.readonly,
             leads: seen.leads,
-            log_start: shown.view.as_ref().map_or(shown.log_start, LogView::log_start),
+            log_start: shown.archived.as_ref().map_or(local_start, |pointer| pointer.log_start(local_start)),
             log_end: seen.log_end,
             high_watermark: seen.high_watermark,
             messages_received: shown.messages_received,
             subscription_count: self.subscription_count(),
         }
+    }
+
+    /// The messages in the archive, as the cluster has agreed on them.
+    pub fn archived(&self) -> Option<Arc<ArchivePointer>> {
+        self.shown.lock().archived.clone()
+    }
+
+    /// The offset after the archived messages.
+    pub fn archived_end(&self) -> Offset {
+        self.shown.lock().archived.as_ref().map_or(Offset::ZERO, |pointer| pointer.end)
+    }
+
+    /// Shows a pointer that the cluster has agreed on. From now on the replica may remove these messages from its disk.
+    pub fn show_archived(&self, archived: Option<Arc<ArchivePointer>>) {
+        self.shown.lock().archived = archived;
     }
 
     /// The bytes of batches in the log. 0 for a partition that has been paused since the server started.

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use liftbridge_commitlog::{AppendError, Compaction};
+use liftbridge_commitlog::{AppendError, Compaction, LogView};
 use liftbridge_replication::Explanation;
+use liftbridge_types::Offset;
 use tokio::sync::oneshot;
 
 use crate::housekeeping::{ChangeKeys, KeysReply, LogMaintenance, look_at_keys};
@@ -75,6 +76,23 @@ impl Turn<'_> {
         self.core.schedule.clean_due = None;
         let trimmed_to = self.core.metadata.assignment.trimmed_to;
         self.maintain(|log| log.clean(trimmed_to));
+    }
+
+    /// Removes the archived records before `end`, to make room.
+    pub(crate) fn shed_archived(&mut self, end: Offset) {
+        let published = &self.context.published_state;
+        let end = end.min(published.archived_end()).min(published.seen().high_watermark);
+        let start = end.max(self.core.metadata.assignment.trimmed_to);
+        self.maintain(|log| log.clean(start));
+    }
+
+    /// Sends a view of the log, if it can be opened.
+    pub(crate) fn answer_view(&mut self, reply: oneshot::Sender<LogView>) {
+        self.catch_up_paused();
+        if let Some(replica) = self.core.state.replica() {
+            // The caller may have stopped waiting.
+            let _ = reply.send(replica.open.log.view());
+        }
     }
 
     /// Removes the records before the committed start from the log. Returns `false` if an open log ends before that

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use liftbridge_commitlog::Compaction;
+use liftbridge_commitlog::{Compaction, LogView};
 use liftbridge_replication::{Assignment, Body, Explanation, Message};
 use liftbridge_types::{BrokerId, BrokerIncarnation, Offset, PartitionEpoch, StreamSettings};
 use tokio::sync::oneshot;
@@ -93,6 +93,10 @@ pub(crate) enum Command {
     CatchUp,
     /// Tell the leader that there is no room here, before it sends anything.
     DiskFull,
+    /// Remove the archived records before this offset.
+    ShedArchived(Offset),
+    /// Give a view of the log, and open it for that if it is paused. The sender is dropped unused if that fails.
+    View(oneshot::Sender<LogView>),
     /// Refuse publishes, or accept them again.
     SetReadonly(bool),
     /// Apply new stream settings.

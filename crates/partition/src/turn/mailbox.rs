@@ -32,6 +32,8 @@ impl Publishes {
                 unchanged,
                 Command::CatchUp
                 | Command::DiskFull
+                | Command::ShedArchived(_)
+                | Command::View(_)
                 | Command::SetReadonly(_)
                 | Command::Settings(_)
                 | Command::Assign(..)

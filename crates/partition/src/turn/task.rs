@@ -169,6 +169,8 @@ impl<'a> Turn<'a> {
             Command::Resume => self.end_pause(),
             Command::CatchUp => self.catch_up_paused(),
             Command::DiskFull => self.expect_no_room(),
+            Command::ShedArchived(end) => self.shed_archived(end),
+            Command::View(reply) => self.answer_view(reply),
             Command::SetReadonly(readonly) => self.apply_readonly(readonly),
             Command::Settings(settings) => self.apply_settings(*settings),
             Command::Assign(assignment, incarnation) => self.apply_assignment(*assignment, incarnation),

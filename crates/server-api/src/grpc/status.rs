@@ -240,6 +240,7 @@ pub(crate) fn subscribe(error: &SubscribeError) -> Status {
         SubscribeError::NotLeader | SubscribeError::Paused | SubscribeError::NotAssigned => Code::FailedPrecondition,
         SubscribeError::Resume(MetadataUnavailable::ShuttingDown)
         | SubscribeError::PositionNotKept
+        | SubscribeError::Archive { .. }
         | SubscribeError::TooManySubscriptions { .. }
         | SubscribeError::ShuttingDown => Code::Unavailable,
         SubscribeError::Resume(
@@ -282,6 +283,7 @@ pub(crate) fn subscription_end(end: &SubscriptionEnd) -> Status {
         SubscriptionEnd::Paused => Code::FailedPrecondition,
         SubscriptionEnd::DataLoss { .. } => Code::DataLoss,
         SubscriptionEnd::Storage { .. } => Code::Internal,
+        SubscriptionEnd::Archive { .. } => Code::Unavailable,
         SubscriptionEnd::Superseded => Code::Ok,
         // This is the only status that the Go client does not report to its user as an error. The client learns from
         // its coordinator what to read.

@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::access::Standings;
 use super::servers::{self, ServerView};
 use super::troubled::{self, TroubledArguments, TroubledView};
+use crate::commands::archive::Uploads;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -36,7 +37,10 @@ struct HealthView {
 
 pub(super) async fn run(arguments: &TroubledArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let (survey, standings) = tokio::join!(client.survey_cluster(arguments.page()), Standings::ask(client));
-    let health = HealthView::of(&survey?).with(standings);
+    let survey = survey?;
+    let uploads = Uploads::ask(client, &survey.status).await;
+    let mut health = HealthView::of(&survey).with(standings);
+    health.degrade(uploads.troubles());
     output.result(&health, || health.text())?;
     let is_seen = stdout().is_terminal() && stderr().is_terminal();
     let reasons = if is_seen { "see above".to_owned() } else { health.reasons.join("; ") };
@@ -60,12 +64,16 @@ impl HealthView {
     }
 
     fn with(mut self, standings: Standings) -> Self {
-        for trouble in standings.troubles() {
+        self.degrade(standings.troubles());
+        self.warnings.extend(standings.warning);
+        self
+    }
+
+    fn degrade(&mut self, troubles: Vec<String>) {
+        for trouble in troubles {
             self.health = self.health.max(Health::Degraded);
             self.reasons.push(trouble);
         }
-        self.warnings.extend(standings.warning);
-        self
     }
 
     fn text(&self) -> String {

@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use super::members::{MemberView, short_table};
 use super::troubled::{TroubledArguments, TroubledView, text};
+use crate::commands::archive::Uploads;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -16,6 +17,9 @@ struct StatusView {
     answered_by: String,
     /// Whether the server that answered has lost its connection to the other servers.
     cut_off: bool,
+    /// The state of the object store, if the servers have one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archive: Option<String>,
     members: Vec<MemberView>,
     streams: u32,
     partitions: u32,
@@ -29,7 +33,8 @@ struct StatusView {
 }
 
 pub(super) async fn run(arguments: &TroubledArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let status = StatusView::of(&client.cluster_status(arguments.page()).await?);
+    let status = client.cluster_status(arguments.page()).await?;
+    let status = StatusView { archive: Uploads::ask(client, &status).await.summary(), ..StatusView::of(&status) };
     output.result(&status, || status.text())
 }
 
@@ -42,6 +47,7 @@ impl StatusView {
             controller: status.controller.clone(),
             answered_by: status.answered_by.clone(),
             cut_off: status.cut_off,
+            archive: None,
             members: MemberView::all(status),
             streams: counts.streams,
             partitions: counts.partitions,
@@ -57,12 +63,13 @@ impl StatusView {
 
     fn text(&self) -> String {
         let controller = self.controller.as_deref().unwrap_or("none");
+        let archive = self.archive.as_ref().map(|archive| format!("\narchive     {archive}")).unwrap_or_default();
         let cut_off = match self.cut_off {
             true => format!("\n`{}` answered and does not hear from the controller: this may be old", self.answered_by),
             false => String::new(),
         };
         format!(
-            "cluster     {}, feature level {}\ncontroller  {controller}{cut_off}\n\n{}\n\n{} streams, {} partitions: \
+            "cluster     {}, feature level {}\ncontroller  {controller}{archive}{cut_off}\n\n{}\n\n{} streams, {} partitions: \
              {} without a leader, {} at or below their minimum of in-sync replicas, {} under-replicated, {} paused, \
              {} read-only, {} moving{}",
             self.cluster,

@@ -7,8 +7,8 @@ use liftbridge_commitlog::{KeyRing, LogKeys, MasterKey};
 use crate::failure::Failure;
 
 /// The environment variable from which servers also take a key, and the id of that key.
-const KEY_VARIABLE: &str = "LIFTBRIDGE_ENCRYPTION_KEY";
-const VARIABLE_KEY_ID: &str = "environment";
+pub(in crate::commands) const KEY_VARIABLE: &str = "LIFTBRIDGE_ENCRYPTION_KEY";
+pub(in crate::commands) const VARIABLE_KEY_ID: &str = "environment";
 
 /// The number of path components that name a partition, as in `streams/7-orders/0`.
 const NAMING_LEVELS: usize = 3;

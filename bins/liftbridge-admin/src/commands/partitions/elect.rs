@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::confirmation::ConfirmationArguments;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, printable};
 use crate::values;
 
 #[derive(Debug, clap::Args)]
@@ -17,7 +17,11 @@ pub(crate) struct ElectArguments {
     partition: PartitionId,
     /// Id of the server, which must keep a replica of it. `liftbridge-admin log stats`, run on each server, shows
     /// which has most messages.
-    server: String,
+    #[arg(required_unless_present = "from_archive")]
+    server: Option<String>,
+    /// All replicas have lost their disks: continue after the archived messages, on any replica.
+    #[arg(long)]
+    from_archive: bool,
     #[command(flatten)]
     confirmation: ConfirmationArguments,
 }
@@ -30,11 +34,22 @@ struct ElectedView<'a> {
 }
 
 pub(super) async fn run(arguments: &ElectArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let ElectArguments { stream, partition, server, confirmation } = arguments;
-    confirmation.confirm(&format!(
-        "have `{server}` lead partition {partition} of stream `{stream}` and lose every committed message that it lacks"
-    ))?;
-    let leader = client.elect_leader(stream, *partition, Some(server.as_str())).await?;
+    let ElectArguments { stream, partition, server, from_archive, confirmation } = arguments;
+    let chosen = server.as_ref().map_or_else(|| "a replica".to_owned(), |server| format!("`{server}`"));
+    let mut deed = format!(
+        "have {chosen} lead partition {partition} of stream `{stream}` and lose every committed message that it"
+    );
+    if *from_archive {
+        let lines = client.archive().explain(stream, *partition).await?;
+        let archived = lines.iter().find(|line| line.topic == "archive" && line.text.starts_with("offsets"));
+        let archived =
+            archived.ok_or_else(|| Failure::Usage("the archive has no messages of this partition".to_owned()))?;
+        deed += &format!(" and the archive ({}) lack", printable(&archived.text));
+    } else {
+        deed += " lacks";
+    }
+    confirmation.confirm(&deed)?;
+    let leader = client.elect_leader(stream, *partition, server.as_deref()).await?;
     let elected = ElectedView { stream, partition: partition.get(), leader };
     output.result(&elected, || match &elected.leader {
         Some(leader) => format!("elected: `{leader}` leads partition {partition} of stream `{stream}`"),

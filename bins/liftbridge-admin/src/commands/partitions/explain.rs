@@ -7,12 +7,13 @@ use serde::Serialize;
 
 use crate::commands::partitions::ids_text;
 use crate::failure::Failure;
-use crate::output::{Output, table};
+use crate::output::{Output, printable, table};
 use crate::storage_view::StorageView;
 use crate::values;
 
 /// How long the leader may take to tell how long it keeps message ids.
 const IDS_PATIENCE: Duration = Duration::from_secs(1);
+const TIERS_PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExplainArguments {
@@ -48,6 +49,15 @@ struct ExplanationView {
     /// Set if the leader lacks the memory to keep message ids for the whole window.
     #[serde(skip_serializing_if = "Option::is_none")]
     short_window: Option<String>,
+    /// Which messages are in the object store, and which on disks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tiers: Vec<TierView>,
+}
+
+#[derive(Debug, Serialize)]
+struct TierView {
+    topic: String,
+    text: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -93,6 +103,10 @@ pub(in crate::commands) async fn explain_one(
         let known = asked.await.ok().and_then(Result::ok).filter(|known| known.kept_window < known.duplicate_window);
         view.short_window = known.as_ref().map(ids_text);
     }
+    // Older servers do not know this call.
+    let tiers = tokio::time::timeout(TIERS_PATIENCE, client.archive().explain(stream, partition)).await;
+    let tiers = tiers.ok().and_then(Result::ok).unwrap_or_default();
+    view.tiers = tiers.into_iter().map(|line| TierView { topic: line.topic, text: line.text }).collect();
     output.result(&view, || view.text())
 }
 
@@ -122,6 +136,7 @@ impl ExplanationView {
             waits_for: unanswered.into_iter().chain(explained.waits_for).collect(),
             leader: explained.leader,
             short_window: None,
+            tiers: Vec::new(),
         }
     }
 
@@ -130,7 +145,7 @@ impl ExplanationView {
         let replicas = table(&header, self.replicas.iter().map(ReplicaView::cells));
         format!(
             "partition  {} of {}{}\nleader     {}, leader epoch {}, partition epoch {}\nin sync    {} of {}, `ALL` needs {}\n\
-             log        {}{}{}{}\n\n{replicas}\n\n{}{}",
+             log        {}{}{}{}{}\n\n{replicas}\n\n{}{}",
             self.partition,
             self.stream,
             self.state(),
@@ -141,6 +156,11 @@ impl ExplanationView {
             self.replicas.len(),
             self.isr_min,
             self.log(),
+            self.tiers
+                .iter()
+                .map(|it| format!("\n{:<11}{}", it.topic, printable(&it.text)))
+                .collect::<Vec<_>>()
+                .concat(),
             self.moving(),
             self.storage(),
             self.short_window.as_ref().map(|ids| format!("\nids        {ids}")).unwrap_or_default(),

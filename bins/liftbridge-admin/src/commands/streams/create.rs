@@ -84,6 +84,12 @@ pub(super) struct SettingArguments {
     /// compares ids.
     #[arg(long, value_parser = values::time_limit, allow_hyphen_values = true, value_name = "TIME")]
     duplicate_window: Option<Duration>,
+    /// Move older messages to the object store. This needs `storage.tiered.enabled` on the servers.
+    #[arg(long, value_name = "BOOL")]
+    tiered: Option<bool>,
+    /// How long archived messages stay on the servers' disks, as in 24h; 0 keeps them as long as the stream does.
+    #[arg(long, value_parser = values::time_limit, allow_hyphen_values = true, value_name = "TIME")]
+    local_retention: Option<Duration>,
 }
 
 #[derive(Debug, Serialize)]
@@ -135,6 +141,8 @@ impl From<SettingArguments> for SettingOverrides {
             compression: given.compression,
             sync: given.sync,
             duplicate_window: given.duplicate_window,
+            tiered: given.tiered,
+            local_retention: given.local_retention,
             topic_configs: Default::default(),
         }
     }

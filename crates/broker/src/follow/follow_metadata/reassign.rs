@@ -49,6 +49,15 @@ pub(super) async fn trim(node: &Arc<Node>, trimmed: ReassignedPartitions) {
     }
 }
 
+/// Carries out that partitions have other messages in the archive.
+pub(super) fn show_archived(node: &Node, archived: &ReassignedPartitions) {
+    for (id, agreed) in &archived.partitions {
+        if let Some(replica) = node.replicas.streams.replica(archived.stream, *id) {
+            replica.published_state().show_archived(agreed.archived());
+        }
+    }
+}
+
 /// Records the leader and the in-sync replicas of a partition, and gives the replica here its role. Opens a replica
 /// if this broker is to keep one and has none.
 async fn place(
@@ -58,6 +67,7 @@ async fn place(
     agreed: &AgreedPartition,
 ) -> Option<Completion> {
     if let Some(replica) = partition.former_replica() {
+        replica.published_state().show_archived(agreed.archived());
         let taken = replica.set_assignment(node.replicas.assignment(&stream.name, agreed), node.member.incarnation());
         partition.note_seats(replica_assignment(agreed));
         if partition.leading_replica().is_none() {

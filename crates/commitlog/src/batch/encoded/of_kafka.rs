@@ -97,7 +97,7 @@ impl EncodedBatch {
             is_kafka: head.record_count > 0,
         };
         header.encode_into(&mut bytes);
-        Ok(Self { header, bytes, payload_bytes, has_message_ids: false, has_trace_contexts })
+        Ok(Self { header, bytes, payload_bytes, has_message_ids: false, has_trace_contexts, copied_time: None })
     }
 }
 

@@ -74,6 +74,8 @@ fn overrides(wire: &CreateStreamRequest) -> Result<SettingOverrides, InvalidRequ
         compression: word(&wire.compression)?,
         sync: word(&wire.sync)?,
         duplicate_window: wire.duplicate_window.map(duplicate_window).transpose()?,
+        tiered: flag(wire.tiered),
+        local_retention: wire.local_retention.map(time_limit),
         topic_configs: Default::default(),
     })
 }

@@ -49,6 +49,7 @@ impl Process {
                     self.place(PartitionKey { stream: reassigned.stream, partition: *id }, agreed);
                 }
             }
+            Work::ShowArchived(_) => unreachable!("these clusters have no archive"),
             Work::SetPaused(changed, paused) => {
                 keys(&changed).for_each(|key| self.partitions.set_paused(key, paused));
             }

@@ -1,0 +1,94 @@
+//! `backup`: states of the cluster that stay in the object store until they are deleted.
+
+use clap::Subcommand;
+use liftbridge_client::archive::Backup;
+use liftbridge_client::{Client, Timestamp};
+use liftbridge_types::readable_size;
+use serde::Serialize;
+
+use crate::confirmation::ConfirmationArguments;
+use crate::failure::Failure;
+use crate::output::{Output, table};
+use crate::values;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BackupCommand {
+    /// Upload all streams, and keep this state whatever retention deletes later.
+    Create {
+        /// Name of the backup.
+        name: String,
+    },
+    /// List the backups, oldest first.
+    List,
+    /// Delete a backup. The next sweep deletes the objects that only it refers to.
+    Delete {
+        /// Name of the backup.
+        name: String,
+        #[command(flatten)]
+        confirmation: ConfirmationArguments,
+    },
+}
+
+#[derive(Debug, Serialize)]
+struct BackupView {
+    name: String,
+    time: String,
+    streams: u64,
+    messages: u64,
+    bytes: u64,
+    master_keys: Vec<String>,
+    remark: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct DeletedView<'a> {
+    deleted: &'a str,
+}
+
+pub(crate) async fn run(command: &BackupCommand, client: &Client, output: &mut Output) -> Result<(), Failure> {
+    match command {
+        BackupCommand::Create { name } => {
+            let backup = BackupView::of(client.archive().create_backup(name).await?);
+            output.result(&backup, || text([&backup]))
+        }
+        BackupCommand::List => {
+            let backups: Vec<_> = client.archive().list_backups().await?.into_iter().map(BackupView::of).collect();
+            output.result(&backups, || text(&backups))
+        }
+        BackupCommand::Delete { name, confirmation } => {
+            confirmation.confirm(&format!("delete backup `{name}`"))?;
+            client.archive().delete_backup(name).await?;
+            output.result(&DeletedView { deleted: name }, || format!("deleted backup `{name}`"))
+        }
+    }
+}
+
+impl BackupView {
+    fn of(Backup { name, time, streams, messages, bytes, master_keys, remark }: Backup) -> Self {
+        Self {
+            name,
+            time: values::time_text(Timestamp::from_nanos(time)),
+            streams,
+            messages,
+            bytes,
+            master_keys,
+            remark,
+        }
+    }
+}
+
+fn text<'a>(backups: impl IntoIterator<Item = &'a BackupView>) -> String {
+    let row = |it: &BackupView| {
+        let keys = (!it.master_keys.is_empty()).then(|| format!("needs the keys {}", it.master_keys.join(", ")));
+        let remark = it.remark.clone().or(keys).unwrap_or_default();
+        vec![
+            it.name.clone(),
+            it.time.clone(),
+            it.streams.to_string(),
+            it.messages.to_string(),
+            readable_size(it.bytes),
+            remark,
+        ]
+    };
+    table(&["BACKUP", "COMPLETE UP TO", "STREAMS", "MESSAGES", "SIZE", "REMARK"], backups.into_iter().map(row))
+}

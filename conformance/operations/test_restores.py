@@ -1,0 +1,158 @@
+"""Backups, restores, mounts, and imports from the Go server."""
+
+import json
+from datetime import datetime
+from pathlib import Path
+from shutil import rmtree
+
+import pytest
+
+import stores
+from server import run, wait_until
+from tiers import KEY, SOON_COLD, archive, offsets, publish, read, refusal, troubles
+
+FIXTURE = Path(__file__).parents[2] / "crates" / "go-directory" / "fixture"
+CURSORS = {"cursors.stream.partitions": 1}
+
+
+@pytest.fixture
+def old(folder, tiered):
+    server = tiered(folder, "old", CURSORS)
+    server.admin("streams", "create", "weather", *SOON_COLD)
+    archive(server, range(0, 100))
+    return server
+
+
+@pytest.fixture
+def new(tmp_path_factory, tiered):
+    """A server with a store of its own."""
+    with stores.folder(tmp_path_factory.mktemp("other")) as store:
+        yield tiered(store, "new", CURSORS)
+
+
+def cursor(server, name, stream, partition):
+    return server.shown("cursors", "get", name, stream, "--partition", str(partition))["offset"]
+
+
+def test_a_new_cluster_gets_messages_settings_rights_and_positions(folder, old, new):
+    old.admin("streams", "create", "prices", "--compact-enabled", "true", "--partitions", "2", "--subject", "shop.prices")
+    for price in "123":
+        old.admin("publish", "prices", price, "--key", "tea", "--partition", "1")
+        old.admin("cursors", "set", "billing", "weather", price)
+        old.admin("archive", "upload")
+    old.admin("acl", "add", "ada", "--stream", "weather", "--allow", "read")
+    old.admin("archive", "upload")
+    assert "say --yes" in refusal(new, "restore", "--from", folder.url)
+    assert len(new.shown("restore", "--from", folder.url, "--dry-run")["streams"]) == 2
+    assert "weather" not in new.admin("streams", "list").decode()
+    new.admin("restore", "--from", folder.url, "--yes")
+    assert read(new) == read(old)
+    wait_until(lambda: read(new, "prices", "--partition", "1") == read(old, "prices", "--partition", "1"), "the copy")
+    assert cursor(new, "billing", "weather", 0) == 3
+    assert "ada" in new.admin("acl", "list").decode()
+    assert "exists" in refusal(new, "restore", "--from", folder.url, "--yes")
+    archive(new, range(100, 200))
+    old.admin("streams", "delete", "weather", "--yes")
+    for _ in range(4):
+        old.admin("archive", "sweep")
+        new.admin("archive", "sweep")
+    new.kill()
+    new.start()
+    assert offsets(new) == list(range(200))
+
+
+def test_a_backup_outlives_its_stream(folder, old):
+    between = read(old)[60]["time"]
+    assert old.shown("backup", "create", "monday")["messages"] == 100
+    assert "exists" in refusal(old, "backup", "create", "monday")
+    old.admin("streams", "delete", "weather", "--yes")
+    for _ in range(4):
+        old.admin("archive", "sweep")
+    old.admin("restore", "--from", folder.url, "--backup", "monday", "--as", "old-%", "--yes")
+    old.admin("restore", "--from", folder.url, "--backup", "monday", "--at", between, "--yes")
+    old.admin("backup", "delete", "monday", "--yes")
+    for _ in range(4):
+        old.admin("archive", "sweep")
+    publish(old, range(61, 70))
+    old.kill()
+    old.start()
+    assert (offsets(old, "old-weather"), offsets(old)) == (list(range(100)), list(range(70)))
+    assert "monday" not in old.admin("backup", "list").decode()
+
+
+def test_a_backup_needs_no_tiering(folder, tiered, new):
+    old = tiered(folder, "old", {"storage.tiered.enabled": "false"})
+    old.admin("streams", "create", "weather", *SOON_COLD)
+    publish(old, range(100))
+    old.admin("backup", "create", "monday")
+    new.admin("restore", "--from", folder.url, "--backup", "monday", "--copy", "--yes")
+    wait_until(lambda: len(offsets(new)) == 100, "the copy")
+    rmtree(folder.settings["storage.tiered.remote.path"])
+    new.kill()
+    new.start()
+    publish(new, range(100, 110))
+    assert offsets(new) == list(range(110))
+
+
+def test_an_adopted_cluster_stops_its_uploads(folder, old, new):
+    new.admin("restore", "--from", folder.url, "--adopt", "--yes")
+    publish(old, range(100, 110))
+    assert "adopted" in refusal(old, "archive", "upload") + refusal(old, "archive", "sweep")
+    assert "adopted" in troubles(old)
+
+
+def test_a_mount_follows_its_source(folder, old, tiered, tmp_path_factory):
+    with stores.folder(tmp_path_factory.mktemp("other")) as store:
+        new = tiered(store, "new", {"storage.tiered.upload.interval": "1s"})
+    new.admin("streams", "mount", "weather", "--from", folder.url)
+    new.admin("streams", "mount", "weather", "--from", folder.url, "--as", "pinned", "--pin")
+    assert offsets(new) == list(range(100))
+    assert "mount" in refusal(new, "publish", "weather", "x")
+    archive(old, range(100, 200))
+    old.admin("streams", "truncate", "weather", "--partition", "0", "--before", "150", "--yes")
+    for _ in range(4):
+        old.admin("archive", "sweep")
+    wait_until(lambda: offsets(new) == list(range(150, 200)), "the next state")
+    assert offsets(new, "pinned") == list(range(100))
+
+
+def check_imported(server):
+    found = []
+    for stream, partition in [("orders", 0), ("orders", 1), ("recent", 0), ("secrets", 0)]:
+        found += [(stream, it) for it in read(server, stream, "--partition", str(partition))]
+    expected = [json.loads(line) for line in (FIXTURE / "expected.jsonl").read_text().splitlines()]
+    for (stream, message), wanted in zip(found, expected, strict=True):
+        seconds, fraction = message["time"].removesuffix("Z").split(".")
+        nanos = int(datetime.fromisoformat(seconds + "+00:00").timestamp()) * 10**9 + int(fraction.ljust(9, "0"))
+        assert (stream, nanos) == (wanted["stream"], wanted["time"])
+        assert [message.get(it) for it in ("offset", "key", "value")] == [wanted[it] for it in ("offset", "key", "value")]
+        assert message.get("headers", {}).get("shop") == wanted["headers"].get("shop")
+    wait_until(lambda: [it["offset"] for it in read(server, "prices")] == [5, 10, 15, 20, 21, 22, 23], "the copy")
+    assert cursor(server, "billing", "orders", 1) == 7
+    assert [server.shown("publish", it, "next")["offset"] for it in ("idle", "orders")] == [3, 14]
+    assert not any(b"secret 1" in it.read_bytes() for it in (server.directory / "data").rglob("*") if it.is_file())
+
+
+def test_an_import_into_a_running_server(new_server):
+    server = new_server("server", CURSORS)
+    server.settings |= KEY
+    server.start()
+    assert "LIFTBRIDGE_ENCRYPTION_KEY" in refusal(server, "import", FIXTURE / "data")
+    assert "not the data directory" in refusal(server, "import", server.directory / "data")
+    server.environment |= KEY
+    assert server.shown("import", FIXTURE / "data", "--dry-run")["cursors"] == 1
+    server.admin("import", FIXTURE / "data")
+    assert "never overwrites" in refusal(server, "import", FIXTURE / "data")
+    server.kill()
+    server.start()
+    check_imported(server)
+
+
+def test_an_import_into_an_archive(folder, new_server):
+    server = new_server("server", CURSORS | folder.settings)
+    server.settings |= KEY
+    run(server.programs / "liftbridge-admin", "import", FIXTURE / "data", "--to", folder.url, env=server.environment | KEY)
+    assert not any(b"secret 1" in it.read_bytes() for it in folder.data_objects())
+    server.start()
+    server.admin("restore", "--from", folder.url, "--yes")
+    check_imported(server)

@@ -1,0 +1,212 @@
+//! Backups, sweeps and checks on an operator's request.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::{ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, Catalogue};
+use liftbridge_tiered_storage::{ArchiveError, Folder, Pin, Swept, Verified, is_legal_backup_name};
+use liftbridge_types::Timestamp;
+
+use super::checkpoints::{Checkpoint, ROUND_PATIENCE, catalogue};
+use crate::archive_access::Task;
+use crate::broker::{AdminCalls, Broker};
+use crate::errors::ArchiveCallError;
+use crate::node::Node;
+use crate::streams::is_reserved;
+
+/// The first backup of a large cluster uploads everything.
+const UPLOAD_PATIENCE: Duration = Duration::from_hours(24);
+/// How often a round is repeated because leaders have changed.
+const ROUNDS_MAX: usize = 3;
+
+/// A change of the archive. The variants are for the audit log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ChangeArchive {
+    /// Upload now.
+    Upload,
+    /// Delete the objects that nothing refers to.
+    Sweep,
+    /// Make the backup with this name.
+    CreateBackup(String),
+    /// Delete the backup with this name.
+    DeleteBackup(String),
+    /// End the import of this stream.
+    FinishImport(String),
+}
+
+/// A kept state of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Backup {
+    /// Its name.
+    pub name: String,
+    /// Everything that was committed before this time is in it.
+    pub time: Timestamp,
+    /// The number of its streams, without those of the servers.
+    pub streams: u64,
+    /// The number of their messages.
+    pub messages: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// The master keys that a restore needs.
+    pub master_keys: Vec<String>,
+    /// Set if this is no backup that can be restored here, and says why.
+    pub remark: Option<String>,
+}
+
+impl Backup {
+    fn of(name: String, catalogue: &Catalogue) -> Self {
+        let streams = || catalogue.streams.iter().filter(|stream| !is_reserved(stream.definition.name.as_str()));
+        let pointers = || streams().flat_map(|stream| &stream.pointers);
+        let keys = BTreeSet::from_iter(catalogue.pointers().flat_map(|pointer| pointer.master_keys.iter().cloned()));
+        Self {
+            name,
+            time: catalogue.time,
+            streams: streams().count() as u64,
+            messages: pointers().map(|pointer| pointer.messages).sum(),
+            bytes: pointers().map(|pointer| pointer.bytes).sum(),
+            master_keys: keys.into_iter().collect(),
+            remark: None,
+        }
+    }
+}
+
+impl AdminCalls<'_> {
+    /// Lets all servers upload the tiered streams now, and writes a catalogue.
+    ///
+    /// # Errors
+    /// When a server could not upload everything.
+    pub async fn upload_now(self, _request: Authorized<ChangeArchive>) -> Result<(), ArchiveCallError> {
+        self.node.own_folder()?;
+        let Checkpoint { catalogue, gap, .. } = self.node.complete_round(false).await?;
+        let written = self.node.write_catalogue(&catalogue).await;
+        gap.map_or(written, |gap| Err(ArchiveCallError::Refused(format!("not everything is uploaded: {gap}"))))
+    }
+
+    /// Makes a checkpoint, and deletes the objects that nothing refers to.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub async fn sweep_archive(self, _request: Authorized<ChangeArchive>) -> Result<Swept, ArchiveCallError> {
+        self.node.own_folder()?;
+        let catalogue = self.node.run_round(false, Vec::new(), ROUND_PATIENCE).await?.catalogue;
+        self.node.write_catalogue(&catalogue).await?;
+        self.node.sweep(&catalogue).await
+    }
+
+    /// Compares the metadata with the store, and has damaged ranges uploaded again.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn verify_archive(self, _request: &Authorized<()>, reads: bool) -> Result<Verified, ArchiveCallError> {
+        if self.node.member.metadata.state().archive().locations.is_empty() {
+            self.node.own_folder()?;
+        }
+        self.node.verify(reads).await
+    }
+
+    /// Uploads all streams, and keeps this state under `name`.
+    ///
+    /// # Errors
+    /// When the name is taken, or a server could not upload everything. Then there is no backup.
+    pub async fn create_backup(
+        self,
+        _request: Authorized<ChangeArchive>,
+        name: &str,
+    ) -> Result<Backup, ArchiveCallError> {
+        if !is_legal_backup_name(name) {
+            let rule = "1 to 64 letters, digits, `-`, `_` or `.`, and begins neither with `.` nor with `clone-`";
+            return Err(ArchiveCallError::Refused(format!("the name of a backup has {rule}")));
+        }
+        let folder = self.node.own_folder()?;
+        folder.check_open().await?;
+        if folder.pins().await?.iter().any(|pin| pin == name) {
+            return Err(ArchiveCallError::Refused(format!("the backup `{name}` exists: choose another name")));
+        }
+        let Checkpoint { catalogue, gap, .. } = self.node.complete_round(true).await?;
+        if let Some(gap) = gap {
+            return Err(ArchiveCallError::Refused(format!("no backup was made: {gap}")));
+        }
+        Ok(Backup::of(name.to_owned(), &self.node.write_backup(name, catalogue.time).await?))
+    }
+
+    /// The backups, and the pins of restored streams, oldest first.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn list_backups(self, _request: &Authorized<()>) -> Result<Vec<Backup>, ArchiveCallError> {
+        let (folder, mut backups) = (self.node.own_folder()?, Vec::new());
+        folder.check_marker().await?;
+        for name in folder.pins().await? {
+            let remark = match self.node.replicas.archive.archives().pin(&folder, &name).await {
+                Ok(Some(Pin::Catalogue(catalogue))) => {
+                    backups.push(Backup::of(name, &catalogue));
+                    continue;
+                }
+                Ok(Some(Pin::Objects(objects))) => format!("keeps {} objects for restored streams", objects.len()),
+                Ok(None) => continue,
+                Err(error @ ArchiveError::Store(_)) => return Err(error.into()),
+                Err(error) => error.to_string(),
+            };
+            backups.push(Backup { name, remark: Some(remark), ..Backup::default() });
+        }
+        backups.sort_by_key(|backup| backup.time);
+        Ok(backups)
+    }
+
+    /// Deletes a backup. A later sweep deletes the objects that only it referred to.
+    ///
+    /// # Errors
+    /// When there is none with this name, or the store refuses.
+    pub async fn delete_backup(self, _request: Authorized<ChangeArchive>, name: &str) -> Result<(), ArchiveCallError> {
+        let folder = self.node.own_folder()?;
+        folder.check_open().await?;
+        let missing = || ArchiveCallError::Refused("there is no backup with this name: see `backup list`".to_owned());
+        folder.unpin(name).await?.then_some(()).ok_or_else(missing)
+    }
+}
+
+impl Node {
+    fn own_folder(self: &Arc<Self>) -> Result<Folder, ArchiveCallError> {
+        Broker::of(Arc::clone(self)).check_level(ARCHIVE_LEVEL)?;
+        let access = &self.replicas.archive;
+        let agreed = self.member.metadata.state().archive_location().cloned();
+        let Some(location) = agreed else {
+            return Err(ArchiveCallError::Refused(match (&access.config.url, access.troubles().pop()) {
+                (None, _) => "the cluster has no archive: set `storage.tiered.remote.type` and `bucket` on all servers"
+                    .to_owned(),
+                (Some(_), Some(trouble)) => format!("the archive is not begun {trouble}"),
+                (Some(url), None) => format!("the archive in {url} is not begun yet: try again in a moment"),
+            }));
+        };
+        Ok(access.archives().learn(&location)?)
+    }
+
+    /// A round that is repeated if leaders change during it.
+    async fn complete_round(&self, is_backup: bool) -> Result<Checkpoint, ArchiveCallError> {
+        for _ in 1..ROUNDS_MAX {
+            let checkpoint = self.run_round(is_backup, Vec::new(), UPLOAD_PATIENCE).await?;
+            if !checkpoint.has_moved {
+                return Ok(checkpoint);
+            }
+        }
+        self.run_round(is_backup, Vec::new(), UPLOAD_PATIENCE).await
+    }
+
+    pub(super) async fn verify(&self, reads: bool) -> Result<Verified, ArchiveCallError> {
+        let (access, now) = (&self.replicas.archive, self.replicas.clock.now());
+        let present = catalogue(&self.member.metadata.state(), self.member.agreement.carried_out(), now);
+        let verified = access.archives().verify(&present, reads.then(|| self.replicas.host.scrub_rate())).await?;
+        let count = verified.damaged.len();
+        let trouble =
+            format!("{count} objects are missing or damaged. `liftbridge-admin archive verify` names their offsets");
+        access.note(Task::Loss, (count > 0).then_some(trouble));
+        let damaged = Vec::from_iter(verified.damaged.iter().copied());
+        let has_archive = self.member.metadata.state().archive_location().is_some();
+        for some in damaged.chunks(ARCHIVE_ITEMS_MAX).filter(|_| has_archive) {
+            self.run_round(false, some.to_vec(), ROUND_PATIENCE).await?;
+        }
+        Ok(verified)
+    }
+}

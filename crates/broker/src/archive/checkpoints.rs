@@ -1,0 +1,165 @@
+//! A checkpoint is a round of uploads on all servers, and then a catalogue. The controller makes one in every interval,
+//! and sweeps once a day.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use liftbridge_metadata_raft::{ArchiveCommand, Catalogue, ClusterState, Command, LogIndex, Part};
+use liftbridge_tiered_storage::Swept;
+use liftbridge_tiered_storage::metrics::LAST_CATALOGUE;
+use liftbridge_types::{ObjectId, Timestamp};
+use tokio::time::Instant;
+
+use super::inflows::Inflow;
+use crate::archive_access::Task;
+use crate::errors::ArchiveCallError;
+use crate::node::Node;
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// A regular catalogue waits so long for the slowest server.
+pub(super) const ROUND_PATIENCE: Duration = Duration::from_mins(10);
+/// A server that has just started announces itself within this time.
+const ANNOUNCE_PATIENCE: Duration = Duration::from_secs(5);
+/// A deleted stream can be restored for this long.
+const HISTORY: Duration = Duration::from_hours(48);
+/// A sweep reads every catalogue.
+const CATALOGUES_MAX: u64 = 576;
+const SWEEP_INTERVAL: Duration = Duration::from_hours(24);
+
+/// The state after a round on all servers.
+pub(super) struct Checkpoint {
+    pub(super) catalogue: Catalogue,
+    /// Why it may lack messages that were committed before its time.
+    pub(super) gap: Option<String>,
+    /// Whether the only reason is that leaders changed during the round.
+    pub(super) has_moved: bool,
+}
+
+impl Node {
+    /// Requests a round, and waits for all servers for `patience` at most.
+    pub(super) async fn run_round(
+        &self,
+        is_backup: bool,
+        damaged: Vec<ObjectId>,
+        patience: Duration,
+    ) -> Result<Checkpoint, ArchiveCallError> {
+        let (time, began) = (self.replicas.clock.now(), Instant::now());
+        let command = Command::Archive(ArchiveCommand::RequestRound { is_backup, damaged });
+        let request = self.member.agreement.reach_by(command, began + ANNOUNCE_PATIENCE).await?;
+        loop {
+            if let Some(checkpoint) = self.checkpoint(request, time, began.elapsed(), patience) {
+                return Ok(checkpoint);
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    /// `None` while it is worth waiting for a server.
+    fn checkpoint(
+        &self,
+        request: LogIndex,
+        time: Timestamp,
+        waited: Duration,
+        patience: Duration,
+    ) -> Option<Checkpoint> {
+        let (index, state) = (self.member.agreement.carried_out(), self.member.metadata.state());
+        let (mut gap, is_running) = (None, self.member.lifecycle.is_running());
+        for (id, broker) in state.brokers().iter().filter(|(_, broker)| !broker.fenced) {
+            let trouble = match state.archive().uploaders.get(id) {
+                Some(uploader) if uploader.answer.request >= request => uploader.answer.trouble.clone(),
+                Some(uploader) if uploader.writer.incarnation == broker.incarnation => {
+                    Some((waited > patience || !is_running).then_some("its uploads have not ended")?.to_owned())
+                }
+                _ => {
+                    Some((waited > ANNOUNCE_PATIENCE).then_some("it does not upload, see `archive status`")?.to_owned())
+                }
+            };
+            gap = gap.or(trouble.map(|trouble| format!("server `{id}`: {trouble}")));
+        }
+        let older = state.streams().iter().filter(|stream| stream.id.get() < request.get());
+        let mut partitions = older.flat_map(|stream| &stream.partitions);
+        let has_moved =
+            gap.is_none() && partitions.any(|it| it.leader.is_none() || it.leader_epoch.get() > request.get());
+        let gap = gap.or_else(|| has_moved.then(|| "a partition has no leader, or its leader has changed".to_owned()));
+        Some(Checkpoint { catalogue: catalogue(&state, index, time), gap, has_moved })
+    }
+
+    /// Keeps the present state under a name. It has everything that was committed before `time`.
+    pub(super) async fn write_backup(&self, name: &str, time: Timestamp) -> Result<Catalogue, ArchiveCallError> {
+        let present = || {
+            let index = self.member.agreement.carried_out();
+            catalogue(&self.member.metadata.state(), index, time)
+        };
+        Ok(self
+            .replicas
+            .archive
+            .archives()
+            .write_backup(name, self.replicas.stream_defaults.encryption, present)
+            .await?)
+    }
+
+    pub(super) async fn write_catalogue(&self, catalogue: &Catalogue) -> Result<(), ArchiveCallError> {
+        let (access, is_encrypted) = (&self.replicas.archive, self.replicas.stream_defaults.encryption);
+        let written = access.archives().write_catalogue(catalogue, is_encrypted).await;
+        access.note(Task::Catalogue, written.as_ref().err().map(ToString::to_string));
+        written?;
+        metrics::gauge!(LAST_CATALOGUE).set(self.replicas.clock.now().since(Timestamp::EPOCH));
+        Ok(())
+    }
+
+    /// Deletes the objects that neither this catalogue, nor a kept one, nor a pin refers to.
+    pub(super) async fn sweep(&self, present: &Catalogue) -> Result<Swept, ArchiveCallError> {
+        let access = &self.replicas.archive;
+        let swept = access.archives().sweep(present, self.kept_catalogues()).await;
+        access.note(Task::Sweep, swept.as_ref().err().map(|error| format!("the sweep has failed: {error}")));
+        let Swept { deleted_objects, deleted_bytes, kept_objects } = *swept.as_ref().map_err(Clone::clone)?;
+        tracing::info!(deleted_objects, deleted_bytes, kept_objects, "archive swept");
+        Ok(swept?)
+    }
+
+    fn kept_catalogues(&self) -> usize {
+        let count = HISTORY.as_secs() / self.replicas.archive.config.interval.as_secs().max(1);
+        usize::try_from(count.clamp(2, CATALOGUES_MAX)).unwrap_or(usize::MAX)
+    }
+}
+
+/// The catalogue without the mounts that follow another cluster. That cluster keeps their objects.
+pub(super) fn catalogue(state: &ClusterState, index: LogIndex, time: Timestamp) -> Catalogue {
+    let mut catalogue = state.catalogue(index, time);
+    catalogue
+        .streams
+        .retain(|it| !matches!(Inflow::of(&it.definition.overrides.topic_configs), Some(Inflow::Mount(..))));
+    catalogue
+}
+
+/// Makes the regular checkpoints and sweeps, while this server is the controller.
+pub(super) async fn keep_schedule(weak: Weak<Node>) {
+    let (mut periods, mut written, mut unchanged_count) = (None, None::<Catalogue>, 0);
+    while let Some(node) = Node::after(&weak, Duration::from_millis(250)).await {
+        let (interval, now) =
+            (node.replicas.archive.config.interval, node.replicas.clock.now().since(Timestamp::EPOCH));
+        let present = [interval, SWEEP_INTERVAL].map(|length| now.as_secs() / length.as_secs().max(1));
+        let before = periods.replace(present).unwrap_or(present);
+        if node.member.standing.borrow().part != Part::Controller {
+            // The controller reports these from now on.
+            [Task::Catalogue, Task::Sweep].into_iter().for_each(|task| node.replicas.archive.note(task, None));
+            continue;
+        }
+        if before == present || node.member.metadata.state().archive_location().is_none() {
+            continue;
+        }
+        let Ok(Checkpoint { catalogue, .. }) = node.run_round(false, Vec::new(), ROUND_PATIENCE).await else {
+            continue;
+        };
+        let is_same = |it: &Catalogue| it.streams == catalogue.streams && it.access == catalogue.access;
+        unchanged_count = if written.as_ref().is_some_and(is_same) { unchanged_count + 1 } else { 0 };
+        // Equal catalogues are written until they have pushed out all that refer to more.
+        if unchanged_count < node.kept_catalogues() {
+            written = node.write_catalogue(&catalogue).await.ok().map(|()| catalogue.clone());
+        }
+        if before[1] != present[1] && written.is_some() {
+            // Both note their own troubles, and may take longer than an interval.
+            tokio::spawn(async move { drop((node.verify(false).await, node.sweep(&catalogue).await)) });
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! Streams that the servers fill themselves. Such a stream is a mirror, so it refuses publishers until it is complete.
+
+use std::fmt;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use liftbridge_auth::Authorized;
+use liftbridge_commitlog::{Batch, EncodedBatch};
+use liftbridge_metadata_raft::{
+    ARCHIVE_ITEMS_MAX, AddPartitions, AlterStream, ArchiveCommand, ArchiveLocation, AttachArchive, Catalogue, Command,
+    CreateStream, Part, PartitionName, ReplicaCount, Stream,
+};
+use liftbridge_tiered_storage::ArchiveError;
+use liftbridge_types::{
+    AckPolicy, ArchiveId, ArchivePointer, PartitionId, SettingOverrides, StreamId, StreamName, Timestamp, TopicConfigs,
+    duration_text,
+};
+use tokio::time::Instant;
+
+use crate::archive_access::Task;
+use crate::broker::Broker;
+use crate::errors::ArchiveCallError;
+use crate::node::Node;
+use crate::requests::AppendBatches;
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// The longest time between two looks at the catalogues of mounted clusters.
+const MOUNT_INTERVAL: Duration = Duration::from_mins(1);
+const BLOCKS_AHEAD: usize = 4;
+/// A stream in use has messages that are slightly past its retention, because whole blocks are removed.
+const RETENTION_SLACK: Duration = Duration::from_hours(24);
+
+/// Why the servers write to a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Inflow {
+    /// A restore is giving it its pointers.
+    Restore,
+    /// Its leaders copy restored messages into their logs.
+    Copy,
+    /// An import sends it batches.
+    Import,
+    /// It is a fixed state of another stream.
+    Pinned,
+    /// It follows this stream in this archive.
+    Mount(ArchiveId, StreamId),
+}
+
+impl Inflow {
+    pub(super) fn of(configs: &TopicConfigs) -> Option<Self> {
+        let text: String = configs.get(TopicConfigs::INFLOW)?;
+        if let ["mount", archive, stream] = text.split(' ').collect::<Vec<_>>()[..] {
+            return Some(Self::Mount(ArchiveId(archive.parse().ok()?), StreamId::new(stream.parse().ok()?)));
+        }
+        [Self::Restore, Self::Copy, Self::Import, Self::Pinned].into_iter().find(|inflow| inflow.to_string() == text)
+    }
+
+    pub(super) fn is_mount(self) -> bool {
+        matches!(self, Self::Pinned | Self::Mount(..))
+    }
+}
+
+/// The text in the metadata. Never reuse one.
+impl fmt::Display for Inflow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Restore => f.write_str("restore"),
+            Self::Copy => f.write_str("copy"),
+            Self::Import => f.write_str("import"),
+            Self::Pinned => f.write_str("pinned"),
+            Self::Mount(archive, stream) => write!(f, "mount {} {}", archive.0, stream.get()),
+        }
+    }
+}
+
+fn set_inflow(configs: &mut TopicConfigs, inflow: Option<Inflow>) {
+    configs.set(TopicConfigs::MIRROR, if inflow.is_some() { "true" } else { "" });
+    configs.set(TopicConfigs::INFLOW, &inflow.map(|inflow| inflow.to_string()).unwrap_or_default());
+}
+
+impl Node {
+    /// Lifts the age limit of a stream if it would remove the messages that the stream is about to get. Returns the line
+    /// that tells the operator.
+    pub(super) fn spare_old_messages(&self, stream: &mut CreateStream, oldest: Option<Timestamp>) -> Option<String> {
+        let age = self.replicas.stream_defaults.with_overrides(&stream.overrides).retention_max_age?;
+        oldest.filter(|oldest| self.replicas.clock.now().since(*oldest) > age.saturating_add(RETENTION_SLACK))?;
+        stream.overrides.retention_max_age = Some(Duration::ZERO);
+        let (name, age) = (&stream.name, duration_text(age));
+        Some(format!(
+            "`{name}` gets no age limit, because {age} would remove its old messages. Set one with `streams alter \
+             --retention-max-age`"
+        ))
+    }
+
+    /// Creates a stream that refuses publishers. In a smaller cluster it gets more replicas as servers join.
+    pub(super) async fn create_with_inflow(
+        &self,
+        mut stream: CreateStream,
+        inflow: Inflow,
+    ) -> Result<StreamId, ArchiveCallError> {
+        set_inflow(&mut stream.overrides.topic_configs, Some(inflow));
+        if let ReplicaCount::Exactly(count) = stream.replicas
+            && count as usize > self.member.metadata.state().brokers().iter().len()
+        {
+            stream.replicas = ReplicaCount::UpTo(count);
+        }
+        let end = Instant::now() + Duration::from_secs(5);
+        Ok(StreamId::new(self.member.agreement.reach_by(Command::CreateStream(stream), end).await?.get()))
+    }
+
+    /// Changes why the servers write to a stream. `None` opens it to publishers.
+    pub(super) async fn change_inflow(
+        &self,
+        name: &StreamName,
+        inflow: Option<Inflow>,
+    ) -> Result<(), ArchiveCallError> {
+        let mut changes = SettingOverrides::default();
+        set_inflow(&mut changes.topic_configs, inflow);
+        let command = AlterStream { name: name.clone(), changes, unset: Vec::new() };
+        Ok(self.member.agreement.reach(Command::AlterStream(command)).await?)
+    }
+
+    /// Gives the partitions of a stream these messages.
+    pub(super) async fn attach(
+        &self,
+        (stream, stream_id): (&StreamName, StreamId),
+        pointers: &[ArchivePointer],
+        locations: &[ArchiveLocation],
+        is_copied: bool,
+    ) -> Result<(), ArchiveCallError> {
+        let firsts = (0..).step_by(ARCHIVE_ITEMS_MAX).filter_map(PartitionId::new);
+        for (some, first_partition) in pointers.chunks(ARCHIVE_ITEMS_MAX).zip(firsts) {
+            let (locations, stream, pointers) = (locations.to_vec(), stream.clone(), some.to_vec());
+            let command = AttachArchive { locations, stream, stream_id, first_partition, pointers, is_copied };
+            self.member.agreement.reach(Command::Archive(ArchiveCommand::Attach(command))).await?;
+        }
+        Ok(())
+    }
+
+    /// Appends batches to a mirror that is led here, with their offsets and times. Returns when they are committed.
+    pub(super) async fn append_copies(
+        self: &Arc<Self>,
+        (stream, partition): (&StreamName, PartitionId),
+        batches: Vec<Batch>,
+    ) -> Result<(), ArchiveCallError> {
+        let unavailable = |error: &dyn fmt::Display| ArchiveCallError::Unavailable(error.to_string());
+        let request = AppendBatches {
+            stream: stream.as_str().into(),
+            partition: partition.to_wire(),
+            ack_policy: AckPolicy::All,
+        };
+        let publisher = Broker::of(Arc::clone(self)).append_batches(Authorized::internal(request)).await;
+        let (publisher, mut outcomes) = (publisher.map_err(|error| unavailable(&error))?.without_others(), Vec::new());
+        for batch in batches {
+            let copy =
+                EncodedBatch::copy_of(batch.bytes()).map_err(|error| ArchiveCallError::Refused(error.to_string()))?;
+            let published = publisher.publish(copy, Some(batch.header().base_offset), None).await;
+            outcomes.push(published.map_err(|error| unavailable(&error))?.outcome);
+        }
+        for outcome in outcomes {
+            outcome.await.map_err(|error| unavailable(&error))?.map_err(|error| unavailable(&error))?;
+        }
+        Ok(())
+    }
+
+    /// The streams with an inflow. A cluster without any archive has none to look after.
+    fn inflows(&self) -> Vec<(Arc<Stream>, Inflow)> {
+        let state = self.member.metadata.state();
+        let streams = state.streams().iter().take_while(|_| !state.archive().locations.is_empty());
+        streams.filter_map(|stream| Some((Arc::clone(stream), Inflow::of(&stream.overrides.topic_configs)?))).collect()
+    }
+
+    /// Copies the rest of the restored messages into a partition that is led here.
+    async fn copy(self: &Arc<Self>, name: PartitionName, source: &ArchivePointer) -> Result<(), ArchiveCallError> {
+        let Some(replica) = self.replicas.streams.replica(name.stream_id, name.partition) else { return Ok(()) };
+        while let next = replica.status().log_end
+            && source.offsets().contains(&next)
+            && self.member.lifecycle.is_running()
+        {
+            let block = self.replicas.archive.archives().block(source, next, BLOCKS_AHEAD).await?;
+            if !block.is_whole() {
+                let (start, end) = (block.offsets.start, block.offsets.end);
+                let reason =
+                    format!("archived messages between offsets {start} and {end} are lost: restore it without a copy");
+                return Err(ArchiveCallError::Refused(block.loss.map_or(reason, |loss| loss.to_string())));
+            }
+            let parts = block.batches.iter().filter_map(|batch| batch.part(&(next..block.offsets.end)).transpose());
+            let parts =
+                parts.collect::<Result<_, _>>().map_err(|error| ArchiveCallError::Refused(error.to_string()))?;
+            self.append_copies((&name.stream, name.partition), parts).await?;
+        }
+        if replica.status().high_watermark >= source.end {
+            self.member.agreement.reach(Command::Archive(ArchiveCommand::FinishCopy(name))).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives mounted streams the pointers of their clusters' newest catalogues.
+    async fn follow_mounts(&self) -> Result<(), ArchiveCallError> {
+        let (archives, mut newest) = (self.replicas.archive.archives(), std::collections::BTreeMap::new());
+        for (stream, inflow) in self.inflows() {
+            let Inflow::Mount(archive, source) = inflow else { continue };
+            if let std::collections::btree_map::Entry::Vacant(unread) = newest.entry(archive) {
+                let folder = archives.folder(archive)?;
+                let none = || ArchiveError::Other(format!("{} has no catalogue any more", folder.location().url));
+                let name = folder.catalogues().await?.pop().ok_or_else(none)?;
+                unread.insert(archives.catalogue(&folder, name).await?.ok_or_else(none)?);
+            }
+            let Some(catalogue): Option<&Catalogue> = newest.get(&archive) else { continue };
+            let Some(pointers) = catalogue.streams.iter().find(|it| it.id == source).map(|it| &it.pointers) else {
+                continue;
+            };
+            if pointers.len() > stream.partitions.len() {
+                let partitions = u32::try_from(pointers.len()).unwrap_or(u32::MAX);
+                self.member
+                    .agreement
+                    .reach(Command::AddPartitions(AddPartitions { name: stream.name.clone(), partitions }))
+                    .await?;
+            }
+            if !stream.partitions.iter().map(|it| it.archive.pointer.as_deref()).eq(pointers.iter().map(Some)) {
+                // The mounted archive stays where the mount has found it.
+                let others = Vec::from_iter(catalogue.locations.iter().filter(|it| it.id() != archive).cloned());
+                self.attach((&stream.name, stream.id), pointers, &others, false).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Copies restored messages into the partitions led here, until the node stops.
+pub(super) async fn copy_restored(weak: Weak<Node>) {
+    while let Some(node) = Node::after(&weak, LOOK_INTERVAL).await {
+        let mut trouble = None;
+        for (stream, _) in node.inflows() {
+            for (partition, agreed) in stream.numbered_partitions() {
+                let is_led = agreed.leader.as_ref() == Some(&node.member.id);
+                let Some(source) = agreed.archive.source.as_ref().filter(|_| is_led) else { continue };
+                let name = PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition };
+                trouble = node.copy(name, source).await.err().or(trouble);
+            }
+        }
+        node.replicas
+            .archive
+            .note(Task::Copy, trouble.map(|error| format!("a restored stream is not complete: {error}")));
+    }
+}
+
+/// While this server is the controller: opens streams whose copy is complete, and lets mounts follow their clusters.
+pub(super) async fn follow_inflows(weak: Weak<Node>) {
+    let mut next_mounts = Instant::now();
+    while let Some(node) = Node::after(&weak, LOOK_INTERVAL).await {
+        let access = &node.replicas.archive;
+        if node.member.standing.borrow().part != Part::Controller {
+            access.note(Task::Mount, None);
+            continue;
+        }
+        for (stream, inflow) in node.inflows() {
+            if inflow == Inflow::Copy && stream.partitions.iter().all(|partition| partition.archive.source.is_none()) {
+                // The next look tries again.
+                drop(node.change_inflow(&stream.name, None).await);
+            }
+        }
+        if Instant::now() >= next_mounts {
+            let followed = node.follow_mounts().await;
+            access.note(Task::Mount, followed.err().map(|error| format!("a mounted stream is behind: {error}")));
+            next_mounts = Instant::now() + access.config.interval.min(MOUNT_INTERVAL);
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Says what a round has to do for each partition that this server leads.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use liftbridge_commitlog::{LogView, RetentionLimits, SegmentSummary};
+use liftbridge_metadata_raft::{Partition as AgreedPartition, PartitionName};
+use liftbridge_partition::{Partition, ReadFailure, RunState};
+use liftbridge_tiered_storage::{ArchiveError, Job, LeaderLog, LogRead, Round};
+use liftbridge_types::{ObjectId, Offset, StreamSettings};
+
+use super::inflows::Inflow;
+use crate::node::Node;
+use crate::streams::LocalStream;
+
+const READ_BYTES: usize = 1024 * 1024;
+
+/// What was asked of a round.
+#[derive(Debug, Default)]
+pub(super) struct Orders {
+    pub(super) is_backup: bool,
+    pub(super) damaged: BTreeSet<ObjectId>,
+}
+
+/// A partition that this server leads.
+pub(super) struct Led {
+    pub(super) stream: Arc<LocalStream>,
+    pub(super) replica: Arc<Partition>,
+    /// The end of the messages that this round has to upload. `None` until its first job.
+    goal: Option<Offset>,
+}
+
+/// How far the work for one partition has come.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    Done,
+    /// More messages wait.
+    Partly,
+    /// The leader does not know yet what is committed.
+    NotReady,
+}
+
+/// The partitions led here, without mounted ones.
+pub(super) fn led_here(node: &Node) -> Vec<Led> {
+    let mut streams = node.replicas.streams.all();
+    streams.retain(|stream| !Inflow::of(&stream.settings.topic_configs).is_some_and(Inflow::is_mount));
+    streams.sort_unstable_by_key(|stream| stream.id);
+    let of_stream = |stream: &Arc<LocalStream>| -> Vec<Led> {
+        let replicas = stream.partitions.iter().filter_map(|partition| partition.leading_replica());
+        replicas.map(|replica| Led { stream: Arc::clone(stream), replica: Arc::clone(replica), goal: None }).collect()
+    };
+    streams.iter().flat_map(of_stream).collect()
+}
+
+impl Led {
+    /// The end of the messages that a regular round uploads.
+    pub(super) fn regular_goal(&self, node: &Node, segments: &[SegmentSummary]) -> Offset {
+        let (settings, committed) = (&self.stream.settings, self.replica.published_state().seen().high_watermark);
+        match settings.tiered {
+            true if node.replicas.archive.config.uploads_newest || settings.compact_enabled => committed,
+            true => segments.last().map_or(Offset::ZERO, |newest| newest.offsets.start.min(committed)),
+            false => Offset::ZERO,
+        }
+    }
+
+    /// Adds the partition's job to the round.
+    pub(super) async fn add_to(
+        &mut self,
+        round: &mut Round<'_>,
+        node: &Node,
+        orders: &Orders,
+    ) -> Result<Progress, ArchiveError> {
+        let Some((name, agreed)) = self.agreed(node) else { return Ok(Progress::Done) };
+        let (settings, seen) = (self.stream.settings.clone(), self.replica.published_state().seen());
+        let (uploads, archived) = (settings.tiered || orders.is_backup, agreed.archived());
+        if !uploads && archived.is_none() {
+            return Ok(Progress::Done);
+        }
+        if seen.state == RunState::Open && !(seen.leads && seen.high_watermark >= seen.led_from) {
+            return Ok(Progress::NotReady);
+        }
+        let has_news = uploads && seen.high_watermark > archived.as_ref().map_or(Offset::ZERO, |pointer| pointer.end);
+        let view = match seen.state == RunState::Paused && !has_news && orders.damaged.is_empty() {
+            true => None,
+            false => self.replica.view_for_upload().await,
+        };
+        let may_skip_damage = agreed.isr.len() == agreed.replicas.len();
+        let log = view.map(|view| LedLog { replica: Arc::clone(&self.replica), view, may_skip_damage });
+        if log.is_none() && (has_news || uploads && seen.state != RunState::Paused) {
+            round.trouble.get_or_insert_with(|| "a partition is offline, so it is not uploaded".to_owned());
+        }
+        let regular = self.regular_goal(node, &log.as_ref().map(LedLog::segments).unwrap_or_default());
+        let goal = *self.goal.get_or_insert(if orders.is_backup { seen.high_watermark } else { regular });
+        let lack = lack_of_key(node, &agreed);
+        let is_held = settings.encryption && lack.is_some();
+        if is_held && has_news {
+            round.trouble = round.trouble.take().or_else(|| lack.clone());
+        }
+        let (keys, none) = (node.replicas.host.keys(), BTreeSet::new());
+        let old_keys = archived.as_ref().map_or(&[][..], |pointer| &pointer.master_keys);
+        let job = Job {
+            partition: name,
+            leader_epoch: agreed.leader_epoch,
+            version: agreed.archive.version,
+            pointer: agreed.archive.pointer.clone(),
+            trimmed_to: agreed.trimmed_to,
+            log: log.as_ref().map(|log| log as &dyn LeaderLog),
+            goal: if is_held { Offset::ZERO } else { goal },
+            retention: limits(&settings),
+            is_compacted: settings.compact_enabled,
+            is_encrypted: settings.encryption,
+            rewraps: lack.is_none()
+                && old_keys.iter().any(|id| !keys.is_current(id))
+                && old_keys.iter().all(|id| keys.ids().contains(id)),
+            damaged: if is_held { &none } else { &orders.damaged },
+            now: node.replicas.clock.now(),
+        };
+        Ok(if round.add(&job).await? { Progress::Partly } else { Progress::Done })
+    }
+
+    fn agreed(&self, node: &Node) -> Option<(PartitionName, AgreedPartition)> {
+        let (state, partition) = (node.member.metadata.state(), self.replica.route().partition);
+        let stream = state.streams().get(self.stream.name.as_str()).filter(|stream| stream.id == self.stream.id)?;
+        let agreed = stream.partition(partition).filter(|agreed| agreed.leader.as_ref() == Some(&node.member.id))?;
+        Some((PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition }, agreed.clone()))
+    }
+}
+
+fn limits(settings: &StreamSettings) -> RetentionLimits {
+    RetentionLimits {
+        bytes: settings.retention_max_bytes,
+        messages: settings.retention_max_messages,
+        age: settings.retention_max_age,
+    }
+}
+
+/// Why this server's current master key must not encrypt the partition in the archive: every replica has to read it.
+pub(super) fn lack_of_key(node: &Node, agreed: &AgreedPartition) -> Option<String> {
+    let Some(current) = node.replicas.host.keys().check_values().pop() else {
+        return Some("encrypted streams are not uploaded: this server has no master key".to_owned());
+    };
+    let state = node.member.metadata.state();
+    let has_it = |id: &&_| state.archive().uploaders.get(*id).is_some_and(|uploader| uploader.keys.contains(&current));
+    let lacking = agreed.replicas.iter().find(|id| !has_it(id))?;
+    Some(format!(
+        "encrypted streams are not uploaded: `{lacking}` does not have the master key `{}` of `{}`. Give all servers the \
+         same keys",
+        current.0, node.member.id
+    ))
+}
+
+struct LedLog {
+    replica: Arc<Partition>,
+    view: LogView,
+    /// Whether all replicas are in sync. Otherwise one that is away may have the records that are damaged here.
+    may_skip_damage: bool,
+}
+
+impl LeaderLog for LedLog {
+    fn committed(&self) -> Range<Offset> {
+        self.view.log_start()..self.replica.published_state().seen().high_watermark
+    }
+
+    fn segments(&self) -> Vec<SegmentSummary> {
+        self.view.segments()
+    }
+
+    fn read(&self, offsets: Range<Offset>) -> BoxFuture<'_, LogRead> {
+        Box::pin(async move {
+            match self.replica.read_stored(&self.view, offsets, READ_BYTES).await {
+                Ok(batches) => LogRead::Batches(batches),
+                Err(ReadFailure::Damaged(offsets)) if self.may_skip_damage => LogRead::DamagedUntil(offsets.end),
+                // The stream was deleted.
+                Err(ReadFailure::Closed(_)) => LogRead::Batches(Vec::new()),
+                Err(failure) => LogRead::Failed(failure.to_string()),
+            }
+        })
+    }
+}

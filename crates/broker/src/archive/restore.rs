@@ -1,0 +1,182 @@
+//! Creates streams from an archive: `plan` reads and checks, this file changes the cluster, and `positions` and `rights`
+//! add the rest.
+
+mod plan;
+mod positions;
+mod rights;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::{ARCHIVE_LEVEL, CataloguedStream, Command, SetReadonly};
+use liftbridge_types::{StreamId, Timestamp};
+use tokio::time::Instant;
+
+use super::inflows::Inflow;
+use crate::broker::AdminCalls;
+use crate::errors::ArchiveCallError;
+use crate::node::Node;
+use plan::Plan;
+
+/// How long the answer waits for copies. They go on afterwards.
+const COPY_PATIENCE: Duration = Duration::from_secs(60);
+
+/// What becomes of the old objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreMode {
+    /// The streams refer to them, and a pin keeps them.
+    Refer,
+    /// The messages are copied. The old archive is only read.
+    Copy,
+    /// Like `Refer`, and the old cluster stops its uploads and sweeps.
+    Adopt,
+    /// The streams are read-only, and follow the old cluster. The old archive is only read.
+    Mount,
+    /// The streams are read-only, and a pin keeps their present state.
+    MountPinned,
+}
+
+/// Create streams from an archive.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restore {
+    /// The store.
+    pub url: String,
+    /// Needed if the store has the archives of several clusters.
+    pub cluster_id: Option<String>,
+    /// `None` = a catalogue.
+    pub backup: Option<String>,
+    /// Later messages are left out.
+    pub at: Option<Timestamp>,
+    /// Names, in which `*` stands for any text. Empty = all streams, and the rights too.
+    pub streams: Vec<String>,
+    /// The new name, in which `%` stands for the old one.
+    pub rename: Option<String>,
+    /// What becomes of the old objects.
+    pub mode: RestoreMode,
+    /// Whether nothing is changed.
+    pub is_trial: bool,
+}
+
+/// The result of a restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restored {
+    /// The old cluster.
+    pub cluster_id: String,
+    /// The time of its catalogue.
+    pub time: Timestamp,
+    /// By their old names.
+    pub streams: Vec<RestoredStream>,
+    /// What the operator has to know, one line each.
+    pub notes: Vec<String>,
+}
+
+/// One restored stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestoredStream {
+    /// Its new name.
+    pub name: String,
+    /// The number of its partitions.
+    pub partitions: u32,
+    /// The number of its messages. A block that is restored only in part counts whole.
+    pub messages: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// The time of the newest one.
+    pub newest_time: Option<Timestamp>,
+}
+
+impl AdminCalls<'_> {
+    /// Creates streams from an archive. Once it has begun to change the cluster, it goes on without its caller.
+    ///
+    /// # Errors
+    /// When the archive cannot be read, or one of the streams exists.
+    pub async fn restore(self, request: Authorized<Restore>) -> Result<Restored, ArchiveCallError> {
+        let (request, node) = (request.into_request(), Arc::clone(self.node));
+        self.broker.check_level(ARCHIVE_LEVEL)?;
+        let plan = Plan::make(&node, request).await?;
+        let mut restored = plan.described();
+        if !plan.request.is_trial {
+            let carried_out = tokio::spawn(async move { carry_out(&node, &plan).await }).await;
+            restored.notes.extend(carried_out.map_err(|error| ArchiveCallError::Unavailable(error.to_string()))??);
+        }
+        Ok(restored)
+    }
+}
+
+/// Returns further notes.
+async fn carry_out(node: &Arc<Node>, plan: &Plan) -> Result<Vec<String>, ArchiveCallError> {
+    let mode = plan.request.mode;
+    if !matches!(mode, RestoreMode::Copy | RestoreMode::Mount) {
+        plan.pin(node.replicas.clock.now()).await?;
+    }
+    if mode == RestoreMode::Adopt {
+        let cluster_id = node.member.metadata.state().cluster_id().to_owned();
+        plan.folder.close(&cluster_id).await?;
+    }
+    let is_mount = matches!(mode, RestoreMode::Mount | RestoreMode::MountPinned);
+    // Nothing is created if these cannot be read.
+    let positions = if is_mount { positions::Positions::default() } else { positions::read(plan).await? };
+    let mut notes = Vec::new();
+    // The rules come first, so that no stream is open to more clients than it was.
+    if !is_mount && plan.request.streams.is_empty() && plan.request.rename.is_none() {
+        notes.extend(rights::restore(node, &plan.catalogue.access).await?);
+    }
+    let mut ids = Vec::new();
+    for planned in &plan.streams {
+        ids.push(create(node, plan, &planned.stream).await.map_err(|error| {
+            let (name, count) = (&planned.stream.definition.name, ids.len());
+            ArchiveCallError::Refused(format!(
+                "{count} streams are restored, but not `{name}`: {error}. Delete it if it is there, and restore the rest \
+                 with --streams"
+            ))
+        })?);
+    }
+    notes.extend(positions.store(node, plan, &ids).await?);
+    let copy_end = Instant::now() + COPY_PATIENCE;
+    for planned in plan.streams.iter().filter(|_| !is_mount) {
+        notes.extend(finish(node, &planned.stream, copy_end).await?);
+    }
+    Ok(notes)
+}
+
+async fn create(node: &Node, plan: &Plan, stream: &CataloguedStream) -> Result<StreamId, ArchiveCallError> {
+    let (name, mode) = (&stream.definition.name, plan.request.mode);
+    let inflow = match mode {
+        RestoreMode::Mount => Inflow::Mount(plan.folder.id(), stream.id),
+        RestoreMode::MountPinned => Inflow::Pinned,
+        RestoreMode::Refer | RestoreMode::Copy | RestoreMode::Adopt => Inflow::Restore,
+    };
+    // Compaction needs the whole log on the disk.
+    let is_compacted = stream.pointers.iter().any(|pointer| pointer.is_compacted);
+    let is_copied = mode == RestoreMode::Copy || is_compacted && !inflow.is_mount();
+    let id = node.create_with_inflow(stream.definition.clone(), inflow).await?;
+    node.attach((name, id), &stream.pointers, &plan.locations, is_copied).await?;
+    if !inflow.is_mount() {
+        node.change_inflow(name, is_copied.then_some(Inflow::Copy)).await?;
+    }
+    Ok(id)
+}
+
+/// Waits for the copy of a stream, and makes its partitions read-only that were.
+async fn finish(node: &Node, stream: &CataloguedStream, copy_end: Instant) -> Result<Option<String>, ArchiveCallError> {
+    let name = stream.definition.name.clone();
+    let is_copying = || {
+        let state = node.member.metadata.state();
+        state.streams().get(name.as_str()).is_some_and(|it| Inflow::of(&it.overrides.topic_configs).is_some())
+    };
+    while is_copying() {
+        if Instant::now() > copy_end {
+            let readonly = if stream.readonly.is_empty() { "" } else { ". Make it read-only again afterwards" };
+            return Ok(Some(format!(
+                "`{name}` takes publishes when its copy is complete, see `partitions explain`{readonly}"
+            )));
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    if !stream.readonly.is_empty() {
+        let (partitions, at) = (stream.readonly.clone(), node.replicas.clock.now());
+        node.member.agreement.reach(Command::SetReadonly(SetReadonly { name, partitions, readonly: true, at })).await?;
+    }
+    Ok(None)
+}

@@ -1,0 +1,135 @@
+//! Restores cursors and the positions of groups. Their records name a stream by its id, so they are stored anew.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use liftbridge_metadata_raft::CataloguedCursor;
+use liftbridge_types::{AckPolicy, KAFKA_GROUPS, Message, Offset, PartitionId, StreamId, group_of_cursor};
+
+use super::plan::{Plan, Planned};
+use crate::broker::Broker;
+use crate::errors::ArchiveCallError;
+use crate::kafka_groups::RestoredPartition;
+use crate::node::Node;
+use crate::read::{CursorName, stored_cursor};
+use crate::streams::CURSORS;
+
+/// So many positions are on their way at once.
+const STORED_TOGETHER: usize = 256;
+
+/// The newest value of each key.
+type Table = BTreeMap<Bytes, Bytes>;
+
+/// The old cluster's positions.
+#[derive(Default)]
+pub(super) struct Positions {
+    /// Each with the id of its stream, if it has one.
+    cursors: Vec<(CataloguedCursor, Option<StreamId>)>,
+    kafka: Table,
+}
+
+pub(super) async fn read(plan: &Plan) -> Result<Positions, ArchiveCallError> {
+    let stored = read_table(plan, CURSORS).await?.into_iter().filter_map(|(key, value)| {
+        let (CursorName { cursor, stream, partition }, position, id) = stored_cursor::decode(&key, &value)?;
+        Some((CataloguedCursor { cursor, stream, partition, position }, id))
+    });
+    let imported = plan.catalogue.cursors.iter().map(|cursor| (cursor.clone(), None));
+    Ok(Positions { cursors: stored.chain(imported).collect(), kafka: read_table(plan, KAFKA_GROUPS).await? })
+}
+
+async fn read_table(plan: &Plan, name: &str) -> Result<Table, ArchiveCallError> {
+    let (mut table, stream) =
+        (Table::new(), plan.catalogue.streams.iter().find(|it| it.definition.name.as_str() == name));
+    for pointer in stream.map_or(&[][..], |stream| &stream.pointers) {
+        let mut next = pointer.start;
+        while next < pointer.end {
+            // If a block is lost, its groups return to their earlier positions.
+            let block = plan.archives.block(pointer, next, 2).await?;
+            let offsets = next..block.offsets.end;
+            for record in block.batches.iter().flat_map(|batch| batch.records().flatten()) {
+                if let Some(key) = record.key.filter(|_| offsets.contains(&record.offset)) {
+                    // Copies, because a slice would keep its whole block in memory.
+                    table.insert(Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&record.value));
+                }
+            }
+            next = offsets.end;
+        }
+    }
+    Ok(table)
+}
+
+impl Positions {
+    /// Stores the positions in the restored streams, which have these `ids`. Returns notes for the operator.
+    pub(super) async fn store(
+        self,
+        node: &Arc<Node>,
+        plan: &Plan,
+        ids: &[StreamId],
+    ) -> Result<Vec<String>, ArchiveCallError> {
+        let streams: BTreeMap<&str, (&Planned, StreamId)> =
+            plan.streams.iter().zip(ids).map(|(planned, id)| (planned.old_name.as_str(), (planned, *id))).collect();
+        let find = |name: &str, old_id: Option<StreamId>, partition: i32| {
+            let (Planned { stream, .. }, id) =
+                streams.get(name).filter(|(it, _)| old_id.is_none_or(|id| id == it.stream.id))?;
+            let end = stream.pointers.get(usize::try_from(partition).ok()?)?.end;
+            Some(RestoredPartition { stream: stream.definition.name.to_string(), stream_id: *id, end })
+        };
+        let (broker, mut notes) = (Broker::of(Arc::clone(node)), Vec::new());
+        let restored = self.cursors.into_iter().filter_map(|(old, id)| {
+            let RestoredPartition { stream, stream_id, end } = find(&old.stream, id, old.partition)?;
+            let position = within(&old, end)?;
+            Some((CursorName { cursor: old.cursor, stream, partition: old.partition }, position, stream_id))
+        });
+        let restored: Vec<_> = restored.collect();
+        match broker.agreed(CURSORS).map(|stream| stream.partitions.len()) {
+            Some(count) => {
+                let records =
+                    restored.iter().map(|(name, position, id)| stored_cursor::encode(name, *position, *id, count));
+                publish(&broker, CURSORS, records.collect()).await?;
+            }
+            None if restored.is_empty() => {}
+            None => notes
+                .push(format!("{} positions are left out: set `cursors.stream.partitions` above 0", restored.len())),
+        }
+        match node.kafka_groups.get() {
+            _ if self.kafka.is_empty() => {}
+            None => {
+                notes.push("the offsets of Kafka's groups are left out: this server has no `kafka.listen`".to_owned())
+            }
+            Some(groups) => {
+                let was_in_use = broker.kafka().groups_stream().is_some();
+                let made = broker.kafka().make_groups_stream().await;
+                let stream = made.map_err(|error| ArchiveCallError::Unavailable(error.to_string()))?;
+                let records = self.kafka.iter().filter_map(|(key, value)| groups.restored(key, value, &stream, &find));
+                let records: Vec<_> = records.collect();
+                if was_in_use && !records.is_empty() {
+                    notes.push(
+                        "Kafka's groups get their restored offsets when their coordinator has restarted".to_owned(),
+                    );
+                }
+                publish(&broker, KAFKA_GROUPS, records).await?;
+            }
+        }
+        Ok(notes)
+    }
+}
+
+/// The position, set back to the end of the restored partition. That of a group is its last processed message.
+fn within(old: &CataloguedCursor, end: Offset) -> Option<i64> {
+    let end = i64::try_from(end.get()).unwrap_or(i64::MAX);
+    let highest = if group_of_cursor(&old.cursor).is_some() { end - 1 } else { end };
+    Some(if old.position > highest { end - 1 } else { old.position }).filter(|position| *position != -1)
+}
+
+async fn publish(broker: &Broker, stream: &str, records: Vec<(PartitionId, Message)>) -> Result<(), ArchiveCallError> {
+    for some in records.chunks(STORED_TOGETHER) {
+        let stored =
+            some.iter().map(|(partition, it)| broker.publish_own(stream, *partition, it.clone(), AckPolicy::All));
+        try_join_all(Vec::from_iter(stored)).await.map_err(|error| {
+            ArchiveCallError::Refused(format!("the streams are restored, but not all positions of groups: {error}"))
+        })?;
+    }
+    Ok(())
+}

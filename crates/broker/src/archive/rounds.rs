@@ -1,0 +1,211 @@
+//! The task that uploads. It begins a round when one is requested, when enough bytes wait, and when the disk fills up.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use liftbridge_metadata_raft::{
+    ARCHIVE_LEVEL, AnnounceUploader, ArchiveCommand, ArchiveLocation, ArchivedPartition, Command, CommitArchive,
+    RoundAnswer,
+};
+use liftbridge_tiered_storage::metrics::REFUSED_COMMITS;
+use liftbridge_tiered_storage::{ArchiveError, Committer, Folder, OBJECT_BYTES_TARGET, Packer, Uploads};
+use liftbridge_types::ArchiveWriter;
+use tokio::time::Instant;
+
+use super::jobs::{Led, Orders, Progress, led_here};
+use crate::archive_access::Task;
+use crate::broker::Broker;
+use crate::node::Node;
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause after a failure, unless a round is requested.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+const PROBE_INTERVAL: Duration = Duration::from_hours(1);
+/// Only partitions with so many waiting bytes take part in the rounds between two requested ones.
+const BUSY_BYTES_MIN: u64 = 1024 * 1024;
+/// How long a requested round waits for new leaders.
+const LEADER_PATIENCE: Duration = Duration::from_secs(10);
+
+/// The state of the task.
+struct Uploader {
+    salt: u32,
+    /// `None` until the cluster knows this process as an uploader.
+    announced: Option<(Uploads, Folder)>,
+    /// The master keys that the cluster knows of.
+    keys: Vec<(String, u32)>,
+    /// The earliest time for a round that is not requested.
+    next_round: Instant,
+    next_probe: Instant,
+    /// Whether the last round has failed. The next one then does its work.
+    has_failed: bool,
+}
+
+/// Uploads until the node stops.
+pub(super) async fn upload_in_rounds(node: Weak<Node>) {
+    let now = Instant::now();
+    let mut uploader = Uploader {
+        salt: rand::random(),
+        announced: None,
+        keys: Vec::new(),
+        next_round: now,
+        next_probe: now,
+        has_failed: false,
+    };
+    let mut pause = Duration::ZERO;
+    while let Some(node) = Node::after(&node, pause).await {
+        pause = LOOK_INTERVAL;
+        if let Err(trouble) = uploader.announce(&node).await {
+            node.replicas.archive.note(Task::Upload, Some(format!("nothing is uploaded: {trouble}")));
+            (pause, uploader.has_failed) = (Duration::from_secs(1), true);
+            continue;
+        }
+        uploader.upload_if_due(&node).await;
+        uploader.probe_if_due(&node).await;
+    }
+}
+
+impl Uploader {
+    /// Makes this process and its master keys known to the cluster. The first server begins the archive.
+    async fn announce(&mut self, node: &Arc<Node>) -> Result<(), String> {
+        let (access, keys) = (&node.replicas.archive, node.replicas.host.keys().check_values());
+        if self.announced.is_some() && keys == self.keys {
+            return Ok(());
+        }
+        let broker = Broker::of(Arc::clone(node));
+        broker.check_level(ARCHIVE_LEVEL).map_err(|error| error.to_string())?;
+        let url = access.config.url.clone().unwrap_or_default();
+        let agreed = node.member.metadata.state().archive_location().cloned();
+        if let Some(agreed) = agreed.as_ref().filter(|agreed| agreed.url != url) {
+            return Err(format!(
+                "the settings name {url}, but the cluster's archive is in {}. Correct `storage.tiered.remote`",
+                agreed.url
+            ));
+        }
+        let location = ArchiveLocation { cluster_id: broker.cluster_id(), url: url.clone() };
+        let folder = access.archives().learn(&location).map_err(|error| error.to_string())?;
+        if agreed.is_none() {
+            folder.write_marker().await.map_err(|error| error.to_string())?;
+        }
+        let (life, salt) = (node.member.broker_life(), self.salt);
+        let command =
+            ArchiveCommand::Announce(AnnounceUploader { broker: life.clone(), salt, url, keys: keys.clone() });
+        node.member.agreement.reach(Command::Archive(command)).await.map_err(|error| error.to_string())?;
+        self.keys = keys;
+        self.announced.get_or_insert_with(|| {
+            let writer = ArchiveWriter { incarnation: life.incarnation, salt };
+            let packer = Packer::new(folder.clone(), writer, access.config.upload_rate);
+            (Uploads::new(access.archives().clone(), life, packer), folder)
+        });
+        Ok(())
+    }
+
+    async fn probe_if_due(&mut self, node: &Node) {
+        let Some((_, folder)) = self.announced.as_ref().filter(|_| Instant::now() >= self.next_probe) else { return };
+        let probed = folder.probe(&node.member.broker_life().incarnation.to_string()).await;
+        self.next_probe = Instant::now() + if probed.is_ok() { PROBE_INTERVAL } else { RETRY_PAUSE };
+        node.replicas.archive.note(Task::Probe, probed.err().map(|error| error.to_string()));
+    }
+
+    async fn upload_if_due(&mut self, node: &Node) {
+        let (access, began) = (&node.replicas.archive, Instant::now());
+        let Some((uploads, _)) = &mut self.announced else { return };
+        let (request, orders) = open_request(node).map_or_else(Default::default, |(at, orders)| (Some(at), orders));
+        if request.is_none() && began < self.next_round {
+            return;
+        }
+        let is_whole = request.is_some() || self.has_failed;
+        let Some(partitions) = (if is_whole { Some(led_here(node)) } else { busy_partitions(node) }) else { return };
+        let trouble = upload(node, uploads, partitions, &orders).await.unwrap_or_else(|error| Some(error.to_string()));
+        self.has_failed = trouble.is_some();
+        if self.has_failed {
+            self.next_round = Instant::now() + RETRY_PAUSE;
+        } else if let Some(since) = access.backlog.lock().since.as_mut().filter(|_| is_whole) {
+            *since = began;
+        }
+        super::disks::measure(node);
+        access.note(Task::Upload, trouble.clone());
+        if let Some(request) = request
+            && let Err(error) = uploads.begin(node).commit(Some(RoundAnswer { request, trouble })).await
+        {
+            tracing::warn!(%error, "the end of a round of uploads was not committed: trying again");
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+/// The newest request that this broker has not answered.
+fn open_request(node: &Node) -> Option<(liftbridge_metadata_raft::LogIndex, Orders)> {
+    let state = node.member.metadata.state();
+    let (archive, mut orders) = (state.archive(), Orders::default());
+    let answered = archive.uploaders.get(&node.member.id)?.answer.request;
+    orders.is_backup = archive.backup_requested > answered;
+    orders.damaged.extend(archive.damaged.iter().filter(|_| archive.mending_requested > answered));
+    // The partitions must know the changes before the request.
+    let is_open = archive.requested > answered && node.member.agreement.carried_out() >= archive.requested;
+    is_open.then_some((archive.requested, orders))
+}
+
+/// The partitions with many waiting bytes, if they fill an object or the disk needs room.
+fn busy_partitions(node: &Node) -> Option<Vec<Led>> {
+    let backlog = node.replicas.archive.backlog.lock();
+    let busy: Vec<_> = backlog.waiting.iter().take_while(|(bytes, ..)| *bytes >= BUSY_BYTES_MIN).collect();
+    let bytes: u64 = busy.iter().map(|(bytes, ..)| bytes).sum();
+    if bytes < if backlog.is_disk_tight { BUSY_BYTES_MIN } else { OBJECT_BYTES_TARGET as u64 } {
+        return None;
+    }
+    let busy: std::collections::BTreeSet<_> =
+        busy.into_iter().map(|(_, stream, partition)| (stream, *partition)).collect();
+    let mut led = led_here(node);
+    led.retain(|led| busy.contains(&(&led.stream.name, led.replica.route().partition)));
+    Some(led)
+}
+
+/// Uploads until every partition has reached its goal. Returns the first reason why one was left out.
+async fn upload(
+    node: &Node,
+    uploads: &mut Uploads,
+    mut open: Vec<Led>,
+    orders: &Orders,
+) -> Result<Option<String>, ArchiveError> {
+    let (mut round, patience_end) = (uploads.begin(node), Instant::now() + LEADER_PATIENCE);
+    while !open.is_empty() && node.member.lifecycle.is_running() {
+        let mut is_waiting = true;
+        for mut led in std::mem::take(&mut open) {
+            match led.add_to(&mut round, node, orders).await? {
+                Progress::Done => continue,
+                Progress::NotReady if Instant::now() > patience_end => {
+                    round
+                        .trouble
+                        .get_or_insert_with(|| "a leader waits for its replicas, so it cannot upload".to_owned());
+                    continue;
+                }
+                Progress::NotReady => {}
+                Progress::Partly => is_waiting = false,
+            }
+            open.push(led);
+        }
+        round.commit(None).await?;
+        if is_waiting && !open.is_empty() {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    }
+    Ok(round.trouble.or_else(|| (!open.is_empty()).then(|| "the server is stopping".to_owned())))
+}
+
+impl Committer for Node {
+    fn commit(&self, command: CommitArchive) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let wanted = command.partitions.clone();
+            let reached = self.member.agreement.reach(Command::Archive(ArchiveCommand::Commit(command))).await;
+            reached.map_err(|error| format!("the cluster has not agreed on an upload: {error}"))?;
+            let state = self.member.metadata.state();
+            let is_refused = |ArchivedPartition { partition: name, pointer, .. }: &&ArchivedPartition| {
+                let agreed = state.streams().get(name.stream.as_str()).and_then(|it| it.partition(name.partition));
+                agreed.and_then(|agreed| agreed.archive.pointer.as_deref()) != Some(pointer)
+            };
+            metrics::counter!(REFUSED_COMMITS).increment(wanted.iter().filter(is_refused).count() as u64);
+            Ok(())
+        })
+    }
+}

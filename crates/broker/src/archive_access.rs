@@ -1,0 +1,235 @@
+//! This server's way to the archives, and its troubles with them. Partitions read through it, and `archive` uploads.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_commitlog::{KeyRing, TimeGoal, TimedOffset};
+use liftbridge_metadata_raft::Metadata;
+use liftbridge_partition::{ArchiveFuture, ArchiveReads, ArchivedBlock, Clock};
+use liftbridge_tiered_storage::metrics::WAITING_READERS;
+use liftbridge_tiered_storage::{ArchiveError, Archives, Store, Stores};
+use liftbridge_types::{ArchivePointer, Offset, PartitionId, StreamName, TimeText, Timestamp};
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// The pause before a read is tried again.
+const READ_PAUSE: Duration = Duration::from_millis(500);
+
+/// The settings for the archive.
+#[derive(Clone, Debug)]
+pub struct ArchiveConfig {
+    /// Opens the cluster's own store, and those from which streams are restored.
+    pub stores: Arc<dyn Stores>,
+    /// The store for the cluster's own archive. `None` = this server uploads nothing.
+    pub url: Option<String>,
+    /// The time between two rounds.
+    pub interval: Duration,
+    /// Whether a round uploads the newest file of a partition, too.
+    pub uploads_newest: bool,
+    /// The most uploaded bytes a second. 0 = no limit.
+    pub upload_rate: u64,
+    /// How long a reader waits for the store.
+    pub read_timeout: Duration,
+    /// The memory for blocks.
+    pub cache_bytes: usize,
+}
+
+impl Default for ArchiveConfig {
+    fn default() -> Self {
+        Self {
+            stores: Arc::new(NoStores),
+            url: None,
+            interval: Duration::from_hours(1),
+            uploads_newest: true,
+            upload_rate: 0,
+            read_timeout: Duration::from_secs(30),
+            cache_bytes: 256 * 1024 * 1024,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct NoStores;
+
+impl Stores for NoStores {
+    fn open(&self, _url: &str) -> Result<Arc<dyn Store>, String> {
+        Err("this server cannot use object stores".to_owned())
+    }
+}
+
+/// The kinds of work. Each has at most one trouble at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Task {
+    Upload,
+    Probe,
+    Lag,
+    Catalogue,
+    Sweep,
+    Loss,
+    Copy,
+    Mount,
+}
+
+/// The partitions led here, at the last measurement.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Backlog {
+    pub(crate) stored_bytes: u64,
+    /// The partitions with bytes that wait for their upload, the largest first.
+    pub(crate) waiting: Vec<(u64, StreamName, PartitionId)>,
+    /// Since when these bytes wait at most.
+    pub(crate) since: Option<Instant>,
+    pub(crate) is_disk_tight: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct ArchiveAccess {
+    pub(crate) config: ArchiveConfig,
+    pub(crate) backlog: Mutex<Backlog>,
+    archives: Archives,
+    metadata: Metadata,
+    clock: Arc<dyn Clock>,
+    /// Each with the time at which it began.
+    troubles: Mutex<BTreeMap<Task, (Timestamp, String)>>,
+    /// Since when reads fail, and why.
+    outage: Mutex<Option<(Timestamp, String)>>,
+}
+
+impl ArchiveAccess {
+    pub(crate) fn new(config: ArchiveConfig, metadata: Metadata, keys: KeyRing, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let cluster_id = metadata.state().cluster_id().to_owned();
+        let archives = Archives::new(cluster_id, Arc::clone(&config.stores), keys, config.cache_bytes);
+        let (backlog, troubles, outage) = Default::default();
+        Arc::new(Self { config, backlog, archives, metadata, clock, troubles, outage })
+    }
+
+    /// The archives, at the locations that the cluster has agreed on.
+    pub(crate) fn archives(&self) -> &Archives {
+        for location in self.metadata.state().archive().locations.values() {
+            // The use of that archive fails with its own error.
+            drop(self.archives.learn(location));
+        }
+        &self.archives
+    }
+
+    /// Notes how some work went. The log gets one line when a trouble begins, and one when it ends.
+    pub(crate) fn note(&self, task: Task, trouble: Option<String>) {
+        let mut troubles = self.troubles.lock();
+        match (troubles.remove(&task), trouble) {
+            (before, Some(trouble)) => {
+                if before.is_none() {
+                    tracing::error!(?task, trouble, "the archive is in trouble");
+                }
+                troubles.insert(task, (before.map_or_else(|| self.clock.now(), |(since, _)| since), trouble));
+            }
+            (Some(_), None) => tracing::info!(?task, "the trouble of the archive is over"),
+            (None, None) => {}
+        }
+    }
+
+    /// What is wrong, one line each. No line names a stream.
+    pub(crate) fn troubles(&self) -> Vec<String> {
+        let mut troubles: Vec<_> = self.troubles.lock().values().cloned().collect();
+        troubles.dedup_by(|later, earlier| later.1 == earlier.1);
+        troubles.iter().map(|(since, trouble)| format!("since {}: {trouble}", time_text(*since))).collect()
+    }
+
+    /// Repeats a read until it succeeds, or the reader has waited long enough.
+    async fn patiently<T, F>(&self, read: impl Fn(Archives) -> F) -> Result<T, String>
+    where
+        F: Future<Output = Result<T, ArchiveError>>,
+    {
+        let (end, _waiting) = (Instant::now() + self.config.read_timeout, Waiting::begin());
+        let mut reason = "the object store does not answer".to_owned();
+        while let Ok(result) = timeout_at(end, read(self.archives().clone())).await {
+            match result {
+                Ok(found) => {
+                    *self.outage.lock() = None;
+                    return Ok(found);
+                }
+                Err(error) => reason = error.to_string(),
+            }
+            self.note_outage(&reason);
+            tokio::time::sleep_until(end.min(Instant::now() + READ_PAUSE)).await;
+            if Instant::now() >= end {
+                break;
+            }
+        }
+        Err(self.note_outage(&reason))
+    }
+
+    /// Returns the text for readers.
+    fn note_outage(&self, reason: &str) -> String {
+        let mut outage = self.outage.lock();
+        let since = outage.as_ref().map_or_else(|| self.clock.now(), |(since, _)| *since);
+        let text = format!("archived messages cannot be read since {}: {reason}", time_text(since));
+        outage.insert((since, text)).1.clone()
+    }
+}
+
+/// A time in whole seconds.
+pub(crate) fn time_text(time: Timestamp) -> String {
+    let seconds = Timestamp::from_nanos(time.as_nanos() / 1_000_000_000 * 1_000_000_000);
+    String::from_utf8_lossy(TimeText::from(seconds).as_bytes()).replace(".000000000", "")
+}
+
+/// Counts a reader for as long as it waits.
+struct Waiting(metrics::Gauge);
+
+impl Waiting {
+    fn begin() -> Self {
+        let gauge = metrics::gauge!(WAITING_READERS);
+        gauge.increment(1);
+        Self(gauge)
+    }
+}
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.0.decrement(1);
+    }
+}
+
+/// The archive as the partitions see it.
+#[derive(Debug)]
+pub(crate) struct ColdReads(pub(crate) Arc<ArchiveAccess>);
+
+impl ArchiveReads for ColdReads {
+    fn block(
+        &self,
+        pointer: Arc<ArchivePointer>,
+        offset: Offset,
+        ahead: usize,
+        patience: Option<Duration>,
+    ) -> ArchiveFuture<Option<ArchivedBlock>> {
+        let access = Arc::clone(&self.0);
+        Box::pin(async move {
+            let pointer = &pointer;
+            let reading = access.patiently(|archives| async move { archives.block(pointer, offset, ahead).await });
+            let Ok(block) = timeout(patience.unwrap_or(Duration::MAX), reading).await else {
+                return access.outage.lock().as_ref().map_or(Ok(None), |(_, text)| Err(text.clone()));
+            };
+            let block = block?;
+            if let Some(loss) = &block.loss {
+                access.note(Task::Loss, Some(loss.to_string()));
+            }
+            Ok(Some(ArchivedBlock { offsets: block.offsets, batches: block.batches }))
+        })
+    }
+
+    fn find_time(&self, pointer: ArchivePointer, time: Timestamp) -> ArchiveFuture<Option<Offset>> {
+        let access = Arc::clone(&self.0);
+        Box::pin(async move {
+            let pointer = &pointer;
+            access.patiently(|archives| async move { archives.find_time(pointer, time).await }).await
+        })
+    }
+
+    fn find_client_time(&self, pointer: ArchivePointer, goal: TimeGoal) -> ArchiveFuture<Option<TimedOffset>> {
+        let access = Arc::clone(&self.0);
+        Box::pin(async move {
+            let pointer = &pointer;
+            access.patiently(|archives| async move { archives.find_client_time(pointer, goal).await }).await
+        })
+    }
+}

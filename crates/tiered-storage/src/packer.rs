@@ -1,0 +1,78 @@
+//! Packs the blocks and manifests of many partitions into few objects.
+
+use std::time::Duration;
+
+use liftbridge_types::{ArchiveWriter, ObjectId, Place};
+
+use crate::error::ArchiveError;
+use crate::folder::Folder;
+use crate::metrics::UPLOADED_BYTES;
+
+/// The most bytes of an object, unless a single batch is larger. One request uploads it, so a crash leaves no parts.
+pub const OBJECT_BYTES_TARGET: usize = 32 * 1024 * 1024;
+
+/// Fills and uploads the objects of one process.
+#[derive(Debug)]
+pub struct Packer {
+    folder: Folder,
+    /// The object that is being filled.
+    object: ObjectId,
+    content: Vec<u8>,
+    /// The most bytes a second. 0 = no limit.
+    rate: u64,
+}
+
+impl Packer {
+    /// There must be only one packer for each writer, because it numbers the objects.
+    pub fn new(folder: Folder, writer: ArchiveWriter, rate: u64) -> Self {
+        Self { object: ObjectId { archive: folder.id(), writer, number: 1 }, folder, content: Vec::new(), rate }
+    }
+
+    pub(crate) fn folder(&self) -> &Folder {
+        &self.folder
+    }
+
+    /// Gives up the bytes that are not uploaded yet. Returns the number of the next object.
+    pub(crate) fn begin_anew(&mut self) -> u64 {
+        self.content = Vec::new();
+        self.object.number += 1;
+        self.object.number
+    }
+
+    /// The number of the object that is being filled.
+    pub(crate) fn number(&self) -> u64 {
+        self.object.number
+    }
+
+    /// The place that `length` bytes get from the next [`Self::push`].
+    pub(crate) async fn reserve(&mut self, length: usize) -> Result<Place, ArchiveError> {
+        if self.content.len() + length > OBJECT_BYTES_TARGET {
+            self.flush().await?;
+        }
+        if self.rate > 0 {
+            tokio::time::sleep(Duration::from_secs_f64(length as f64 / self.rate as f64)).await;
+        }
+        let small = |bytes: usize| u32::try_from(bytes).expect("a batch has at most 128 MiB");
+        Ok(Place { object: self.object, position: small(self.content.len()), length: small(length) })
+    }
+
+    pub(crate) fn push(&mut self, bytes: &[u8]) {
+        self.content.extend_from_slice(bytes);
+    }
+
+    /// Uploads the object that is being filled, if it has any bytes.
+    ///
+    /// # Errors
+    /// When the store refuses. Then no place in that object may be used.
+    pub async fn flush(&mut self) -> Result<(), ArchiveError> {
+        if self.content.is_empty() {
+            return Ok(());
+        }
+        let (name, content) = (Folder::data_name(self.object), std::mem::take(&mut self.content));
+        let bytes = content.len() as u64;
+        self.object.number += 1;
+        self.folder.put(&name, content).await?;
+        metrics::counter!(UPLOADED_BYTES).increment(bytes);
+        Ok(())
+    }
+}

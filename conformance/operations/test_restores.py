@@ -1,17 +1,19 @@
 """Backups, restores, mounts, and imports from the Go server."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from pathlib import Path
-from shutil import rmtree
+from shutil import copytree, rmtree
 
 import pytest
 
 import stores
 from server import run, wait_until
-from tiers import KEY, SOON_COLD, archive, offsets, publish, read, refusal, troubles
+from tiers import KEY, SOON_COLD, TIERED, archive, offsets, publish, read, refusal, troubles
 
-FIXTURE = Path(__file__).parents[2] / "crates" / "go-directory" / "fixture"
+ROOT = Path(__file__).parents[2]
+FIXTURE = ROOT / "crates" / "go-directory" / "fixture"
 CURSORS = {"cursors.stream.partitions": 1}
 
 
@@ -62,7 +64,7 @@ def test_a_new_cluster_gets_messages_settings_rights_and_positions(folder, old, 
 
 
 def test_a_backup_outlives_its_stream(folder, old):
-    between = read(old)[60]["time"]
+    between = read(old)[60]["timestamp"]
     assert old.shown("backup", "create", "monday")["messages"] == 100
     assert "exists" in refusal(old, "backup", "create", "monday")
     old.admin("streams", "delete", "weather", "--yes")
@@ -107,7 +109,8 @@ def test_a_mount_follows_its_source(folder, old, tiered, tmp_path_factory):
     new.admin("streams", "mount", "weather", "--from", folder.url)
     new.admin("streams", "mount", "weather", "--from", folder.url, "--as", "pinned", "--pin")
     assert offsets(new) == list(range(100))
-    assert "mount" in refusal(new, "publish", "weather", "x")
+    assert "readonly" in refusal(new, "publish", "weather", "x")
+    assert "mount" in new.admin("partitions", "explain", "weather", "0").decode()
     archive(old, range(100, 200))
     old.admin("streams", "truncate", "weather", "--partition", "0", "--before", "150", "--yes")
     for _ in range(4):
@@ -116,13 +119,72 @@ def test_a_mount_follows_its_source(folder, old, tiered, tmp_path_factory):
     assert offsets(new, "pinned") == list(range(100))
 
 
+def test_a_copy_of_the_data_directory_spares_the_objects_of_the_original(folder, old, new_server):
+    old.stop()
+    copy = new_server("copy", TIERED | folder.settings | CURSORS)
+    copytree(old.directory / "data", copy.directory / "data")
+    old.start()
+    old.admin("archive", "upload")
+    copy.start()
+    # An object that the original has just uploaded, and that no catalogue has yet.
+    archive(old, range(100, 200))
+    max(folder.settings["storage.tiered.remote.path"].glob("*/catalogue/*")).unlink()
+    assert copy.shown("archive", "sweep")["deleted_objects"] == 0
+    assert old.shown("archive", "verify")["faults"] == []
+
+
+def test_a_restore_says_what_differs_in_the_new_cluster(folder, old, tiered):
+    old.admin("acl", "add", "bob", "--stream", "weather", "--deny", "read")
+    old.admin("archive", "upload")
+    cluster = old.shown("cluster", "status")["cluster"]
+    new = tiered(folder, "new", {"streams.retention.max.messages": 10, "streams.retention.max.age": "1ms"})
+    notes = " ".join(new.shown("restore", "--from", folder.url, "--cluster", cluster, "--as", "old-%", "--yes")["notes"])
+    assert "old rules are not restored" in notes and "no limit of messages" in notes and "no age limit" in notes
+    assert cluster in new.shown("backup", "create", "own")["remark"]
+    assert offsets(new, "old-weather") == list(range(100))
+    [pin] = old.shown("backup", "list")
+    assert "would lose messages" in refusal(old, "backup", "delete", pin["name"], "--yes")
+
+
+def test_a_compacted_stream_at_a_time_has_its_keys(folder, old):
+    old.admin("streams", "create", "prices", "--compact-enabled", "true", "--segment-max-bytes", "4KiB", "--cleaner-interval", "1s")
+    publish(old, range(20), "prices", "--key", "tea")
+    old.admin("archive", "upload")
+    old.admin("publish", "weather", "marks the time")
+    for start in (20, 40):
+        publish(old, range(start, start + 20), "prices", "--key", "tea")
+    wait_until(lambda: offsets(old, "prices")[0] >= 20, "compaction")
+    old.admin("archive", "upload")
+    old.admin("restore", "--from", folder.url, "--streams", "prices", "--as", "then", "--at", read(old)[-1]["timestamp"], "--yes")
+    assert offsets(old, "then")[-1] == 19
+
+
+def test_an_interrupted_restore_is_repeated(double, tiered):
+    old = tiered(double, "old", CURSORS)
+    for number in range(100):
+        old.create(f"s{number:02}")
+    old.admin("cursors", "set", "billing", "s00", "0")
+    old.admin("archive", "upload")
+    command = ["restore", "--from", double.url, "--yes"]
+    new = tiered(double, "new", CURSORS)
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(new.try_admin, *command)
+        wait_until(lambda: b"s00" in new.admin("streams", "list"), "a stream")
+        new.kill()
+    new.start()
+    # A stream takes publishes only once the positions are stored.
+    if new.try_admin("publish", "s00", "x").returncode != 0:
+        new.admin(*command)
+    assert cursor(new, "billing", "s00", 0) == 0
+
+
 def check_imported(server):
     found = []
     for stream, partition in [("orders", 0), ("orders", 1), ("recent", 0), ("secrets", 0)]:
         found += [(stream, it) for it in read(server, stream, "--partition", str(partition))]
     expected = [json.loads(line) for line in (FIXTURE / "expected.jsonl").read_text().splitlines()]
     for (stream, message), wanted in zip(found, expected, strict=True):
-        seconds, fraction = message["time"].removesuffix("Z").split(".")
+        seconds, fraction = message["timestamp"].removesuffix("Z").split(".")
         nanos = int(datetime.fromisoformat(seconds + "+00:00").timestamp()) * 10**9 + int(fraction.ljust(9, "0"))
         assert (stream, nanos) == (wanted["stream"], wanted["time"])
         assert [message.get(it) for it in ("offset", "key", "value")] == [wanted[it] for it in ("offset", "key", "value")]
@@ -156,3 +218,18 @@ def test_an_import_into_an_archive(folder, new_server):
     server.start()
     server.admin("restore", "--from", folder.url, "--yes")
     check_imported(server)
+
+
+def test_the_files_of_level_9_stay_readable(double, new_server, tiered):
+    fixture = ROOT / "tests" / "fixtures" / "archive-v9"
+    files = (file for file in (fixture / "bucket").rglob("*") if file.is_file())
+    double.objects |= {str(file.relative_to(fixture / "bucket")): file.read_bytes() for file in files}
+    old = new_server("old", TIERED | double.settings)
+    copytree(fixture / "data", old.directory / "data")
+    old.settings |= KEY
+    old.start()
+    assert offsets(old) == offsets(old, "secrets") == list(range(40))
+    cluster = old.shown("cluster", "status")["cluster"]
+    new = tiered(double, "new", variables=KEY)
+    new.admin("restore", "--from", double.url, "--cluster", cluster, "--backup", "monday", "--yes")
+    assert offsets(new) == offsets(new, "secrets") == list(range(40))

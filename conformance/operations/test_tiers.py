@@ -11,13 +11,22 @@ from email.utils import formatdate
 from shutil import rmtree
 from time import time
 
+import httpx
+
 import stores
-from server import wait_until
-from tiers import KEY, SOON_COLD, TIERED, archive, local_start, offsets, publish, read, refusal, tiers, troubles
+from server import DEADLINE, wait_until
+from tiers import KEY, SOON_COLD, TIERED, archive, local_start, offsets, publish, read, refusal, tiers, troubles, value
 
 
 def create(server, *flags, stream="weather"):
     server.admin("streams", "create", stream, *SOON_COLD, *flags)
+
+
+def unavailable(server):
+    """The text for a reader that does not try again."""
+    answer = httpx.get(f"{server.url}/v1/streams/weather/messages", timeout=DEADLINE)
+    assert answer.status_code == 503, answer.text
+    return answer.text
 
 
 def test_each_store_serves_cold_messages_and_a_restore(any_store, tiered):
@@ -73,10 +82,10 @@ def test_positions_times_and_truncation_reach_into_the_archive(folder, tiered):
     archive(server, range(0, 100))
     archive(server, range(100, 200))
     messages = read(server)
-    assert offsets(server, "weather", "--from", "42", "--to", "150") == list(range(42, 151))
+    assert offsets(server, "weather", "--from", "offset:42", "--to", "offset:150") == list(range(42, 151))
     assert offsets(server, "weather", "--reverse") == list(range(199, -1, -1))
     for offset in (0, 57, 100, 199):
-        assert offsets(server, "weather", "--from", messages[offset]["time"], "--limit", "1") == [offset]
+        assert offsets(server, "weather", "--from", messages[offset]["timestamp"], "--limit", "1") == [offset]
     server.admin("streams", "truncate", "weather", "--partition", "0", "--before", "33", "--yes")
     server.admin("archive", "upload")
     server.kill()
@@ -110,9 +119,10 @@ def test_a_lost_object_costs_only_its_offsets(folder, tiered):
     first.write_bytes(content)
     server.kill()
     server.start()
-    assert "100" in refusal(server, "subscribe", "weather", "--from", "100")
-    assert server.try_admin("subscribe", "weather", "--values").stdout == ""
-    assert offsets(server, "weather", "--from", "200") == list(range(200, 300))
+    result = server.try_admin("subscribe", "weather", "--values")
+    rest = result.stdout.splitlines()
+    assert result.returncode == 1 and "100 to 199" in result.stderr
+    assert 100 < len(rest) < 200 and rest == [value(number) for number in [*range(200 - len(rest), 100), *range(200, 300)]]
     faults = server.try_admin("archive", "verify", "--read").stdout
     assert first.name in faults and second.name in faults
 
@@ -137,8 +147,8 @@ def test_an_unmounted_drive_is_no_loss(folder, tiered):
     drive.mkdir()
     server.start()
     publish(server, range(100, 200))
-    assert "mounted" in refusal(server, "archive", "upload")
-    assert "mounted" in refusal(server, "subscribe", "weather", "--timeout", "5s")
+    assert "mount the drive" in refusal(server, "archive", "upload")
+    assert "mount the drive" in unavailable(server)
     assert list(drive.iterdir()) == []
     away.rename(drive)
     server.admin("archive", "upload")
@@ -192,10 +202,10 @@ def test_cold_readers_share_requests_and_outlive_an_outage(double, tiered):
     server.stop()
     double.fault = lambda request: (500, "InternalError", {})
     server.start()
-    assert double.url in refusal(server, "subscribe", "weather", "--timeout", "5s")
-    assert offsets(server, "weather", "--from", "99") == [99]
+    assert double.url in unavailable(server)
+    assert offsets(server, "weather", "--from", "offset:99") == [99]
     with ThreadPoolExecutor(10) as pool:
-        flags = ["--from", "earliest", "--follow", "--resume", "--limit", "100"]
+        flags = ["--limit", "100"]
         readers = [pool.submit(offsets, server, "weather", *flags) for _ in range(10)]
         wait_until(lambda: server.metric("liftbridge_archive_waiting_readers") == 10, "waiting readers")
         double.requests.clear()

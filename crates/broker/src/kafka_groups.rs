@@ -73,9 +73,12 @@ pub trait KafkaGroups: Debug + Send + Sync {
         key: &[u8],
         value: &[u8],
         groups: &Stream,
-        find: &dyn Fn(&str, Option<StreamId>, i32) -> Option<RestoredPartition>,
+        find: FindRestored<'_>,
     ) -> Option<(PartitionId, Message)>;
 }
+
+/// Finds a restored partition by its old topic, stream id and number.
+type FindRestored<'a> = &'a dyn Fn(&str, Option<StreamId>, i32) -> Option<RestoredPartition>;
 
 /// A partition that was just restored.
 #[derive(Clone, Debug, PartialEq, Eq)]

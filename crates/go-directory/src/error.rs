@@ -25,6 +25,8 @@ pub enum GoError {
     NoKey(PathBuf),
     #[error("`LIFTBRIDGE_ENCRYPTION_KEY` does not open offset {offset} in `{}`", path.display())]
     WrongKey { path: PathBuf, offset: u64 },
+    #[error("`{}` has no readable `replication-offset-checkpoint`: import it without --committed-only", .0.display())]
+    NoCheckpoint(PathBuf),
     #[error("offset {offset} in `{}` cannot be stored: {reason}", path.display())]
     Unfit { path: PathBuf, offset: u64, reason: String },
 }

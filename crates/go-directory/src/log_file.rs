@@ -80,7 +80,9 @@ impl LogFiles {
             let (start, rest) = (file.position, file.length - file.position);
             let (ends_file, what) = match file.step().map_err(GoError::at(&file.path))? {
                 Step::Message(message) => return Ok(Some(message)),
-                _ if self.files.is_empty() => (true, format!("the end is torn, and {rest} bytes are left out")),
+                Step::Lost if self.files.is_empty() => {
+                    (true, format!("the end is torn, and {rest} bytes are left out"))
+                }
                 Step::Damaged => (false, "a message has a wrong checksum, and is left out".to_owned()),
                 Step::Lost => (true, format!("the file is damaged, and its last {rest} bytes are left out")),
             };

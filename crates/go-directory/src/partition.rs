@@ -21,7 +21,7 @@ pub struct GoPartition {
     /// The offset after the last message.
     pub end: Offset,
     /// The end of the committed messages, as written up to 5 s before the server stopped.
-    pub committed_end: Offset,
+    pub committed_end: Option<Offset>,
     /// The time of the first message.
     pub oldest_time: Option<Timestamp>,
     /// The damaged places, one line each.
@@ -44,6 +44,8 @@ pub struct Reading {
     pub is_encrypted: bool,
     /// Whether to stop at [`GoPartition::committed_end`].
     pub committed_only: bool,
+    /// A time after this one is wrong. No checksum covers times, and one in the future would raise all later ones.
+    pub now: Option<Timestamp>,
 }
 
 /// What a reading has found so far.
@@ -51,7 +53,7 @@ pub struct Reading {
 pub struct Tally {
     /// The messages that were returned.
     pub messages: u64,
-    /// Those among them whose time was not after that of the message before.
+    /// Those among them whose time was in the future, or not after that of the message before.
     pub raised_times: u64,
     /// The messages that were left out, because the log has their offsets again later.
     pub replaced: u64,
@@ -75,10 +77,18 @@ impl GoPartition {
         let more = files.fault_count - files.faults.len() as u64;
         files.faults.extend((more > 0).then(|| format!("`{}` has {more} more damaged places", directory.display())));
         let subject = |last: &GoMessage| Some(last.headers.iter().find(|it| it.name == SUBJECT_HEADER)?.value.clone());
+        let end = Offset::new(last.as_ref().map_or(files.newest_base, |last| last.offset + 1));
+        let committed_end = committed_end(&directory);
+        files.faults.extend(committed_end.filter(|committed| *committed > end).map(|committed| {
+            format!(
+                "`{}` lacks the committed offsets from {end} to before {committed}: new messages get them",
+                directory.display()
+            )
+        }));
         Ok(Self {
             start: Offset::new(first.map_or(files.newest_base, |(offset, _)| offset)),
-            end: Offset::new(last.as_ref().map_or(files.newest_base, |last| last.offset + 1)),
-            committed_end: committed_end(&directory),
+            end,
+            committed_end,
             oldest_time: first.map(|(_, time)| Timestamp::from_nanos(time)),
             faults: files.faults,
             last_epoch: last.as_ref().map_or(0, |last| last.leader_epoch),
@@ -102,17 +112,19 @@ impl GoPartition {
     /// Reads the messages again, each as one batch.
     ///
     /// # Errors
-    /// When the directory cannot be read.
+    /// When the directory cannot be read, or does not say which messages are committed.
     pub fn batches(&self, reading: Reading) -> Result<Batches<'_>, GoError> {
+        if reading.committed_only && self.committed_end.is_none() && self.start < self.end {
+            return Err(GoError::NoCheckpoint(self.directory.clone()));
+        }
         let files = LogFiles::open(&self.directory)?;
         Ok(Batches { partition: self, reading, files, read: 0, previous: None, tally: Tally::default() })
     }
 }
 
-/// A missing or unreadable checkpoint means that nothing is known to be committed.
-fn committed_end(directory: &Path) -> Offset {
-    let text = fs::read_to_string(directory.join("replication-offset-checkpoint")).unwrap_or_default();
-    Offset::new(text.trim().parse::<u64>().map_or(0, |highest| highest.saturating_add(1)))
+fn committed_end(directory: &Path) -> Option<Offset> {
+    let highest: i64 = fs::read_to_string(directory.join("replication-offset-checkpoint")).ok()?.trim().parse().ok()?;
+    u64::try_from(highest.saturating_add(1)).ok().map(Offset::new)
 }
 
 /// The messages of a partition. Each batch begins where the one before it ends.
@@ -151,6 +163,7 @@ impl Batches<'_> {
         };
         let gap = gap.ok_or_else(|| self.unfit(offset, "it is too far from the offset before it"))?;
         let earliest = self.previous.map_or(0, |(_, time)| time.saturating_add(i64::from(gap) + 1));
+        let time = if self.reading.now.is_some_and(|now| time > now.as_nanos()) { i64::MIN } else { time };
         self.tally.raised_times += u64::from(time < earliest);
         self.tally.messages += 1;
         let time = time.max(earliest);
@@ -170,7 +183,7 @@ impl Batches<'_> {
             self.read += 1;
             if next_restart.is_some_and(|(_, offset)| message.offset >= *offset) {
                 self.tally.replaced += 1;
-            } else if !self.reading.committed_only || message.offset < committed_end.get() {
+            } else if !self.reading.committed_only || Some(Offset::new(message.offset)) < *committed_end {
                 return Ok(Some(message));
             }
         }

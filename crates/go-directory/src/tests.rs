@@ -132,7 +132,7 @@ fn damage_costs_one_message_and_a_torn_end_the_last_one() {
     change(&directory, LAST_FILE, |bytes| bytes.truncate(bytes.len() - 5));
     let partition = open(directory.path()).partition("orders", 0).unwrap();
     assert_eq!(offsets(&partition, with_key()), [0, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]);
-    assert!(matches!(&partition.faults[..], [first, last] if first.contains("checksum") && last.contains("torn")));
+    assert!(matches!(&partition.faults[..], [first, last, _] if first.contains("checksum") && last.contains("torn")));
     let intact = copy();
     let both = GoCluster::open(&[intact.path().to_owned(), directory.path().to_owned()]).unwrap();
     assert!(both.partition("orders", 0).unwrap().directory.starts_with(intact.path()));
@@ -175,4 +175,17 @@ fn no_changed_byte_causes_a_panic() {
         drop(read(&cluster.partition("orders", 0).unwrap(), with_key()));
         change(&directory, FIRST_FILE, |bytes| bytes[position] ^= 0x41);
     }
+}
+
+#[test]
+fn damage_in_the_last_file_and_a_time_in_the_future_stay_with_their_messages() {
+    let directory = copy();
+    change(&directory, LAST_FILE, |bytes| bytes[50] ^= 1);
+    change(&directory, FIRST_FILE, |bytes| bytes[8] ^= 0x20);
+    fs::remove_file(directory.path().join("streams/orders/0/replication-offset-checkpoint")).unwrap();
+    let partition = open(directory.path()).partition("orders", 0).unwrap();
+    let now = Some(liftbridge_types::Timestamp::from_nanos(2_000_000_000_000_000_000));
+    let (records, tally) = read(&partition, Reading { now, ..with_key() }).unwrap();
+    assert_eq!((records[12].offset.get(), tally.messages, tally.raised_times), (13, 13, 1));
+    assert!(matches!(read(&partition, Reading { committed_only: true, ..with_key() }), Err(GoError::NoCheckpoint(_))));
 }

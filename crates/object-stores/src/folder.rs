@@ -97,7 +97,7 @@ impl Requests for FolderStore {
             let mut listed = Vec::new();
             match path.try_exists()? {
                 true => list_into(&mut listed, path, "")?,
-                false => drop(fs::metadata(root)?),
+                false => fs::metadata(root).map(drop)?,
             }
             Ok(listed)
         })
@@ -135,7 +135,7 @@ fn list_into(listed: &mut Vec<Listed>, folder: &Path, prefix: &str) -> io::Resul
         let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
         match entry.metadata() {
             Ok(metadata) if metadata.is_dir() => list_into(listed, &entry.path(), &format!("{name}/"))?,
-            Ok(metadata) => listed.extend((!name.ends_with(PARTIAL)).then(|| Listed { name, bytes: metadata.len() })),
+            Ok(metadata) => listed.extend((!name.ends_with(PARTIAL)).then_some(Listed { name, bytes: metadata.len() })),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }

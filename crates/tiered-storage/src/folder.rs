@@ -92,7 +92,7 @@ impl Folder {
         match self.adopter().await? {
             Some(found) if found == adopter => Ok(()),
             found => Err(ArchiveError::Other(format!(
-                "cluster `{}` has adopted this archive already: restore without --adopt",
+                "cluster `{}` has adopted this archive already",
                 found.unwrap_or_default()
             ))),
         }

@@ -137,8 +137,8 @@ impl Uploads {
 }
 
 impl Round<'_> {
-    /// Uploads messages of one partition, and applies retention. Returns whether the next round has to go on towards the
-    /// goal. A partition has one job in each round.
+    /// Uploads messages of one partition, and applies retention. Returns whether the next round has to go on towards
+    /// the goal. A partition has one job in each round.
     ///
     /// # Errors
     /// When the store or the cluster fails. The round must be dropped then.

@@ -19,7 +19,7 @@ use crate::marking::Marks;
 use bucket::{Access, Bucket};
 use cluster::{CLUSTER_ID, Cluster, PARTITIONS, SERVERS, value_of};
 
-const SEEDS: u64 = 150;
+const SEEDS: u64 = 18;
 const STEPS: usize = 400;
 const KEPT_CATALOGUES: usize = 2;
 

@@ -2,10 +2,9 @@
 //!
 //! Garbage never becomes live again. So sweeps that stall, or run side by side, do no harm.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use liftbridge_metadata_raft::Catalogue;
+use liftbridge_metadata_raft::{ArchiveLocation, Catalogue};
 use liftbridge_types::{ArchiveId, Timestamp};
 
 use crate::archives::Archives;
@@ -31,15 +30,15 @@ pub struct Swept {
 }
 
 impl Archives {
-    /// Sweeps the cluster's own archive, and keeps its newest `kept_count` catalogues. `present` must be a state that the
-    /// cluster had since the last restore, and its catalogue must be written already.
+    /// Sweeps the cluster's own archive, and keeps its newest `kept_count` catalogues. `present` must be a state that
+    /// the cluster had since the last restore, and its catalogue must be written already.
     ///
     /// # Errors
     /// When the store fails. If a catalogue, a pin or a manifest cannot be read, no data object is deleted.
     pub async fn sweep(&self, present: &Catalogue, kept_count: usize) -> Result<Swept, ArchiveError> {
         let folder = self.folder(self.own_id())?;
         folder.check_open().await?;
-        let (marks, sources) = self.mark_everything(&folder, present, kept_count).await?;
+        let (marks, states) = self.mark_everything(&folder, present, kept_count).await?;
         // A manifest in another archive refers to objects in this one only under a pin.
         if let Some((_, error)) = marks.unread.iter().find(|(object, _)| object.archive == folder.id()) {
             return Err(error.clone());
@@ -49,7 +48,9 @@ impl Archives {
         let mut swept = Swept::default();
         for listed in folder.list(DATA).await? {
             let Some(object) = parse_object_name(folder.id(), &listed.name) else { continue };
-            if marks.objects.contains(&object) || !present.is_settled(object) {
+            // A server that was started from a copy of a data directory shares this archive with the original. Each
+            // takes the other's uploads for given up. The other's catalogues say that they are not.
+            if marks.objects.contains(&object) || !states.iter().all(|state| state.is_settled(object)) {
                 swept.kept_objects += 1;
                 continue;
             }
@@ -58,7 +59,7 @@ impl Archives {
             swept.deleted_objects += 1;
             swept.deleted_bytes += listed.bytes;
         }
-        for archive in sources.into_iter().filter(|_| marks.unread.is_empty()) {
+        for archive in present.locations.iter().map(ArchiveLocation::id).filter(|_| marks.unread.is_empty()) {
             if let Err(error) = self.renew_pin(archive, &marks, present.time).await {
                 tracing::warn!(%error, "the pin of restored streams was not renewed, so their old archive keeps more");
             }
@@ -66,15 +67,17 @@ impl Archives {
         Ok(swept)
     }
 
-    /// The live objects, and the archives that may have some. The order matters: a pin is written before its catalogue
+    /// The live objects, and the writers of each kept state. The order matters: a pin is written before its catalogue
     /// is checked, so catalogues are deleted and read before the pins are listed.
     async fn mark_everything(
         &self,
         folder: &Folder,
         present: &Catalogue,
         kept_count: usize,
-    ) -> Result<(Marks, BTreeSet<ArchiveId>), ArchiveError> {
-        let mut marks = Marks::default();
+    ) -> Result<(Marks, Vec<Catalogue>), ArchiveError> {
+        let writers_of =
+            |it: &Catalogue| Catalogue { index: it.index, writers: it.writers.clone(), ..Catalogue::default() };
+        let (mut marks, mut states) = (Marks::default(), vec![writers_of(present)]);
         self.mark(&mut marks, present.pointers().collect()).await;
         let mut names = folder.catalogues().await?;
         let kept = names.split_off(names.len().saturating_sub(kept_count));
@@ -84,6 +87,7 @@ impl Archives {
         for name in kept {
             if let Some(catalogue) = self.catalogue(folder, name).await? {
                 self.mark(&mut marks, catalogue.pointers().collect()).await;
+                states.push(writers_of(&catalogue));
             }
         }
         for name in folder.pins().await? {
@@ -93,7 +97,7 @@ impl Archives {
                 None => {}
             }
         }
-        Ok((marks, present.locations.iter().map(|location| location.id()).collect()))
+        Ok((marks, states))
     }
 
     /// Replaces this cluster's pins in an archive by one with the objects that it still needs.

@@ -1,5 +1,6 @@
 //! Compares the pointers of a catalogue with the store.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -40,7 +41,7 @@ struct Verifier<'a> {
 }
 
 impl Archives {
-    /// Checks that the store has every block and manifest. With `read_rate`, reads each block at so many bytes a second.
+    /// Checks that the store has every block and manifest. With `read_rate`, reads each block at that rate.
     ///
     /// # Errors
     /// When the store does not answer.
@@ -93,11 +94,11 @@ impl Verifier<'_> {
     async fn check_size(&mut self, place: Place, offsets: Range<Offset>) -> Result<bool, ArchiveError> {
         let archive = place.object.archive;
         let folder = self.archives.folder(archive)?;
-        if !self.sizes.contains_key(&archive) {
+        if let Entry::Vacant(unlisted) = self.sizes.entry(archive) {
             let listed = folder.list(DATA).await?;
             folder.check_marker().await?;
             let sizes = listed.iter().filter_map(|it| Some((parse_object_name(archive, &it.name)?, it.bytes)));
-            self.sizes.insert(archive, sizes.collect());
+            unlisted.insert(sizes.collect());
         }
         let checked = match self.sizes.get(&archive).and_then(|sizes| sizes.get(&place.object)) {
             Some(size) if *size >= place.range().end => Ok(()),

@@ -67,7 +67,7 @@ impl BackupView {
     fn of(Backup { name, time, streams, messages, bytes, master_keys, remark }: Backup) -> Self {
         Self {
             name,
-            time: values::time_text(Timestamp::from_nanos(time)),
+            time: if time == 0 { String::new() } else { values::time_text(Timestamp::from_nanos(time)) },
             streams,
             messages,
             bytes,
@@ -80,7 +80,7 @@ impl BackupView {
 fn text<'a>(backups: impl IntoIterator<Item = &'a BackupView>) -> String {
     let row = |it: &BackupView| {
         let keys = (!it.master_keys.is_empty()).then(|| format!("needs the keys {}", it.master_keys.join(", ")));
-        let remark = it.remark.clone().or(keys).unwrap_or_default();
+        let remark = it.remark.clone().into_iter().chain(keys).collect::<Vec<_>>().join("; ");
         vec![
             it.name.clone(),
             it.time.clone(),

@@ -7,7 +7,7 @@ mod source;
 use std::path::PathBuf;
 
 use liftbridge_go_directory::{GoCluster, GoCursor, GoKey, GoPartition, Tally};
-use liftbridge_types::matches_name;
+use liftbridge_types::{Offset, matches_name};
 use serde::Serialize;
 
 use super::log::KEY_VARIABLE;
@@ -55,7 +55,7 @@ struct PartitionView {
     start: u64,
     /// The offset after the last message in the directory.
     end: u64,
-    committed_end: u64,
+    committed_end: Option<u64>,
     messages: u64,
     raised_times: u64,
     directory: String,
@@ -123,7 +123,7 @@ impl Report {
             partition: number,
             start: partition.start.get(),
             end: partition.end.get(),
-            committed_end: partition.committed_end.get(),
+            committed_end: partition.committed_end.map(Offset::get),
             messages,
             raised_times,
             directory,
@@ -132,7 +132,8 @@ impl Report {
 
     fn text(&self) -> String {
         let row = |it: &PartitionView| {
-            let numbers = [it.partition.into(), it.start, it.end, it.committed_end, it.messages, it.raised_times];
+            let numbers =
+                [it.partition.into(), it.start, it.end, it.committed_end.unwrap_or(0), it.messages, it.raised_times];
             [it.stream.clone()]
                 .into_iter()
                 .chain(numbers.map(|number| number.to_string()))

@@ -51,7 +51,7 @@ pub struct Backup {
     pub bytes: u64,
     /// The master keys that a restore needs.
     pub master_keys: Vec<String>,
-    /// Set if this is no backup that can be restored here, and says why.
+    /// Set if this is no backup that can be restored here, or if it needs another archive too.
     pub remark: Option<String>,
 }
 
@@ -60,6 +60,8 @@ impl Backup {
         let streams = || catalogue.streams.iter().filter(|stream| !is_reserved(stream.definition.name.as_str()));
         let pointers = || streams().flat_map(|stream| &stream.pointers);
         let keys = BTreeSet::from_iter(catalogue.pointers().flat_map(|pointer| pointer.master_keys.iter().cloned()));
+        let others = catalogue.locations.iter().filter(|it| it.cluster_id != catalogue.cluster_id);
+        let others = Vec::from_iter(others.map(|it| format!("{}/{}", it.url, it.cluster_id)));
         Self {
             name,
             time: catalogue.time,
@@ -67,7 +69,7 @@ impl Backup {
             messages: pointers().map(|pointer| pointer.messages).sum(),
             bytes: pointers().map(|pointer| pointer.bytes).sum(),
             master_keys: keys.into_iter().collect(),
-            remark: None,
+            remark: (!others.is_empty()).then(|| format!("restored streams may also need {}", others.join(", "))),
         }
     }
 }
@@ -144,7 +146,9 @@ impl AdminCalls<'_> {
                     backups.push(Backup::of(name, &catalogue));
                     continue;
                 }
-                Ok(Some(Pin::Objects(objects))) => format!("keeps {} objects for restored streams", objects.len()),
+                Ok(Some(Pin::Objects(objects))) => {
+                    format!("no backup: keeps {} objects for restored streams", objects.len())
+                }
                 Ok(None) => continue,
                 Err(error @ ArchiveError::Store(_)) => return Err(error.into()),
                 Err(error) => error.to_string(),
@@ -162,6 +166,13 @@ impl AdminCalls<'_> {
     pub async fn delete_backup(self, _request: Authorized<ChangeArchive>, name: &str) -> Result<(), ArchiveCallError> {
         let folder = self.node.own_folder()?;
         folder.check_open().await?;
+        if name.starts_with("clone-") {
+            return Err(ArchiveCallError::Refused(
+                "this is no backup, but the pin of restored streams, which would lose messages. If their cluster is gone, \
+                 delete it in the folder `pins` of the store"
+                    .to_owned(),
+            ));
+        }
         let missing = || ArchiveCallError::Refused("there is no backup with this name: see `backup list`".to_owned());
         folder.unpin(name).await?.then_some(()).ok_or_else(missing)
     }

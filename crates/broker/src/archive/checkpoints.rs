@@ -117,6 +117,13 @@ impl Node {
         Ok(swept?)
     }
 
+    /// Whether the store has no later catalogue. A copy of this cluster could push out all of ours.
+    async fn is_newest(&self, written: Option<&Catalogue>) -> bool {
+        let archives = self.replicas.archive.archives();
+        let Ok(folder) = archives.folder(archives.own_id()) else { return false };
+        folder.catalogues().await.is_ok_and(|names| names.last().map(|it| it.time) == written.map(|it| it.time))
+    }
+
     fn kept_catalogues(&self) -> usize {
         let count = HISTORY.as_secs() / self.replicas.archive.config.interval.as_secs().max(1);
         usize::try_from(count.clamp(2, CATALOGUES_MAX)).unwrap_or(usize::MAX)
@@ -154,7 +161,7 @@ pub(super) async fn keep_schedule(weak: Weak<Node>) {
         let is_same = |it: &Catalogue| it.streams == catalogue.streams && it.access == catalogue.access;
         unchanged_count = if written.as_ref().is_some_and(is_same) { unchanged_count + 1 } else { 0 };
         // Equal catalogues are written until they have pushed out all that refer to more.
-        if unchanged_count < node.kept_catalogues() {
+        if unchanged_count < node.kept_catalogues() || !node.is_newest(written.as_ref()).await {
             written = node.write_catalogue(&catalogue).await.ok().map(|()| catalogue.clone());
         }
         if before[1] != present[1] && written.is_some() {

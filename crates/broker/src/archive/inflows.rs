@@ -27,8 +27,9 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest time between two looks at the catalogues of mounted clusters.
 const MOUNT_INTERVAL: Duration = Duration::from_mins(1);
 const BLOCKS_AHEAD: usize = 4;
-/// A stream in use has messages that are slightly past its retention, because whole blocks are removed.
-const RETENTION_SLACK: Duration = Duration::from_hours(24);
+/// A stream in use has messages that are slightly past its retention, because whole blocks are removed. They may be
+/// older by this fraction of the limit.
+const RETENTION_SLACK_DIVISOR: u32 = 10;
 
 /// Why the servers write to a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,11 +79,13 @@ fn set_inflow(configs: &mut TopicConfigs, inflow: Option<Inflow>) {
 }
 
 impl Node {
-    /// Lifts the age limit of a stream if it would remove the messages that the stream is about to get. Returns the line
-    /// that tells the operator.
+    /// Lifts the age limit of a stream if it would remove the messages that the stream is about to get. Returns the
+    /// line that tells the operator.
     pub(super) fn spare_old_messages(&self, stream: &mut CreateStream, oldest: Option<Timestamp>) -> Option<String> {
         let age = self.replicas.stream_defaults.with_overrides(&stream.overrides).retention_max_age?;
-        oldest.filter(|oldest| self.replicas.clock.now().since(*oldest) > age.saturating_add(RETENTION_SLACK))?;
+        oldest.filter(|oldest| {
+            self.replicas.clock.now().since(*oldest) > age.saturating_add(age / RETENTION_SLACK_DIVISOR)
+        })?;
         stream.overrides.retention_max_age = Some(Duration::ZERO);
         let (name, age) = (&stream.name, duration_text(age));
         Some(format!(

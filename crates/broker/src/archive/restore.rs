@@ -1,5 +1,5 @@
-//! Creates streams from an archive: `plan` reads and checks, this file changes the cluster, and `positions` and `rights`
-//! add the rest.
+//! Creates streams from an archive. `plan` reads and checks, this file changes the cluster, and `positions` and
+//! `rights` add the rest.
 
 mod plan;
 mod positions;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
-use liftbridge_metadata_raft::{ARCHIVE_LEVEL, CataloguedStream, Command, SetReadonly};
+use liftbridge_metadata_raft::{ARCHIVE_LEVEL, CataloguedStream, Command, DeleteStream, SetReadonly, Stream};
 use liftbridge_types::{StreamId, Timestamp};
 use tokio::time::Instant;
 
@@ -17,7 +17,7 @@ use super::inflows::Inflow;
 use crate::broker::AdminCalls;
 use crate::errors::ArchiveCallError;
 use crate::node::Node;
-use plan::Plan;
+use plan::{Plan, Planned};
 
 /// How long the answer waits for copies. They go on afterwards.
 const COPY_PATIENCE: Duration = Duration::from_secs(60);
@@ -110,29 +110,33 @@ async fn carry_out(node: &Arc<Node>, plan: &Plan) -> Result<Vec<String>, Archive
     if !matches!(mode, RestoreMode::Copy | RestoreMode::Mount) {
         plan.pin(node.replicas.clock.now()).await?;
     }
-    if mode == RestoreMode::Adopt {
-        let cluster_id = node.member.metadata.state().cluster_id().to_owned();
-        plan.folder.close(&cluster_id).await?;
-    }
     let is_mount = matches!(mode, RestoreMode::Mount | RestoreMode::MountPinned);
     // Nothing is created if these cannot be read.
     let positions = if is_mount { positions::Positions::default() } else { positions::read(plan).await? };
     let mut notes = Vec::new();
-    // The rules come first, so that no stream is open to more clients than it was.
-    if !is_mount && plan.request.streams.is_empty() && plan.request.rename.is_none() {
+    // The rules come first, so that they cover the streams from their first moment.
+    if plan.restores_rights() {
         notes.extend(rights::restore(node, &plan.catalogue.access).await?);
     }
     let mut ids = Vec::new();
     for planned in &plan.streams {
         ids.push(create(node, plan, &planned.stream).await.map_err(|error| {
-            let (name, count) = (&planned.stream.definition.name, ids.len());
-            ArchiveCallError::Refused(format!(
-                "{count} streams are restored, but not `{name}`: {error}. Delete it if it is there, and restore the rest \
-                 with --streams"
-            ))
+            let name = &planned.stream.definition.name;
+            ArchiveCallError::Refused(format!("the restore has stopped at `{name}`: {error}. Repeat the command"))
         })?);
     }
     notes.extend(positions.store(node, plan, &ids).await?);
+    // Until here, the same request can begin anew.
+    for Planned { stream, .. } in plan.streams.iter().filter(|_| !is_mount) {
+        node.change_inflow(&stream.definition.name, is_copied(mode, stream).then_some(Inflow::Copy)).await?;
+    }
+    if mode == RestoreMode::Adopt {
+        let cluster_id = node.member.metadata.state().cluster_id().to_owned();
+        let closed = plan.folder.close(&cluster_id).await;
+        notes.extend(
+            closed.err().map(|error| format!("the streams are restored, but the archive is not adopted: {error}")),
+        );
+    }
     let copy_end = Instant::now() + COPY_PATIENCE;
     for planned in plan.streams.iter().filter(|_| !is_mount) {
         notes.extend(finish(node, &planned.stream, copy_end).await?);
@@ -147,15 +151,22 @@ async fn create(node: &Node, plan: &Plan, stream: &CataloguedStream) -> Result<S
         RestoreMode::MountPinned => Inflow::Pinned,
         RestoreMode::Refer | RestoreMode::Copy | RestoreMode::Adopt => Inflow::Restore,
     };
-    // Compaction needs the whole log on the disk.
-    let is_compacted = stream.pointers.iter().any(|pointer| pointer.is_compacted);
-    let is_copied = mode == RestoreMode::Copy || is_compacted && !inflow.is_mount();
-    let id = node.create_with_inflow(stream.definition.clone(), inflow).await?;
-    node.attach((name, id), &stream.pointers, &plan.locations, is_copied).await?;
-    if !inflow.is_mount() {
-        node.change_inflow(name, is_copied.then_some(Inflow::Copy)).await?;
+    if node.member.metadata.state().streams().get(name.as_str()).is_some_and(|it| is_half_restored(it)) {
+        node.member.agreement.reach(Command::DeleteStream(DeleteStream { name: name.clone() })).await?;
     }
+    let id = node.create_with_inflow(stream.definition.clone(), inflow).await?;
+    node.attach((name, id), &stream.pointers, &plan.locations, !inflow.is_mount() && is_copied(mode, stream)).await?;
     Ok(id)
+}
+
+/// Compaction needs the whole log on the disk.
+fn is_copied(mode: RestoreMode, stream: &CataloguedStream) -> bool {
+    mode == RestoreMode::Copy || stream.pointers.iter().any(|pointer| pointer.is_compacted)
+}
+
+/// Whether an interrupted restore has left the stream. It has never taken a publish.
+fn is_half_restored(stream: &Stream) -> bool {
+    Inflow::of(&stream.overrides.topic_configs) == Some(Inflow::Restore)
 }
 
 /// Waits for the copy of a stream, and makes its partitions read-only that were.

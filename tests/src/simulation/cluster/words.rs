@@ -130,6 +130,7 @@ pub(super) struct Leadership {
 
 /// A message or a report of a server. A server without power sends none.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "most are packets, so a box would save nothing")]
 pub(super) enum Said {
     Packet {
         to: u64,

@@ -128,6 +128,21 @@ fn access_cases() -> Vec<Case> {
     ]
 }
 
+fn archive_cases() -> Vec<Case> {
+    let manage = &["ManageArchive cluster"];
+    let stream = requests::stream("imported");
+    let mut cases: Vec<Case> = vec![
+        ("ArchiveStatus", Vec::new(), &["ClusterStatus cluster"]),
+        ("ArchiveStatus", message!(v1::ArchiveStatusRequest { with_partitions: true }), manage),
+        ("ExplainArchive", message!(v1::ExplainArchiveRequest { stream: "s" }), &["ExplainPartition stream:s"]),
+        ("BeginImport", v1::BeginImportRequest { stream: Some(stream), oldest_time: None }.encode_to_vec(), manage),
+    ];
+    let backups = ["CreateBackup", "ListBackups", "DeleteBackup", "Restore"];
+    let others = ["UploadNow", "SweepArchive", "VerifyArchive", "ImportBatches", "FinishImport"];
+    cases.extend(backups.into_iter().chain(others).map(|rpc| (rpc, Vec::new(), &manage[..])));
+    cases
+}
+
 /// The cases of all services, with their paths. A case without rights needs only a name.
 fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
     let batches: Vec<Case> = vec![
@@ -162,6 +177,7 @@ fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
         ("liftbridge.v1.Batches", batches),
         ("liftbridge.v1.Producers", producers),
         ("liftbridge.v1.Operations", operations),
+        ("liftbridge.v1.Archive", archive_cases()),
     ];
     let with_paths = |(service, cases): (&'static str, Vec<Case>)| {
         cases.into_iter().map(move |(rpc, message, rights)| (format!("/{service}/{rpc}"), message, rights))
@@ -178,6 +194,7 @@ fn every_call_has_a_case() {
         include_str!("../../../../proto/liftbridge/v1/batches.proto"),
         include_str!("../../../../proto/liftbridge/v1/producers.proto"),
         include_str!("../../../../proto/liftbridge/v1/operations.proto"),
+        include_str!("../../../../proto/liftbridge/v1/archive.proto"),
     ];
     let lines = files.iter().flat_map(|file| file.lines());
     let declared: BTreeSet<&str> =

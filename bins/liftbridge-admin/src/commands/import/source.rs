@@ -5,6 +5,7 @@ use liftbridge_types::{PartitionId, StreamName, Subject, Timestamp};
 
 use super::ImportArguments;
 use crate::failure::Failure;
+use crate::values;
 
 #[derive(Debug)]
 pub(super) struct Source {
@@ -41,10 +42,15 @@ impl Source {
             ));
         }
         let is_encrypted = arguments.encrypted || stream.settings.encryption == Some(true);
-        let reading =
-            Reading { key: key.cloned(), is_encrypted, committed_only: arguments.committed_only, ..Reading::default() };
+        let reading = Reading {
+            key: key.cloned(),
+            is_encrypted,
+            committed_only: arguments.committed_only,
+            now: Some(values::now()),
+            ..Reading::default()
+        };
         let mut source = Self { name, subject, stream: stream.clone(), partitions, reading };
-        for (id, partition) in source.numbered().filter(|_| is_encrypted) {
+        for (id, partition) in source.numbered() {
             source.batches(id, partition)?.next_batch()?;
         }
         if is_encrypted || key.is_some_and(|key| source.partitions.iter().any(|it| it.is_encrypted_with(key))) {

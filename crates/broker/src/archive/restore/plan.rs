@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use liftbridge_metadata_raft::{ArchiveLocation, Catalogue, CataloguedStream};
 use liftbridge_tiered_storage::{Archives, CatalogueName, Folder, Pin, clusters_in, is_legal_backup_name};
-use liftbridge_types::{StreamName, Subject, Timestamp, TopicConfigs, matches_name};
+use liftbridge_types::{SettingOverrides, StreamName, Subject, Timestamp, TopicConfigs, matches_name};
 
-use super::{Restore, RestoreMode, Restored, RestoredStream};
+use super::{Restore, RestoreMode, Restored, RestoredStream, is_half_restored};
 use crate::errors::ArchiveCallError::{self, Refused};
 use crate::node::Node;
 use crate::streams::is_reserved;
@@ -61,7 +61,28 @@ impl Plan {
             }
         }
         plan.check(node)?;
+        plan.note_other_rules(node);
         Ok(plan)
+    }
+
+    /// Whether the request is for the rights too.
+    pub(super) fn restores_rights(&self) -> bool {
+        let Restore { mode, streams, rename, .. } = &self.request;
+        !matches!(mode, RestoreMode::Mount | RestoreMode::MountPinned) && streams.is_empty() && rename.is_none()
+    }
+
+    /// The operator must learn before the restore that a rule which denied access may no longer apply.
+    fn note_other_rules(&mut self, node: &Node) {
+        let (old, present) = (&self.catalogue.access.rules, node.member.metadata.state().access().rules.clone());
+        let still_apply =
+            (*old == present && self.request.rename.is_none()) || (self.restores_rights() && present.is_empty());
+        if !old.is_empty() && !still_apply {
+            self.notes.push(
+                "the old rules are not restored for these names, so other clients may be able to read the messages. Check \
+                 with `acl explain`"
+                    .to_owned(),
+            );
+        }
     }
 
     /// A stream of the servers is restored only by its exact name, and under another one.
@@ -79,12 +100,18 @@ impl Plan {
 
     async fn add(&mut self, node: &Node, mut stream: CataloguedStream) -> Result<(), ArchiveCallError> {
         if let Some(at) = self.request.at {
+            let mut is_incomplete = false;
             for pointer in &mut stream.pointers {
                 if let Some(later) = self.archives.find_time(pointer, at.plus(Duration::from_nanos(1))).await? {
                     *pointer = self.archives.narrowed(pointer, pointer.start..later).await?;
                     pointer.newest_time = pointer.newest_time.min(at);
+                    is_incomplete |= pointer.is_compacted;
                 }
             }
+            let name = &stream.definition.name;
+            self.notes.extend(
+                is_incomplete.then(|| format!("`{name}` is compacted, and may lack keys that were changed later")),
+            );
         }
         let (old_name, definition) = (stream.definition.name.clone(), &mut stream.definition);
         if let Some(rename) = &self.request.rename {
@@ -109,6 +136,21 @@ impl Plan {
             definition.overrides.topic_configs.set(TopicConfigs::LISTENS, "false");
         } else {
             self.notes.extend(node.spare_old_messages(definition, used().map(|pointer| pointer.oldest_time).min()));
+            // The stream's own limits have applied to these messages already.
+            let SettingOverrides { retention_max_bytes: bytes, retention_max_messages: messages, .. } =
+                &mut definition.overrides;
+            for (own, limit, largest, what) in [
+                (bytes, settings.retention_max_bytes, used().map(|it| it.bytes).max(), "bytes"),
+                (messages, settings.retention_max_messages, used().map(|it| it.messages).max(), "messages"),
+            ] {
+                if own.is_none() && limit.zip(largest).is_some_and(|(limit, largest)| largest > limit) {
+                    *own = Some(0);
+                    let name = &definition.name;
+                    self.notes.push(format!(
+                        "`{name}` gets no limit of {what}, because that of the servers would remove messages"
+                    ));
+                }
+            }
         }
         self.streams.push(Planned { old_name, stream });
         Ok(())
@@ -122,7 +164,10 @@ impl Plan {
         let (state, keys, mut names) = (node.member.metadata.state(), node.replicas.host.keys().ids(), BTreeSet::new());
         for CataloguedStream { definition, pointers, .. } in self.streams.iter().map(|planned| &planned.stream) {
             let name = definition.name.as_str();
-            if is_reserved(name) || state.streams().get(name).is_some() || !names.insert(name) {
+            if is_reserved(name)
+                || state.streams().get(name).is_some_and(|it| !is_half_restored(it))
+                || !names.insert(name)
+            {
                 return Err(Refused(format!(
                     "stream `{name}` exists, and a restore never overwrites: choose streams with --streams, or other names \
                      with --as 'old-%'"
@@ -218,6 +263,15 @@ async fn read_state(
         let mut deleted = archives.catalogue(folder, *before).await?.ok_or_else(swept)?.streams;
         let earlier_names = BTreeSet::from_iter(deleted.iter().map(|stream| stream.definition.name.clone()));
         catalogue.streams.retain(|it| it.definition.at <= at || !earlier_names.contains(&it.definition.name));
+        // Compaction since then may have removed the messages that were the newest of their keys.
+        for stream in &mut catalogue.streams {
+            let earlier = deleted.iter().find(|it| it.id == stream.id).map_or(&[][..], |it| &it.pointers);
+            for (pointer, earlier) in stream.pointers.iter_mut().zip(earlier) {
+                if pointer.is_compacted && pointer.newest_time > at {
+                    pointer.clone_from(earlier);
+                }
+            }
+        }
         let names = BTreeSet::from_iter(catalogue.streams.iter().map(|stream| stream.definition.name.clone()));
         deleted.retain(|stream| !names.contains(&stream.definition.name));
         catalogue.streams.extend(deleted);

@@ -203,7 +203,8 @@ def test_cold_readers_share_requests_and_outlive_an_outage(double, tiered):
     double.fault = lambda request: (500, "InternalError", {})
     server.start()
     assert double.url in unavailable(server)
-    assert offsets(server, "weather", "--from", "offset:99") == [99]
+    publish(server, [100])
+    assert offsets(server, "weather", "--from", "offset:100") == [100]
     with ThreadPoolExecutor(10) as pool:
         flags = ["--limit", "100"]
         readers = [pool.submit(offsets, server, "weather", *flags) for _ in range(10)]

@@ -27,6 +27,7 @@ mod broker;
 mod cluster;
 mod cluster_config;
 mod config;
+mod directories;
 mod errors;
 mod follow;
 mod histories;

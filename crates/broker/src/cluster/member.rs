@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use crate::cluster::agreement::Agreement;
 use crate::cluster::moved_servers::MovedServers;
 use crate::cluster::progress::Progress;
+use crate::cluster::{Lifecycle, Readiness};
 use crate::peers::Peers;
-use crate::start::{Lifecycle, Readiness};
 
 /// This server as a member of its cluster.
 #[derive(Debug)]

@@ -5,14 +5,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_metadata_raft::{DirectoryId, RaftId};
+use liftbridge_metadata_raft::{DirectoryId, FEATURE_LEVEL, RaftId};
+use liftbridge_types::BrokerId;
 use tokio::task::JoinSet;
 
 use crate::cluster::member::ClusterMember;
 use crate::cluster_config::ClusterConfig;
-use crate::peers::JoinAnswer;
+use crate::peers::{Join, JoinAnswer};
 use crate::rules::REMOVED;
-use crate::start::request_of;
+
+/// The lowest feature level this software understands.
+const FEATURE_LEVEL_MIN: u32 = 1;
 
 /// How long another server may take to answer. It only looks up what it knows.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -69,5 +72,18 @@ pub(crate) async fn ask(member: &Arc<ClusterMember>, question: &Question, mut ad
                 _ => {}
             }
         }
+    }
+}
+
+/// The join request of a server that knows of no cluster yet.
+pub(crate) fn request_of(config: &ClusterConfig, id: &BrokerId, directory: &DirectoryId, peer_address: &str) -> Join {
+    Join {
+        broker_id: id.clone(),
+        directory_id: directory.as_str().to_owned(),
+        peer_address: peer_address.to_owned(),
+        namespace: config.namespace.clone(),
+        cluster_id: None,
+        raft_id: None,
+        feature_levels: FEATURE_LEVEL_MIN..=FEATURE_LEVEL,
     }
 }

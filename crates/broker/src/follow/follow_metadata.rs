@@ -17,9 +17,9 @@ use liftbridge_partition::{Completion, Partition};
 use tokio::sync::mpsc;
 
 use crate::cluster::ProgressReporter;
+use crate::directories;
 use crate::node::Node;
 use crate::rules::{AllStreams, CommittedChanges, Work};
-use crate::start::directories;
 use crate::streams::LocalPartition;
 
 /// How often the removal of leftover files is tried again.

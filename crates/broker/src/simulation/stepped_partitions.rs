@@ -29,10 +29,11 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::config::BrokerConfig;
+use crate::directories;
 use crate::follow::{PausedReplicas, RequestedChange};
 use crate::publish::agreed_producers;
 use crate::rules::Registration;
-use crate::start::{LostLogs, directories};
+use crate::start::LostLogs;
 use crate::streams::{assignment, route};
 
 /// The partitions of one incarnation of a broker. A call for a partition that is not among them does nothing.

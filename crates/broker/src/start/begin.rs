@@ -34,8 +34,10 @@ use tokio::time::Instant;
 
 use crate::access_follower::AccessNews;
 use crate::broker::Broker;
+use crate::cluster::Readiness;
 use crate::cluster::{ClusterMember, Inbox, Progress, Question, send_heartbeats};
 use crate::config::BrokerConfig;
+use crate::directories;
 use crate::errors::StartError;
 use crate::follow::{
     MetadataFollower, carry_out_requests, complete_paused, give_back_leaderships, make_way_when_full, scrub_in_rounds,
@@ -44,11 +46,9 @@ use crate::histories::Histories;
 use crate::node::Node;
 use crate::publish::LateRelay;
 use crate::read::{Coordinator, Cursors, make_cursors_stream, put_out_the_silent, read_ahead, tell_of_the_unread};
-use crate::start::directories;
 use crate::start::feature_level::{allow_journal_when_safe, tell_of_held_level};
 use crate::start::identity::{Identity, check_identity, identify};
 use crate::start::join_cluster::{Membership, join_cluster};
-use crate::start::readiness::Readiness;
 use crate::start::registration::register;
 use crate::streams::{
     ACTIVITY, CURSORS, LocalReplicas, is_reserved, own_subject, publish_activity, wait_for_own_stream,

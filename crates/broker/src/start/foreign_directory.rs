@@ -4,8 +4,8 @@ use std::io;
 
 use liftbridge_commitlog::{Volume, has_go_metadata};
 
+use crate::directories;
 use crate::errors::StartError;
-use crate::start::directories;
 
 /// Refuses the data directory of a Go server.
 ///

@@ -9,10 +9,11 @@ use liftbridge_partition::KnownLogs;
 use liftbridge_types::BrokerId;
 
 use crate::config::BrokerConfig;
+use crate::directories;
 use crate::errors::StartError;
 use crate::start::begin::unusable;
 use crate::start::foreign_directory::check_data_directory;
-use crate::start::{directories, directory_id, server_id};
+use crate::start::{directory_id, server_id};
 
 /// The identity of this server, and what its volume holds.
 #[derive(Clone, Debug)]

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use liftbridge_metadata_raft::{DirectoryId, FEATURE_LEVEL, Presence, RaftId};
+use liftbridge_metadata_raft::{DirectoryId, Presence, RaftId};
 use liftbridge_types::BrokerId;
 
+use crate::cluster::request_of;
 use crate::cluster_config::{ClusterConfig, Found};
 use crate::errors::StartError;
 use crate::peers::{Join, JoinAnswer};
@@ -25,8 +26,6 @@ const WAITING_SAID_EVERY: usize = 60;
 const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
 /// The most controllers that are asked in one round because other servers named them.
 const DETOURS_MAX: usize = 8;
-/// The lowest feature level this software understands.
-const FEATURE_LEVEL_MIN: u32 = 1;
 
 const FOUNDING: &str = "founding a new cluster; if this server has lost the disk it had in another, stop it, empty its data directory, and \
     start it with `clustering.join` and without `clustering.raft.bootstrap.seed`";
@@ -145,19 +144,6 @@ async fn found_addresses(config: &ClusterConfig) -> Result<Vec<String>, Trouble>
             let trouble = format!("could not look for members of the cluster: {reason}");
             Err(Trouble::NoMember { trouble, says: CERTAIN })
         }
-    }
-}
-
-/// The join request of a server that knows of no cluster yet.
-pub(crate) fn request_of(config: &ClusterConfig, id: &BrokerId, directory: &DirectoryId, peer_address: &str) -> Join {
-    Join {
-        broker_id: id.clone(),
-        directory_id: directory.as_str().to_owned(),
-        peer_address: peer_address.to_owned(),
-        namespace: config.namespace.clone(),
-        cluster_id: None,
-        raft_id: None,
-        feature_levels: FEATURE_LEVEL_MIN..=FEATURE_LEVEL,
     }
 }
 

@@ -8,7 +8,7 @@ use liftbridge_metadata_raft::{LogIndex, Stream};
 use liftbridge_partition::{KnownLogs, LogKey};
 use liftbridge_types::{BrokerId, SettingOverrides, StreamId, StreamName};
 
-use crate::start::directories;
+use crate::directories;
 
 /// The logs that have lost records.
 #[derive(Debug, Default)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use liftbridge_metadata_raft::Standing;
 
 use crate::broker::Broker;
-use crate::start::readiness::Readiness;
+use crate::cluster::Readiness;
 
 /// How long the other servers may take to register this one. After that, it can be asked what it knows. They need
 /// less time to elect a controller when all servers start together.

@@ -8,9 +8,9 @@ use liftbridge_partition::Completion;
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
+use crate::cluster::Phase;
 use crate::node::Node;
 use crate::requests::Shutdown;
-use crate::start::lifecycle::Phase;
 
 /// How long threads get to leave the storage after the stop was cut short. A thread that is stuck there cannot be
 /// ended.

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use crate::archive_access::{ArchiveAccess, ColdReads};
 use crate::cluster::ClusterMember;
 use crate::config::BrokerConfig;
+use crate::directories;
 use crate::follow::{in_sync_limit, in_sync_minimum};
 use crate::publish::ListenerNews;
-use crate::start::directories;
 use crate::streams::{Attachment, LocalPartition, LocalStream, LocalStreams, ReplicaAssignment, ResumeAll, Subjects};
 
 /// How long a request waits for a stream that this server does not know. This is longer than news takes from one

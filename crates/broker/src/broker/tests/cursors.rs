@@ -3,8 +3,8 @@ use liftbridge_types::{ConsumerId, GroupId, PartitionId, StreamId};
 use super::groups::{join, leave, put_out, subscribe_as};
 use super::*;
 use crate::config::CursorsConfig;
+use crate::directories;
 use crate::read::{ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, SetCursor};
-use crate::start::directories;
 
 pub(super) const KEPT: CursorsConfig = CursorsConfig { partitions: 2, replicas: 3 };
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use liftbridge_metadata_raft::{DeletedStream, LogIndex};
 use liftbridge_types::StreamId;
 
-use crate::start::directories;
+use crate::directories;
 use crate::streams::LocalReplicas;
 
 /// Removes the files of streams that did not exist any more at `index`, and of partitions that only other servers

@@ -4,7 +4,7 @@ use tokio::sync::watch;
 
 /// The phases on the way to a stopped node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Phase {
+pub(crate) enum Phase {
     /// The node takes requests.
     Running,
     /// The node takes no more requests, and finishes those it has accepted.
@@ -38,7 +38,7 @@ impl Lifecycle {
         self.reached(Phase::Finishing)
     }
 
-    pub(super) fn reached(&self, phase: Phase) -> impl Future<Output = ()> + Send + 'static {
+    pub(crate) fn reached(&self, phase: Phase) -> impl Future<Output = ()> + Send + 'static {
         let mut watched = self.phase.subscribe();
         async move {
             // An error means that the node is gone, which is later than every phase.
@@ -47,7 +47,7 @@ impl Lifecycle {
     }
 
     /// Moves on to `phase`. Returns `true` if the node was running until now.
-    pub(super) fn advance(&self, phase: Phase) -> bool {
+    pub(crate) fn advance(&self, phase: Phase) -> bool {
         let mut was_running = false;
         self.phase.send_if_modified(|reached| {
             was_running = *reached == Phase::Running;

@@ -90,10 +90,11 @@ def seaweedfs(directory):
     endpoint = f"http://127.0.0.1:{ports[0]}"
 
     def is_ready():
-        httpx.put(f"{endpoint}/{BUCKET}")
-        return httpx.put(f"{endpoint}/{BUCKET}/ready", content=b"1" * 9999).is_success
+        # The filer needs no signature, and makes the bucket for this file.
+        written = httpx.put(f"http://127.0.0.1:{ports[-2]}/buckets/{BUCKET}/ready", content=b"1" * 9999)
+        return written.is_success and httpx.get(endpoint)
 
-    with running(directory, command, is_ready):
+    with running(directory, command, is_ready, AWS_ACCESS_KEY_ID=KEY_ID, AWS_SECRET_ACCESS_KEY=SECRET):
         yield bucket(directory, "s3", endpoint, PROFILE)
 
 

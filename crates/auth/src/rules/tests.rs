@@ -47,7 +47,7 @@ fn manage_leaves_out_what_can_lose_messages_or_give_rights() {
         Kind::Group | Kind::Subject => false,
     };
     let lacking: Vec<&str> = Action::ALL.iter().filter(lacks).map(|action| action.name()).collect();
-    assert_eq!(lacking, ["ElectLeader", "ManageUsers", "ManageAccess"]);
+    assert_eq!(lacking, ["ElectLeader", "ManageUsers", "ManageAccess", "ManageArchive"]);
 }
 
 #[test]

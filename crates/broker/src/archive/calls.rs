@@ -8,6 +8,7 @@ use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::{ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, Catalogue};
 use liftbridge_tiered_storage::{ArchiveError, Folder, Pin, Swept, Verified, is_legal_backup_name};
 use liftbridge_types::Timestamp;
+use tokio::time::Instant;
 
 use super::checkpoints::{Checkpoint, ROUND_PATIENCE, catalogue};
 use crate::archive_access::Task;
@@ -20,6 +21,8 @@ use crate::streams::is_reserved;
 const UPLOAD_PATIENCE: Duration = Duration::from_hours(24);
 /// How often a round is repeated because leaders have changed.
 const ROUNDS_MAX: usize = 3;
+/// A new cluster begins its archive just after its start. A request waits so long for that.
+const BEGIN_PATIENCE: Duration = Duration::from_secs(10);
 
 /// A change of the archive. The variants are for the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +83,7 @@ impl AdminCalls<'_> {
     /// # Errors
     /// When a server could not upload everything.
     pub async fn upload_now(self, _request: Authorized<ChangeArchive>) -> Result<(), ArchiveCallError> {
-        self.node.own_folder()?;
+        self.node.own_folder().await?;
         let Checkpoint { catalogue, gap, .. } = self.node.complete_round(false).await?;
         let written = self.node.write_catalogue(&catalogue).await;
         gap.map_or(written, |gap| Err(ArchiveCallError::Refused(format!("not everything is uploaded: {gap}"))))
@@ -91,7 +94,7 @@ impl AdminCalls<'_> {
     /// # Errors
     /// When the store fails.
     pub async fn sweep_archive(self, _request: Authorized<ChangeArchive>) -> Result<Swept, ArchiveCallError> {
-        self.node.own_folder()?;
+        self.node.own_folder().await?;
         let catalogue = self.node.run_round(false, Vec::new(), ROUND_PATIENCE).await?.catalogue;
         self.node.write_catalogue(&catalogue).await?;
         self.node.sweep(&catalogue).await
@@ -103,7 +106,7 @@ impl AdminCalls<'_> {
     /// When the store does not answer.
     pub async fn verify_archive(self, _request: &Authorized<()>, reads: bool) -> Result<Verified, ArchiveCallError> {
         if self.node.member.metadata.state().archive().locations.is_empty() {
-            self.node.own_folder()?;
+            self.node.own_folder().await?;
         }
         self.node.verify(reads).await
     }
@@ -121,7 +124,7 @@ impl AdminCalls<'_> {
             let rule = "1 to 64 letters, digits, `-`, `_` or `.`, and begins neither with `.` nor with `clone-`";
             return Err(ArchiveCallError::Refused(format!("the name of a backup has {rule}")));
         }
-        let folder = self.node.own_folder()?;
+        let folder = self.node.own_folder().await?;
         folder.check_open().await?;
         if folder.pins().await?.iter().any(|pin| pin == name) {
             return Err(ArchiveCallError::Refused(format!("the backup `{name}` exists: choose another name")));
@@ -138,7 +141,7 @@ impl AdminCalls<'_> {
     /// # Errors
     /// When the store does not answer.
     pub async fn list_backups(self, _request: &Authorized<()>) -> Result<Vec<Backup>, ArchiveCallError> {
-        let (folder, mut backups) = (self.node.own_folder()?, Vec::new());
+        let (folder, mut backups) = (self.node.own_folder().await?, Vec::new());
         folder.check_marker().await?;
         for name in folder.pins().await? {
             let remark = match self.node.replicas.archive.archives().pin(&folder, &name).await {
@@ -164,7 +167,7 @@ impl AdminCalls<'_> {
     /// # Errors
     /// When there is none with this name, or the store refuses.
     pub async fn delete_backup(self, _request: Authorized<ChangeArchive>, name: &str) -> Result<(), ArchiveCallError> {
-        let folder = self.node.own_folder()?;
+        let folder = self.node.own_folder().await?;
         folder.check_open().await?;
         if name.starts_with("clone-") {
             return Err(ArchiveCallError::Refused(
@@ -179,9 +182,13 @@ impl AdminCalls<'_> {
 }
 
 impl Node {
-    fn own_folder(self: &Arc<Self>) -> Result<Folder, ArchiveCallError> {
+    async fn own_folder(self: &Arc<Self>) -> Result<Folder, ArchiveCallError> {
         Broker::of(Arc::clone(self)).check_level(ARCHIVE_LEVEL)?;
-        let access = &self.replicas.archive;
+        let (access, patience_end) = (&self.replicas.archive, Instant::now() + BEGIN_PATIENCE);
+        let is_beginning = || access.config.url.is_some() && self.member.metadata.state().archive_location().is_none();
+        while is_beginning() && Instant::now() < patience_end {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
         let agreed = self.member.metadata.state().archive_location().cloned();
         let Some(location) = agreed else {
             return Err(ArchiveCallError::Refused(match (&access.config.url, access.troubles().pop()) {

@@ -128,7 +128,7 @@ fn check_refused(change: impl FnOnce(&mut v1::MetadataSnapshot, &mut v1::Metadat
 fn snapshots_that_make_no_sense_are_refused() {
     let newer = |message, version, supported| DecodeError::NewerVersion { message, version, supported };
     check_refused(|message, _| message.version = 2, newer("MetadataSnapshot", 2, 1));
-    check_refused(|_, state| state.feature_level = 9, newer("feature level", 9, FEATURE_LEVEL));
+    check_refused(|_, state| state.feature_level = 99, newer("feature level", 99, FEATURE_LEVEL));
     check_refused(|_, state| state.feature_level = 0, DecodeError::Missing { field: "version" });
     let twice = |field| DecodeError::OutOfOrder { field };
     check_refused(|_, state| state.brokers.push(state.brokers[0].clone()), twice("brokers"));

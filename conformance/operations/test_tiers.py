@@ -1,6 +1,6 @@
 """Tiered storage: old messages move to a store, and readers see no border.
 
-These tests need `minio`. `--full` also needs `weed` of SeaweedFS, and `azurite-blob`.
+These tests need `minio` and `kcat`. `--full` also needs `weed` of SeaweedFS, and `azurite-blob`.
 """
 
 import json
@@ -14,7 +14,7 @@ from time import time
 import httpx
 
 import stores
-from server import DEADLINE, wait_until
+from server import DEADLINE, run, wait_until
 from tiers import KEY, SOON_COLD, TIERED, archive, local_start, offsets, publish, read, refusal, tiers, troubles, value
 
 
@@ -215,13 +215,39 @@ def test_cold_readers_share_requests_and_outlive_an_outage(double, tiered):
     assert sum("/data/" in name for _, name in double.requests) <= 3
 
 
-def test_one_object_holds_the_round_of_many_partitions(double, tiered):
-    server = tiered(double)
-    server.admin("streams", "create", "weather", "--partitions", "200")
-    publish(server, range(200), "weather", "--round-robin")
+def test_one_object_holds_the_round_of_many_partitions(double, tiered, full):
+    server, streams = tiered(double), [f"s{number}" for number in range(50 if full else 1)]
+    for stream in streams:
+        server.admin("streams", "create", stream, "--partitions", "200")
+        publish(server, range(200), stream, "--round-robin")
+    double.requests.clear()
     server.admin("archive", "upload")
-    assert sum(method == "PUT" and "/data/" in name for method, name in double.requests) == 1
-    assert server.shown("archive", "verify")["blocks"] == 200
+    written = [name.split("/")[1] for method, name in double.requests if method == "PUT"]
+    assert [folder for folder in written if folder != "probe"] == ["data", "catalogue"]
+    assert server.shown("archive", "verify")["blocks"] == 200 * len(streams)
+
+
+def test_retention_by_bytes_and_age_covers_both_tiers(folder, tiered):
+    server = tiered(folder)
+    create(server, "--retention-max-bytes", "35KiB")
+    for start in (0, 100, 200):
+        archive(server, range(start, start + 100))
+    assert offsets(server) == list(range(100, 300))
+    server.admin("streams", "alter", "weather", "--retention-max-age", "1ms")
+    server.admin("archive", "upload")
+    assert tiers(server)["archive"] == "no messages"
+    assert server.shown("publish", "weather", "next")["offset"] == 300
+
+
+def test_a_consumer_of_kafka_reads_across_the_border(folder, new_server):
+    server = new_server("server", TIERED | folder.settings)
+    server.configure({"kafka.listen": (address := server.reserve_address())})
+    server.start()
+    create(server)
+    archive(server, range(0, 100))
+    publish(server, range(100, 110))
+    consumed = run("kcat", "-C", "-b", address, "-t", "weather", "-o", "beginning", "-e", "-q")
+    assert consumed.decode().splitlines() == [value(number) for number in range(110)]
 
 
 def test_tiering_is_switched_at_run_time(folder, tiered):

@@ -112,7 +112,8 @@ mod tests {
         assert_eq!(shown(StreamSetting::MinIsr), Some(("majority", false)));
         assert_eq!(shown(StreamSetting::Sync), Some(("100ms", true)));
         assert_eq!(shown(StreamSetting::CompactMaxGoroutines), None);
-        assert_eq!(applied.len(), StreamSetting::names().count() - 1);
+        assert_eq!([StreamSetting::Tiered, StreamSetting::LocalRetention].map(shown), [None, None]);
+        assert_eq!(applied.len(), StreamSetting::names().count() - 3);
         let read = |setting: StreamSetting| {
             applied.iter().find(|applied| applied.setting == setting).map(AppliedSetting::readable)
         };

@@ -39,7 +39,7 @@ def cursor(server, name, stream, partition):
 def test_a_new_cluster_gets_messages_settings_rights_and_positions(folder, old, new):
     old.admin("streams", "create", "prices", "--compact-enabled", "true", "--partitions", "2", "--subject", "shop.prices")
     for price in "123":
-        old.admin("publish", "prices", price, "--key", "tea", "--partition", "1")
+        old.admin("publish", "prices", price, "--key", "tea", "--partition", "1", "--ack", "all")
         old.admin("cursors", "set", "billing", "weather", price)
         old.admin("archive", "upload")
     old.admin("acl", "add", "ada", "--stream", "weather", "--allow", "read")

@@ -319,6 +319,7 @@ def test_leaders_die_and_disks_are_lost(folder, new_cluster):
         return cluster.a.try_admin("partitions", "elect", "weather", "0", "--from-archive", "--yes").returncode == 0
 
     wait_until(elected, "the election")
+    cluster.wait_until_whole()
     publish(cluster.a, range(400, 410))
     assert offsets(cluster.a) == list(range(410))
     assert json.loads(cluster.a.admin("archive", "verify", "--read", "--format", "json"))["faults"] == []

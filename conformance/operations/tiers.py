@@ -53,7 +53,7 @@ def value(number):
 
 def publish(server, numbers, stream="weather", *flags):
     command = [server.programs / "liftbridge-admin", "--address", server.grpc, "--timeout", "300s", "publish", stream, "--stdin"]
-    run(*command, *flags, input="".join(value(number) + "\n" for number in numbers).encode(), env=server.environment)
+    run(*command, "--ack", "all", *flags, input="".join(value(number) + "\n" for number in numbers).encode(), env=server.environment)
 
 
 def archive(server, numbers, stream="weather"):

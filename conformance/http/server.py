@@ -113,9 +113,9 @@ class Server:
     def create(self, stream):
         self.admin("streams", "create", "--name", stream)
 
-    def messages(self, stream="weather"):
+    def messages(self, stream="weather", *flags):
         """All messages of the stream, as the gRPC API delivers them."""
-        return [json.loads(line) for line in self.admin("subscribe", stream, "--format", "json").splitlines()]
+        return [json.loads(line) for line in self.admin("subscribe", stream, "--format", "json", *flags).splitlines()]
 
     def values(self, stream="weather"):
         return [message["value"] for message in self.messages(stream)]

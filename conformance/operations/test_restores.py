@@ -10,7 +10,7 @@ import pytest
 
 import stores
 from server import run, wait_until
-from tiers import KEY, SOON_COLD, TIERED, archive, offsets, publish, read, refusal, troubles
+from tiers import KEY, SOON_COLD, TIERED, archive, offsets, publish, refusal, troubles
 
 ROOT = Path(__file__).parents[2]
 FIXTURE = ROOT / "crates" / "go-directory" / "fixture"
@@ -48,8 +48,8 @@ def test_a_new_cluster_gets_messages_settings_rights_and_positions(folder, old, 
     assert len(new.shown("restore", "--from", folder.url, "--dry-run")["streams"]) == 2
     assert "weather" not in new.admin("streams", "list").decode()
     new.admin("restore", "--from", folder.url, "--yes")
-    assert read(new) == read(old)
-    wait_until(lambda: read(new, "prices", "--partition", "1") == read(old, "prices", "--partition", "1"), "the copy")
+    assert new.messages() == old.messages()
+    wait_until(lambda: new.messages("prices", "--partition", "1") == old.messages("prices", "--partition", "1"), "the copy")
     assert cursor(new, "billing", "weather", 0) == 3
     assert "ada" in new.admin("acl", "list").decode()
     assert "exists" in refusal(new, "restore", "--from", folder.url, "--yes")
@@ -64,7 +64,7 @@ def test_a_new_cluster_gets_messages_settings_rights_and_positions(folder, old, 
 
 
 def test_a_backup_outlives_its_stream(folder, old):
-    between = read(old)[60]["timestamp"]
+    between = old.messages()[60]["timestamp"]
     assert old.shown("backup", "create", "monday")["messages"] == 100
     assert "exists" in refusal(old, "backup", "create", "monday")
     old.admin("streams", "delete", "weather", "--yes")
@@ -155,7 +155,7 @@ def test_a_compacted_stream_at_a_time_has_its_keys(folder, old):
         publish(old, range(start, start + 20), "prices", "--key", "tea")
     wait_until(lambda: offsets(old, "prices")[0] >= 20, "compaction")
     old.admin("archive", "upload")
-    old.admin("restore", "--from", folder.url, "--streams", "prices", "--as", "then", "--at", read(old)[-1]["timestamp"], "--yes")
+    old.admin("restore", "--from", folder.url, "--streams", "prices", "--as", "then", "--at", old.messages()[-1]["timestamp"], "--yes")
     assert offsets(old, "then")[-1] == 19
 
 
@@ -181,7 +181,7 @@ def test_an_interrupted_restore_is_repeated(double, tiered):
 def check_imported(server):
     found = []
     for stream, partition in [("orders", 0), ("orders", 1), ("recent", 0), ("secrets", 0)]:
-        found += [(stream, it) for it in read(server, stream, "--partition", str(partition))]
+        found += [(stream, it) for it in server.messages(stream, "--partition", str(partition))]
     expected = [json.loads(line) for line in (FIXTURE / "expected.jsonl").read_text().splitlines()]
     for (stream, message), wanted in zip(found, expected, strict=True):
         seconds, fraction = message["timestamp"].removesuffix("Z").split(".")
@@ -189,7 +189,7 @@ def check_imported(server):
         assert (stream, nanos) == (wanted["stream"], wanted["time"])
         assert [message.get(it) for it in ("offset", "key", "value")] == [wanted[it] for it in ("offset", "key", "value")]
         assert message.get("headers", {}).get("shop") == wanted["headers"].get("shop")
-    wait_until(lambda: [it["offset"] for it in read(server, "prices")] == [5, 10, 15, 20, 21, 22, 23], "the copy")
+    wait_until(lambda: [it["offset"] for it in server.messages("prices")] == [5, 10, 15, 20, 21, 22, 23], "the copy")
     assert cursor(server, "billing", "orders", 1) == 7
     assert [server.shown("publish", it, "next")["offset"] for it in ("idle", "orders")] == [3, 14]
     assert not any(b"secret 1" in it.read_bytes() for it in (server.directory / "data").rglob("*") if it.is_file())

@@ -15,7 +15,7 @@ import httpx
 
 import stores
 from server import DEADLINE, run, wait_until
-from tiers import KEY, SOON_COLD, TIERED, archive, local_start, offsets, publish, read, refusal, tiers, troubles, value
+from tiers import KEY, SOON_COLD, TIERED, archive, local_start, offsets, publish, refusal, tiers, troubles, value
 
 
 def create(server, *flags, stream="weather"):
@@ -81,7 +81,7 @@ def test_positions_times_and_truncation_reach_into_the_archive(folder, tiered):
     create(server)
     archive(server, range(0, 100))
     archive(server, range(100, 200))
-    messages = read(server)
+    messages = server.messages()
     assert offsets(server, "weather", "--from", "offset:42", "--to", "offset:150") == list(range(42, 151))
     assert offsets(server, "weather", "--reverse") == list(range(199, -1, -1))
     for offset in (0, 57, 100, 199):

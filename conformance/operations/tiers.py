@@ -73,13 +73,9 @@ def local_start(server, stream="weather"):
     return int(found[1]) if found else 0
 
 
-def read(server, stream="weather", *flags):
-    return [json.loads(line) for line in server.admin("subscribe", stream, "--format", "json", *flags).splitlines()]
-
-
 def offsets(server, stream="weather", *flags):
     """The offsets of the messages. Each must have the value that was published there."""
-    messages = read(server, stream, *flags)
+    messages = server.messages(stream, *flags)
     assert all(message["value"] == value(message["offset"]) for message in messages)
     return [message["offset"] for message in messages]
 

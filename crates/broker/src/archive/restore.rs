@@ -37,6 +37,12 @@ pub enum RestoreMode {
     MountPinned,
 }
 
+impl RestoreMode {
+    fn is_mount(self) -> bool {
+        matches!(self, Self::Mount | Self::MountPinned)
+    }
+}
+
 /// Create streams from an archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restore {
@@ -110,7 +116,7 @@ async fn carry_out(node: &Arc<Node>, plan: &Plan) -> Result<Vec<String>, Archive
     if !matches!(mode, RestoreMode::Copy | RestoreMode::Mount) {
         plan.pin(node.replicas.clock.now()).await?;
     }
-    let is_mount = matches!(mode, RestoreMode::Mount | RestoreMode::MountPinned);
+    let is_mount = mode.is_mount();
     // Nothing is created if these cannot be read.
     let positions = if is_mount { positions::Positions::default() } else { positions::read(plan).await? };
     let mut notes = Vec::new();
@@ -155,13 +161,13 @@ async fn create(node: &Node, plan: &Plan, stream: &CataloguedStream) -> Result<S
         node.member.agreement.reach(Command::DeleteStream(DeleteStream { name: name.clone() })).await?;
     }
     let id = node.create_with_inflow(stream.definition.clone(), inflow).await?;
-    node.attach((name, id), &stream.pointers, &plan.locations, !inflow.is_mount() && is_copied(mode, stream)).await?;
+    node.attach((name, id), &stream.pointers, &plan.locations, is_copied(mode, stream)).await?;
     Ok(id)
 }
 
-/// Compaction needs the whole log on the disk.
+/// Compaction needs the whole log on the disk. A mount only reads from the store.
 fn is_copied(mode: RestoreMode, stream: &CataloguedStream) -> bool {
-    mode == RestoreMode::Copy || stream.pointers.iter().any(|pointer| pointer.is_compacted)
+    mode == RestoreMode::Copy || !mode.is_mount() && stream.pointers.iter().any(|pointer| pointer.is_compacted)
 }
 
 /// Whether an interrupted restore has left the stream. It has never taken a publish.

@@ -68,7 +68,7 @@ impl Plan {
     /// Whether the request is for the rights too.
     pub(super) fn restores_rights(&self) -> bool {
         let Restore { mode, streams, rename, .. } = &self.request;
-        !matches!(mode, RestoreMode::Mount | RestoreMode::MountPinned) && streams.is_empty() && rename.is_none()
+        !mode.is_mount() && streams.is_empty() && rename.is_none()
     }
 
     /// The operator must learn before the restore that a rule which denied access may no longer apply.
@@ -132,7 +132,7 @@ impl Plan {
         if used().any(|pointer| !pointer.master_keys.is_empty()) {
             definition.overrides.encryption.get_or_insert(true);
         }
-        if matches!(self.request.mode, RestoreMode::Mount | RestoreMode::MountPinned) {
+        if self.request.mode.is_mount() {
             definition.overrides.topic_configs.set(TopicConfigs::LISTENS, "false");
         } else {
             self.notes.extend(node.spare_old_messages(definition, used().map(|pointer| pointer.oldest_time).min()));

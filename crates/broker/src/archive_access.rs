@@ -1,6 +1,6 @@
 //! This server's way to the archives, and its troubles with them. Partitions read through it, and `archive` uploads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -140,22 +140,28 @@ impl ArchiveAccess {
         F: Future<Output = Result<T, ArchiveError>>,
     {
         let (end, _waiting) = (Instant::now() + self.config.read_timeout, Waiting::begin());
-        let mut reason = "the object store does not answer".to_owned();
+        let mut reason = None;
         while let Ok(result) = timeout_at(end, read(self.archives().clone())).await {
             match result {
                 Ok(found) => {
                     *self.outage.lock() = None;
                     return Ok(found);
                 }
-                Err(error) => reason = error.to_string(),
+                Err(error) => drop(self.note_outage(reason.insert(error.to_string()))),
             }
-            self.note_outage(&reason);
             tokio::time::sleep_until(end.min(Instant::now() + READ_PAUSE)).await;
             if Instant::now() >= end {
                 break;
             }
         }
-        Err(self.note_outage(&reason))
+        Err(self.note_outage(&reason.unwrap_or_else(|| self.silence())))
+    }
+
+    /// The reason for a reader whose time is over before its first request has ended.
+    fn silence(&self) -> String {
+        let state = self.metadata.state();
+        let urls = BTreeSet::from_iter(state.archive().locations.values().map(|location| location.url.as_str()));
+        format!("the object store does not answer: {}", Vec::from_iter(urls).join(" or "))
     }
 
     /// Returns the text for readers.

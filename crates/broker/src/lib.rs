@@ -72,11 +72,11 @@ pub use kafka_groups::{
     KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError, KafkaGroupsFuture, KafkaMember, RestoredPartition,
 };
 pub use liftbridge_partition::{
-    AckRefusal, Acked, BatchDelivery, ChangeKeys, Copies, Delivery, Duplicate, EventTimes, GoOn, LeaseChange,
-    MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, ProducerLimits,
-    ProducersQuery, ProducersReport, Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, ReadBatches,
-    ReadFailure, Refusals, ReplyQueue, ServerShortage, StartPosition, StopPosition, StreamMetrics, SubscribeError,
-    SubscriptionEnd, SyncRules, record_bytes, record_copy, record_memory_bytes,
+    AckRefusal, Acked, BatchDelivery, ChangeKeys, Copies, DamagedTier, Delivery, Duplicate, EventTimes, GoOn,
+    LeaseChange, MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus,
+    ProducerLimits, ProducersQuery, ProducersReport, Publish, PublishError, PublishOutcome, PublishReply,
+    QueuedOutcome, ReadBatches, ReadFailure, Refusals, ReplyQueue, ServerShortage, StartPosition, StopPosition,
+    StreamMetrics, SubscribeError, SubscriptionEnd, SyncRules, record_bytes, record_copy, record_memory_bytes,
 };
 pub use peers::{
     Join, JoinAnswer, NoPeers, PartitionExtent, PeerAnswer, PeerCall, PeerError, PeerInbox, Peers, PositionCorrection,

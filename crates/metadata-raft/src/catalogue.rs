@@ -108,6 +108,21 @@ impl ClusterState {
     }
 }
 
+impl Stream {
+    /// The command that would create this stream.
+    pub fn definition(&self) -> CreateStream {
+        CreateStream {
+            name: self.name.clone(),
+            subject: self.subject.clone(),
+            group: self.group.clone(),
+            partitions: u32::try_from(self.partitions.len()).unwrap_or(u32::MAX),
+            replicas: self.replicas,
+            overrides: self.overrides.clone(),
+            at: self.created_at,
+        }
+    }
+}
+
 fn catalogued(stream: &Stream) -> CataloguedStream {
     let pointer = |partition: &Partition| match partition.archive.source.clone().or_else(|| partition.archived()) {
         Some(pointer) => Arc::unwrap_or_clone(pointer),
@@ -115,15 +130,7 @@ fn catalogued(stream: &Stream) -> CataloguedStream {
     };
     CataloguedStream {
         id: stream.id,
-        definition: CreateStream {
-            name: stream.name.clone(),
-            subject: stream.subject.clone(),
-            group: stream.group.clone(),
-            partitions: u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX),
-            replicas: stream.replicas,
-            overrides: stream.overrides.clone(),
-            at: stream.created_at,
-        },
+        definition: stream.definition(),
         pointers: stream.partitions.iter().map(pointer).collect(),
         readonly: stream.numbered_partitions().filter(|(_, it)| it.readonly).map(|(id, _)| id).collect(),
     }

@@ -166,9 +166,7 @@ pub enum SubscriptionEnd {
     LeadershipMoved,
     /// Stored bytes do not match their checksum. All other records can still be read: subscribe again as `go_on`
     /// says.
-    #[error(
-        "data loss in stream `{stream}` partition {partition}: offsets {start} to {last} are damaged on disk; {go_on}"
-    )]
+    #[error("data loss in stream `{stream}` partition {partition}: offsets {start} to {last} are {tier}; {go_on}")]
     DataLoss {
         /// The stream.
         stream: String,
@@ -178,6 +176,8 @@ pub enum SubscriptionEnd {
         start: Offset,
         /// The last damaged offset.
         last: Offset,
+        /// Where they are damaged.
+        tier: DamagedTier,
         /// How to read the records behind the damage.
         go_on: GoOn,
     },
@@ -196,6 +196,17 @@ pub enum SubscriptionEnd {
     /// The server is stopping.
     #[error("server is shutting down")]
     ShuttingDown,
+}
+
+/// Where a subscription met damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum DamagedTier {
+    /// In the files of this server.
+    #[error("damaged on disk")]
+    Disk,
+    /// In the object store.
+    #[error("missing or damaged in the archive (see `liftbridge-admin archive verify --read`)")]
+    Archive,
 }
 
 /// How to go on after a subscription met damage.

@@ -47,11 +47,14 @@ mod write;
 
 pub use archive_reads::{ArchiveFuture, ArchiveReads, ArchivedBlock};
 pub use clock::{Clock, SystemClock};
-pub use errors::{AckRefusal, GoOn, MetadataUnavailable, NoMajority, PublishError, SubscribeError, SubscriptionEnd};
+pub use errors::{
+    AckRefusal, DamagedTier, GoOn, MetadataUnavailable, NoMajority, PublishError, SubscribeError, SubscriptionEnd,
+};
 pub use files::{DoubtedLogs, KnownLogs, Line, LogKey, Missing, ServerShortage, clean_stop, one_line_file, place_of};
 pub use handle::{Completion, Handover};
 pub use host::{PartitionHost, SharedFiles};
 pub use host_config::{HostConfig, SyncRules};
+pub use housekeeping::retention_limits;
 pub use housekeeping::{ChangeKeys, Pace, PartitionKeys};
 pub use links::{NoLinks, PartitionLinks, PartitionMessage};
 pub use metrics::{Metrics, as_gauge};

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use crate::cache::Cache;
 use crate::error::ArchiveError;
 use crate::folder::Folder;
-use crate::format::Span;
+use crate::format::{Span, Table};
 use crate::metrics::READ_BYTES;
 use crate::store::Stores;
 
@@ -21,6 +21,8 @@ use crate::store::Stores;
 pub(crate) const DOWNLOADS_MAX: usize = 16;
 /// The memory for manifests. It holds those of 10,000 small partitions.
 const MANIFEST_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The memory for tables of contents. They are read only after a loss.
+const TABLE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// A cluster's own archive, and those from which it has restored streams. Clones share everything.
 #[derive(Clone, Debug)]
@@ -33,6 +35,7 @@ pub(crate) struct Parts {
     pub(crate) keys: KeyRing,
     pub(crate) blocks: Arc<Cache<Arc<[Batch]>>>,
     pub(crate) manifests: Arc<Cache<Arc<[Span]>>>,
+    pub(crate) tables: Arc<Cache<Option<Arc<Table>>>>,
     stores: Arc<dyn Stores>,
     folders: RwLock<BTreeMap<ArchiveId, Folder>>,
     downloads: Semaphore,
@@ -46,6 +49,7 @@ impl Archives {
             keys,
             blocks: Cache::new(cache_bytes),
             manifests: Cache::new(MANIFEST_BYTES_MAX),
+            tables: Cache::new(TABLE_BYTES_MAX),
             stores,
             folders: RwLock::default(),
             downloads: Semaphore::new(DOWNLOADS_MAX),
@@ -62,7 +66,7 @@ impl Archives {
     /// # Errors
     /// When this process cannot use the URL.
     pub fn learn(&self, location: &ArchiveLocation) -> Result<Folder, ArchiveError> {
-        if let Some(known) = self.0.folders.read().get(&location.id()).filter(|known| known.location() == *location) {
+        if let Some(known) = self.0.folders.read().get(&location.id()).filter(|known| known.is_at(location)) {
             return Ok(known.clone());
         }
         let folder = Folder::new(self.0.stores.open(&location.url).map_err(ArchiveError::Other)?, &location.cluster_id);
@@ -78,6 +82,10 @@ impl Archives {
         let unknown =
             || ArchiveError::Other("this server cannot open the archive: set `storage.tiered.remote`".to_owned());
         self.0.folders.read().get(&id).cloned().ok_or_else(unknown)
+    }
+
+    pub(crate) fn locations(&self) -> Vec<ArchiveLocation> {
+        self.0.folders.read().values().map(Folder::location).collect()
     }
 
     /// The bytes at `place`. There are fewer if the object is too short.

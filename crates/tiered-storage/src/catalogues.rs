@@ -53,7 +53,12 @@ pub enum Pin {
 /// Whether every store can hold a backup with this name, and restores do not use it for their pins.
 pub fn is_legal_backup_name(name: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    (1..=64).contains(&name.len()) && name.bytes().all(is_plain) && !name.starts_with('.') && !name.starts_with(CLONE)
+    (1..=64).contains(&name.len()) && name.bytes().all(is_plain) && !name.starts_with('.') && !is_restore_pin(name)
+}
+
+/// Whether the pin with this name keeps the objects of restored streams.
+pub fn is_restore_pin(name: &str) -> bool {
+    name.starts_with(CLONE)
 }
 
 impl Folder {
@@ -136,7 +141,7 @@ impl Archives {
         pinned
     }
 
-    fn encode_catalogue(
+    pub(crate) fn encode_catalogue(
         &self,
         folder: &Folder,
         catalogue: &Catalogue,
@@ -168,7 +173,12 @@ impl Archives {
         }))
     }
 
-    fn decode_catalogue(&self, folder: &Folder, path: &str, bytes: &[u8]) -> Result<Catalogue, ArchiveError> {
+    pub(crate) fn decode_catalogue(
+        &self,
+        folder: &Folder,
+        path: &str,
+        bytes: &[u8],
+    ) -> Result<Catalogue, ArchiveError> {
         let opened =
             KeyRing::sealed_by(bytes).map(|_| self.0.keys.open_file(&sealing_place(folder), bytes)).transpose()?;
         let body =

@@ -143,5 +143,6 @@ async fn write_manifest(packer: &mut Packer, spans: &[Span]) -> Result<Place, Ar
     let bytes = encode_manifest(spans);
     let place = packer.reserve(bytes.len()).await?;
     packer.push(&bytes);
+    packer.table.add_manifest(place.position, bytes);
     Ok(place)
 }

@@ -14,6 +14,7 @@ use crate::store::{Listed, Store};
 const MARKER: &str = "archive.json";
 const CLOSED: &str = "closed";
 pub(crate) const DATA: &str = "data";
+pub(crate) const CONTENTS: &str = "contents";
 
 /// One cluster's archive.
 #[derive(Clone, Debug)]
@@ -52,6 +53,10 @@ impl Folder {
     /// Where it is.
     pub fn location(&self) -> ArchiveLocation {
         ArchiveLocation { cluster_id: self.cluster_id.to_string(), url: self.store.url().to_owned() }
+    }
+
+    pub(crate) fn is_at(&self, location: &ArchiveLocation) -> bool {
+        *self.cluster_id == location.cluster_id && self.store.url() == location.url
     }
 
     /// Begins the archive. Call this only before the cluster has agreed on it. Later, a missing marker means that the
@@ -123,6 +128,10 @@ impl Folder {
 
     pub(crate) fn data_name(object: ObjectId) -> String {
         format!("{DATA}/{}", object_name(object))
+    }
+
+    pub(crate) fn contents_name(object: ObjectId) -> String {
+        format!("{CONTENTS}/{}", object_name(object))
     }
 
     pub(crate) fn lost(&self, name: &str, how: &'static str) -> ArchiveError {

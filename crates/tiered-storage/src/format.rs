@@ -1,14 +1,16 @@
-//! The bytes of manifests and pins, and the frame that they share with catalogues. Numbers are little-endian.
+//! The bytes of manifests, tables of contents and pins, and the frame that they share with catalogues. Numbers are little-endian.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 use liftbridge_types::{ArchiveId, ArchiveWriter, BrokerIncarnation, ObjectId, Offset, Place, Timestamp};
 
 // The first bytes of each kind. The last one is the version. Stored: never reuse a value.
 const MANIFEST: [u8; 4] = *b"LBM\x01";
 const OBJECT_LIST: [u8; 4] = *b"LBP\x01";
+const TABLE: [u8; 4] = *b"LBT\x01";
 pub(crate) const CATALOGUE: [u8; 4] = *b"LBC\x01";
 
 /// One entry of a manifest: a block of batches, or a link to a leaf. A leaf is a manifest that has only blocks.
@@ -116,6 +118,45 @@ fn get_span(rest: &mut &[u8]) -> Option<Span> {
     })
 }
 
+/// The table of contents of a data object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Table {
+    /// The streams of the manifests, as the bytes of a catalogue.
+    pub(crate) catalogue: Bytes,
+    /// By their positions in the data object.
+    pub(crate) manifests: BTreeMap<u32, Bytes>,
+}
+
+impl Table {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let put_sized = |body: &mut Vec<u8>, bytes: &[u8]| {
+            body.put_u64_le(bytes.len() as u64);
+            body.put_slice(bytes);
+        };
+        let mut body = Vec::new();
+        put_sized(&mut body, &self.catalogue);
+        for (position, manifest) in &self.manifests {
+            body.put_u32_le(*position);
+            put_sized(&mut body, manifest);
+        }
+        frame(TABLE, &body)
+    }
+
+    /// `None` if the bytes are damaged.
+    pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
+        let get_sized = |rest: &mut &[u8]| {
+            let length = usize::try_from(rest.try_get_u64_le().ok()?).ok()?;
+            Some(bytes.slice_ref(rest.split_off(..length)?))
+        };
+        let mut rest = unframe(TABLE, bytes)?;
+        let mut table = Self { catalogue: get_sized(&mut rest)?, manifests: BTreeMap::new() };
+        while !rest.is_empty() {
+            table.manifests.insert(rest.try_get_u32_le().ok()?, get_sized(&mut rest)?);
+        }
+        Some(table)
+    }
+}
+
 pub(crate) fn encode_objects(objects: impl Iterator<Item = ObjectId>) -> Vec<u8> {
     let mut body = Vec::new();
     objects.for_each(|object| put_object(&mut body, object));
@@ -141,7 +182,7 @@ fn get_object(rest: &mut &[u8]) -> Option<ObjectId> {
     Some(ObjectId { archive, writer, number: rest.try_get_u64_le().ok()? })
 }
 
-/// The name of an object within the folder `data` of its archive.
+/// The name of an object within the folders `data` and `contents` of its archive.
 pub(crate) fn object_name(ObjectId { writer, number, .. }: ObjectId) -> String {
     format!("{:020}-{:08x}/{number:020}", writer.incarnation.get(), writer.salt)
 }
@@ -196,6 +237,16 @@ mod tests {
             assert_eq!((decode_manifest(&damaged), decode_manifest(&bytes[..at])), (None, None), "{at}");
         }
         assert_eq!(decode_manifest(&encode_manifest(&[span(), span()])), None);
+    }
+
+    #[test]
+    fn the_bytes_of_a_table_never_change_and_a_cut_one_is_refused() {
+        let table = Table { catalogue: "c".into(), manifests: [(7, "mm".into())].into() };
+        let bytes = Bytes::from(table.encode());
+        let body = b"\x01\0\0\0\0\0\0\0c\x07\0\0\0\x02\0\0\0\0\0\0\0mm";
+        assert_eq!((&bytes[..4], &bytes[8..], Table::decode(&bytes)), (&b"LBT\x01"[..], &body[..], Some(table)));
+        assert_eq!(Table::decode(&frame(TABLE, &body[..body.len() - 1]).into()), None);
+        assert!((0..bytes.len()).all(|length| Table::decode(&bytes.slice(..length)).is_none()));
     }
 
     #[test]

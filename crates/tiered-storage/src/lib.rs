@@ -10,6 +10,7 @@
 mod archives;
 mod cache;
 mod catalogues;
+mod contents;
 mod error;
 mod extension;
 mod folder;
@@ -28,7 +29,7 @@ mod sweep;
 mod verify;
 
 pub use archives::Archives;
-pub use catalogues::{CatalogueName, Pin, is_legal_backup_name};
+pub use catalogues::{CatalogueName, Pin, is_legal_backup_name, is_restore_pin};
 pub use error::ArchiveError;
 pub use extension::Extension;
 pub use folder::{Folder, clusters_in};

@@ -12,19 +12,26 @@ use crate::error::ArchiveError;
 use crate::format::{Span, decode_manifest, total};
 
 impl Archives {
-    /// The spans of the manifest or leaf at `place`.
+    /// The spans of the manifest or leaf at `place`, or else of its copy.
     pub(crate) async fn manifest(&self, place: Place) -> Result<Arc<[Span]>, ArchiveError> {
         let archives = self.clone();
         let download = async move {
-            // The first answer may have been damaged on its way.
-            for _ in 0..2 {
-                if let Some(spans) = decode_manifest(&archives.download(place).await?) {
-                    return Ok(sized(spans));
-                }
+            match archives.download_manifest(place).await {
+                Err(error) if error.is_loss() => archives.copy_of_manifest(place).await?.map(sized).ok_or(error),
+                spans => spans.map(sized),
             }
-            Err(archives.damaged(place))
         };
         self.0.manifests.get(place, false, download).0.await
+    }
+
+    async fn download_manifest(&self, place: Place) -> Result<Vec<Span>, ArchiveError> {
+        // The first answer may have been damaged on its way.
+        for _ in 0..2 {
+            if let Some(spans) = decode_manifest(&self.download(place).await?) {
+                return Ok(spans);
+            }
+        }
+        Err(self.damaged(place))
     }
 
     /// Keeps a manifest that this process has written, because its next round begins with it.

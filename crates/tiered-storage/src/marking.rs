@@ -68,8 +68,9 @@ impl Archives {
             let decoded =
                 bytes.clone().map(|bytes| bytes.get(at..at + place.length as usize).and_then(decode_manifest));
             let spans = match decoded.transpose() {
-                Some(spans) => spans,
-                None => self.manifest(place).await.map(|spans| spans.to_vec()),
+                Some(Ok(spans)) => Ok(spans),
+                Some(Err(error)) if !error.is_loss() => Err(error),
+                _ => self.manifest(place).await.map(|spans| spans.to_vec()),
             };
             manifests.push((place, spans));
         }
@@ -92,7 +93,7 @@ impl Archives {
                 return Ok(Some(found.offsets.start.max(pointer.start)));
             }
         }
-        // The manifest came from memory. The upload of the last message writes a new one.
+        // The manifest came from memory or from its copy. The upload of the last message writes a new one.
         Ok(pointer.end.previous().filter(|_| objects.contains(&manifest.object)))
     }
 }

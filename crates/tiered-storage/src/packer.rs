@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use liftbridge_types::{ArchiveWriter, ObjectId, Place};
 
+use crate::archives::Archives;
+use crate::contents::Contents;
 use crate::error::ArchiveError;
 use crate::folder::Folder;
 use crate::metrics::UPLOADED_BYTES;
@@ -14,18 +16,21 @@ pub const OBJECT_BYTES_TARGET: usize = 32 * 1024 * 1024;
 /// Fills and uploads the objects of one process.
 #[derive(Debug)]
 pub struct Packer {
+    archives: Archives,
     folder: Folder,
     /// The object that is being filled.
     object: ObjectId,
     content: Vec<u8>,
+    pub(crate) table: Contents,
     /// The most bytes a second. 0 = no limit.
     rate: u64,
 }
 
 impl Packer {
     /// There must be only one packer for each writer, because it numbers the objects.
-    pub fn new(folder: Folder, writer: ArchiveWriter, rate: u64) -> Self {
-        Self { object: ObjectId { archive: folder.id(), writer, number: 1 }, folder, content: Vec::new(), rate }
+    pub fn new(archives: &Archives, folder: Folder, writer: ArchiveWriter, rate: u64) -> Self {
+        let object = ObjectId { archive: folder.id(), writer, number: 1 };
+        Self { archives: archives.clone(), folder, object, content: Vec::new(), table: Contents::default(), rate }
     }
 
     pub(crate) fn folder(&self) -> &Folder {
@@ -34,7 +39,7 @@ impl Packer {
 
     /// Gives up the bytes that are not uploaded yet. Returns the number of the next object.
     pub(crate) fn begin_anew(&mut self) -> u64 {
-        self.content = Vec::new();
+        (self.content, self.table) = Default::default();
         self.object.number += 1;
         self.object.number
     }
@@ -60,7 +65,7 @@ impl Packer {
         self.content.extend_from_slice(bytes);
     }
 
-    /// Uploads the object that is being filled, if it has any bytes.
+    /// Uploads the object that is being filled, if it has any bytes. Then uploads its table of contents.
     ///
     /// # Errors
     /// When the store refuses. Then no place in that object may be used.
@@ -68,10 +73,13 @@ impl Packer {
         if self.content.is_empty() {
             return Ok(());
         }
-        let (name, content) = (Folder::data_name(self.object), std::mem::take(&mut self.content));
-        let bytes = content.len() as u64;
+        let (object, content) = (self.object, std::mem::take(&mut self.content));
+        let (bytes, table) = (content.len() as u64, std::mem::take(&mut self.table));
         self.object.number += 1;
-        self.folder.put(&name, content).await?;
+        self.folder.put(&Folder::data_name(object), content).await?;
+        if let Some(table) = table.encode(&self.archives, &self.folder)? {
+            self.folder.put(&Folder::contents_name(object), table).await?;
+        }
         metrics::counter!(UPLOADED_BYTES).increment(bytes);
         Ok(())
     }

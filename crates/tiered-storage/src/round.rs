@@ -11,7 +11,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use liftbridge_commitlog::{Batch, RetentionLimits, SegmentSummary};
 use liftbridge_metadata_raft::{
-    ARCHIVE_ITEMS_MAX, ArchivedPartition, BrokerLife, CommitArchive, PartitionName, RoundAnswer,
+    ARCHIVE_ITEMS_MAX, ArchivedPartition, BrokerLife, CommitArchive, CreateStream, PartitionName, RoundAnswer,
 };
 use liftbridge_types::{ArchivePointer, LeaderEpoch, ObjectId, Offset, Timestamp};
 
@@ -57,6 +57,8 @@ pub trait Committer: Send + Sync {
 pub struct Job<'a> {
     /// The partition.
     pub partition: PartitionName,
+    /// Its stream, for the table of contents.
+    pub definition: CreateStream,
     /// The epoch of this server's leadership.
     pub leader_epoch: LeaderEpoch,
     /// The version of its pointer.
@@ -151,6 +153,9 @@ impl Round<'_> {
         if job.rewraps && next.manifest == job.pointer.as_ref().and_then(|pointer| pointer.manifest) {
             self.check_open().await?;
             next = Extension::new(&self.uploads.archives, next, false).finish(&mut self.uploads.packer, true).await?;
+        }
+        if next.manifest.is_some() && next.manifest != job.pointer.as_ref().and_then(|pointer| pointer.manifest) {
+            self.uploads.packer.table.add_pointer(job, &next);
         }
         if next != job.pointer.as_deref().cloned().unwrap_or_default() {
             let Job { leader_epoch, version, .. } = *job;

@@ -10,11 +10,12 @@ use std::sync::Arc;
 
 use liftbridge_commitlog::KeyRing;
 use liftbridge_metadata_raft::Catalogue;
-use liftbridge_types::{ArchivePointer, Offset};
+use liftbridge_types::{ArchivePointer, ObjectId, Offset};
 use tokio::task::JoinHandle;
 
 use crate::archives::Archives;
 use crate::catalogues::Pin;
+use crate::folder::Folder;
 use crate::marking::Marks;
 use bucket::{Access, Bucket};
 use cluster::{CLUSTER_ID, Cluster, PARTITIONS, SERVERS, value_of};
@@ -132,7 +133,28 @@ impl Run {
         assert_eq!(swept.kept_objects, marks.objects.len() as u64);
         assert_eq!(controller.verify(&catalogue, None).await.unwrap().faults, [""; 0]);
         self.check(&catalogue).await;
+        let rebuilt = controller.rebuild_catalogue(&folder).await.unwrap().unwrap();
+        for (rebuilt, agreed) in rebuilt.pointers().zip(catalogue.pointers()).filter(|(_, it)| it.manifest.is_some()) {
+            assert!(rebuilt.end == agreed.end && rebuilt.start <= agreed.start, "{rebuilt:?} for {agreed:?}");
+        }
+        for object in &marks.objects {
+            self.check_loss_of(*object, &catalogue).await;
+        }
         self.cluster.refused_commits()
+    }
+
+    /// A lost object costs only the blocks in it, even if it has manifests.
+    async fn check_loss_of(&self, object: ObjectId, catalogue: &Catalogue) {
+        let [whole, damaged] = [(); 2].map(|()| archives(&self.bucket.frozen_copy(), 0));
+        damaged.folder(object.archive).unwrap().delete(&Folder::data_name(object)).await.unwrap();
+        for pointer in catalogue.pointers() {
+            for span in whole.spans(pointer).await.unwrap() {
+                for block in whole.blocks_of(&span, &pointer.offsets()).await.unwrap() {
+                    let read = damaged.block(pointer, block.offsets.start.max(pointer.start), 0).await.unwrap();
+                    assert_eq!(read.loss.is_some(), block.place.object == object, "{block:?} without {object:?}");
+                }
+            }
+        }
     }
 }
 

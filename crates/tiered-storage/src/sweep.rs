@@ -10,7 +10,7 @@ use liftbridge_types::{ArchiveId, Timestamp};
 use crate::archives::Archives;
 use crate::catalogues::Pin;
 use crate::error::ArchiveError;
-use crate::folder::{DATA, Folder};
+use crate::folder::{CONTENTS, DATA, Folder};
 use crate::format::parse_object_name;
 use crate::marking::Marks;
 use crate::metrics::SWEPT_OBJECTS;
@@ -45,12 +45,20 @@ impl Archives {
         }
         // An unmounted drive lists no pins.
         folder.check_open().await?;
+        // A server that was started from a copy of a data directory shares this archive with the original. Each takes
+        // the other's uploads for given up. The other's catalogues say that they are not.
+        let is_garbage =
+            |object: &_| !marks.objects.contains(object) && states.iter().all(|state| state.is_settled(*object));
+        // The tables go first, because a restore without a catalogue trusts them.
+        for listed in folder.list(CONTENTS).await? {
+            if let Some(object) = parse_object_name(folder.id(), &listed.name).filter(is_garbage) {
+                folder.delete(&Folder::contents_name(object)).await?;
+            }
+        }
         let mut swept = Swept::default();
         for listed in folder.list(DATA).await? {
             let Some(object) = parse_object_name(folder.id(), &listed.name) else { continue };
-            // A server that was started from a copy of a data directory shares this archive with the original. Each
-            // takes the other's uploads for given up. The other's catalogues say that they are not.
-            if marks.objects.contains(&object) || !states.iter().all(|state| state.is_settled(object)) {
+            if !is_garbage(&object) {
                 swept.kept_objects += 1;
                 continue;
             }

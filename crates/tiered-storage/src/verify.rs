@@ -23,6 +23,8 @@ pub struct Verified {
     pub blocks: u64,
     /// Their bytes.
     pub bytes: u64,
+    /// The number of blocks whose messages are lost. A lost manifest without a copy counts as one.
+    pub lost_blocks: u64,
     /// The first faults, one line each.
     pub faults: Vec<String>,
     /// The objects that are missing or damaged.
@@ -62,13 +64,13 @@ impl Verifier<'_> {
     async fn check_pointer(&mut self, pointer: &ArchivePointer) -> Result<(), ArchiveError> {
         let Some(manifest) = pointer.manifest else { return Ok(()) };
         let spans = self.archives.spans(pointer).await;
-        let Some(spans) = self.unless_lost(spans, manifest, pointer.offsets())? else { return Ok(()) };
-        self.check_size(manifest, pointer.offsets()).await?;
+        let Some(spans) = self.unless_lost(spans, manifest, Some(pointer.offsets()))? else { return Ok(()) };
+        self.check_size(manifest, None).await?;
         for span in spans {
             let blocks = self.archives.blocks_of(&span, &pointer.offsets()).await;
-            let Some(blocks) = self.unless_lost(blocks, span.place, span.offsets.clone())? else { continue };
+            let Some(blocks) = self.unless_lost(blocks, span.place, Some(span.offsets.clone()))? else { continue };
             if span.is_link() {
-                self.check_size(span.place, span.offsets).await?;
+                self.check_size(span.place, None).await?;
             }
             for block in blocks {
                 self.check_block(block).await?;
@@ -80,18 +82,18 @@ impl Verifier<'_> {
     async fn check_block(&mut self, span: Span) -> Result<(), ArchiveError> {
         self.verified.blocks += 1;
         self.verified.bytes += span.bytes;
-        let is_there = self.check_size(span.place, span.offsets.clone()).await?;
+        let is_there = self.check_size(span.place, Some(span.offsets.clone())).await?;
         let Some(rate) = self.read_rate.filter(|_| is_there) else { return Ok(()) };
         tokio::time::sleep(Duration::from_secs_f64(f64::from(span.place.length) / rate.max(1) as f64)).await;
         let read = self.archives.download_block(&span).await.and_then(|batches| {
             let is_whole = Block { offsets: span.offsets.clone(), batches, loss: None }.is_whole();
             is_whole.then_some(()).ok_or_else(|| self.archives.damaged(span.place))
         });
-        self.unless_lost(read, span.place, span.offsets).map(drop)
+        self.unless_lost(read, span.place, Some(span.offsets)).map(drop)
     }
 
     /// Whether the list of the archive has the bytes at `place`.
-    async fn check_size(&mut self, place: Place, offsets: Range<Offset>) -> Result<bool, ArchiveError> {
+    async fn check_size(&mut self, place: Place, offsets: Option<Range<Offset>>) -> Result<bool, ArchiveError> {
         let archive = place.object.archive;
         let folder = self.archives.folder(archive)?;
         if let Entry::Vacant(unlisted) = self.sizes.entry(archive) {
@@ -108,18 +110,21 @@ impl Verifier<'_> {
         Ok(self.unless_lost(checked, place, offsets)?.is_some())
     }
 
-    /// Notes a loss. Any other error ends the comparison.
+    /// Notes the loss of `offsets`, or without them of a manifest that has a copy. Any other error ends the comparison.
     fn unless_lost<T>(
         &mut self,
         result: Result<T, ArchiveError>,
         place: Place,
-        offsets: Range<Offset>,
+        offsets: Option<Range<Offset>>,
     ) -> Result<Option<T>, ArchiveError> {
         let Err(ArchiveError::Lost { object, how }) = result else { return result.map(Some) };
         self.verified.damaged.insert(place.object);
+        self.verified.lost_blocks += u64::from(offsets.is_some());
         if self.verified.faults.len() < FAULTS_MAX {
-            let (partition, first, last) = (&self.partition, offsets.start, offsets.end.get().saturating_sub(1));
-            self.verified.faults.push(format!("{partition}, offsets {first} to {last}: {object} is {how}"));
+            let part = offsets.map_or("a list of blocks, whose copy is in use".to_owned(), |offsets| {
+                format!("offsets {} to {}", offsets.start, offsets.end.get().saturating_sub(1))
+            });
+            self.verified.faults.push(format!("{}, {part}: {object} is {how}", self.partition));
         }
         Ok(None)
     }

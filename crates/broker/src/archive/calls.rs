@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::{ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, Catalogue};
-use liftbridge_tiered_storage::{ArchiveError, Folder, Pin, Swept, Verified, is_legal_backup_name};
+use liftbridge_tiered_storage::{ArchiveError, Folder, Pin, Swept, Verified, is_legal_backup_name, is_restore_pin};
 use liftbridge_types::Timestamp;
 use tokio::time::Instant;
 
@@ -54,7 +54,7 @@ pub struct Backup {
     pub bytes: u64,
     /// The master keys that a restore needs.
     pub master_keys: Vec<String>,
-    /// Set if this is no backup that can be restored here, or if it needs another archive too.
+    /// Set if this is no backup that can be restored here, if it lacks messages, or if it needs another archive too.
     pub remark: Option<String>,
 }
 
@@ -133,7 +133,9 @@ impl AdminCalls<'_> {
         if let Some(gap) = gap {
             return Err(ArchiveCallError::Refused(format!("no backup was made: {gap}")));
         }
-        Ok(Backup::of(name.to_owned(), &self.node.write_backup(name, catalogue.time).await?))
+        let damage = self.node.lasting_loss().await;
+        let backup = Backup::of(name.to_owned(), &self.node.write_backup(name, catalogue.time).await?);
+        Ok(Backup { remark: damage.or(backup.remark), ..backup })
     }
 
     /// The backups, and the pins of restored streams, oldest first.
@@ -169,7 +171,7 @@ impl AdminCalls<'_> {
     pub async fn delete_backup(self, _request: Authorized<ChangeArchive>, name: &str) -> Result<(), ArchiveCallError> {
         let folder = self.node.own_folder().await?;
         folder.check_open().await?;
-        if name.starts_with("clone-") {
+        if is_restore_pin(name) {
             return Err(ArchiveCallError::Refused(
                 "this is no backup, but the pin of restored streams, which would lose messages. If their cluster is gone, \
                  delete it in the folder `pins` of the store"
@@ -210,6 +212,18 @@ impl Node {
             }
         }
         self.run_round(is_backup, Vec::new(), UPLOAD_PATIENCE).await
+    }
+
+    /// Why a backup may lack messages of earlier uploads. The first check has the lost ones uploaded again.
+    async fn lasting_loss(&self) -> Option<String> {
+        for _ in 0..2 {
+            match self.verify(false).await {
+                Ok(verified) if verified.lost_blocks == 0 => return None,
+                Ok(_) => {}
+                Err(error) => return Some(format!("its earlier objects were not checked: {error}")),
+            }
+        }
+        Some("it lacks messages that the store has lost: see `archive verify`".to_owned())
     }
 
     pub(super) async fn verify(&self, reads: bool) -> Result<Verified, ArchiveCallError> {

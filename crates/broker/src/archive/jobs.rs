@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use liftbridge_commitlog::{LogView, RetentionLimits, SegmentSummary};
-use liftbridge_metadata_raft::{Partition as AgreedPartition, PartitionName};
-use liftbridge_partition::{Partition, ReadFailure, RunState};
+use liftbridge_commitlog::{LogView, SegmentSummary};
+use liftbridge_metadata_raft::{Partition as AgreedPartition, PartitionName, Stream};
+use liftbridge_partition::{Partition, ReadFailure, RunState, retention_limits};
 use liftbridge_tiered_storage::{ArchiveError, Job, LeaderLog, LogRead, Round};
-use liftbridge_types::{ObjectId, Offset, StreamSettings};
+use liftbridge_types::{ObjectId, Offset};
 
 use super::inflows::Inflow;
 use crate::node::Node;
@@ -72,7 +72,7 @@ impl Led {
         node: &Node,
         orders: &Orders,
     ) -> Result<Progress, ArchiveError> {
-        let Some((name, agreed)) = self.agreed(node) else { return Ok(Progress::Done) };
+        let Some((name, agreed, stream)) = self.agreed(node) else { return Ok(Progress::Done) };
         let (settings, seen) = (self.stream.settings.clone(), self.replica.published_state().seen());
         let (uploads, archived) = (settings.tiered || orders.is_backup, agreed.archived());
         if !uploads && archived.is_none() {
@@ -102,13 +102,14 @@ impl Led {
         let old_keys = archived.as_ref().map_or(&[][..], |pointer| &pointer.master_keys);
         let job = Job {
             partition: name,
+            definition: stream.definition(),
             leader_epoch: agreed.leader_epoch,
             version: agreed.archive.version,
             pointer: agreed.archive.pointer.clone(),
             trimmed_to: agreed.trimmed_to,
             log: log.as_ref().map(|log| log as &dyn LeaderLog),
             goal: if is_held { Offset::ZERO } else { goal },
-            retention: limits(&settings),
+            retention: retention_limits(&settings),
             is_compacted: settings.compact_enabled,
             is_encrypted: settings.encryption,
             rewraps: lack.is_none()
@@ -120,19 +121,15 @@ impl Led {
         Ok(if round.add(&job).await? { Progress::Partly } else { Progress::Done })
     }
 
-    fn agreed(&self, node: &Node) -> Option<(PartitionName, AgreedPartition)> {
+    fn agreed(&self, node: &Node) -> Option<(PartitionName, AgreedPartition, Arc<Stream>)> {
         let (state, partition) = (node.member.metadata.state(), self.replica.route().partition);
         let stream = state.streams().get(self.stream.name.as_str()).filter(|stream| stream.id == self.stream.id)?;
         let agreed = stream.partition(partition).filter(|agreed| agreed.leader.as_ref() == Some(&node.member.id))?;
-        Some((PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition }, agreed.clone()))
-    }
-}
-
-fn limits(settings: &StreamSettings) -> RetentionLimits {
-    RetentionLimits {
-        bytes: settings.retention_max_bytes,
-        messages: settings.retention_max_messages,
-        age: settings.retention_max_age,
+        Some((
+            PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition },
+            agreed.clone(),
+            Arc::clone(stream),
+        ))
     }
 }
 

@@ -56,7 +56,10 @@ pub(super) async fn upload_in_rounds(node: Weak<Node>) {
     while let Some(node) = Node::after(&node, pause).await {
         pause = LOOK_INTERVAL;
         if let Err(trouble) = uploader.announce(&node).await {
-            node.replicas.archive.note(Task::Upload, Some(format!("nothing is uploaded: {trouble}")));
+            // A rolling upgrade waits for a healthy cluster after each server, and raises the level only at its end.
+            let is_upgrading = Broker::of(Arc::clone(&node)).check_level(ARCHIVE_LEVEL).is_err();
+            let counts = !is_upgrading || node.replicas.archive.has_trouble(Task::Lag);
+            node.replicas.archive.note(Task::Upload, counts.then(|| format!("nothing is uploaded: {trouble}")));
             (pause, uploader.has_failed) = (Duration::from_secs(1), true);
             continue;
         }
@@ -94,7 +97,7 @@ impl Uploader {
         self.keys = keys;
         self.announced.get_or_insert_with(|| {
             let writer = ArchiveWriter { incarnation: life.incarnation, salt };
-            let packer = Packer::new(folder.clone(), writer, access.config.upload_rate);
+            let packer = Packer::new(access.archives(), folder.clone(), writer, access.config.upload_rate);
             (Uploads::new(access.archives().clone(), life, packer), folder)
         });
         Ok(())

@@ -109,7 +109,10 @@ pub enum PublishError {
     #[error("too few replicas are in sync to commit the first copy of this message: it may have been stored")]
     NotCommitted,
     /// The disk is full. Reads go on; publishing works again when there is space.
-    #[error("disk is full: free space or inodes on the volume of the data directory, then publish again")]
+    #[error(
+        "disk is full: free space or inodes on the volume of the data directory, then publish again. With tiered \
+         storage, see `archive status`"
+    )]
     DiskFull,
     /// No more files can be opened. Files that are open go on working. Publishing works again when files or
     /// connections were closed.

@@ -23,16 +23,21 @@ impl ServerResources {
             segment_bytes_max: settings.segment_max_bytes,
             segment_age_max: settings.applied_segment_max_age().into_iter().chain(compact_lag_max).min(),
             sync: self.unsynced_streams.allow(settings.sync),
-            retention: RetentionLimits {
-                bytes: settings.retention_max_bytes,
-                messages: settings.retention_max_messages,
-                age: settings.retention_max_age,
-            },
+            retention: retention_limits(settings),
             compaction,
             compression: settings.compression,
             encryption: settings.encryption,
             ..self.log_options
         }
+    }
+}
+
+/// The limits of the whole log, in both tiers.
+pub fn retention_limits(settings: &StreamSettings) -> RetentionLimits {
+    RetentionLimits {
+        bytes: settings.retention_max_bytes,
+        messages: settings.retention_max_messages,
+        age: settings.retention_max_age,
     }
 }
 

@@ -15,7 +15,7 @@ use liftbridge_types::Offset;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
 
-use crate::errors::SubscriptionEnd;
+use crate::errors::{DamagedTier, SubscriptionEnd};
 use crate::partition::Partition;
 use crate::read::batch_reads::ReadFailure;
 use crate::read::delivery::{Chunk, Form, Hidden, READ_BYTES_MODEST, Step, record_bytes};
@@ -397,6 +397,7 @@ impl Subscription {
             partition: self.route().partition,
             start: offsets.start,
             last: offsets.end.previous().unwrap_or(offsets.start),
+            tier: if offsets.start < self.view.log_start() { DamagedTier::Archive } else { DamagedTier::Disk },
             go_on: self.range.behind(offsets, self.log_start()),
         }
     }

@@ -333,6 +333,7 @@ async fn damage_ends_with_its_place_and_everything_else_is_served() {
         partition: partition.route().partition,
         start: Offset::new(2),
         last: Offset::new(2),
+        tier: crate::DamagedTier::Disk,
         go_on,
     };
     assert_eq!(end, expected(GoOn::Upward(Offset::new(3))));

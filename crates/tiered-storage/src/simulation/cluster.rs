@@ -127,7 +127,7 @@ impl Cluster {
         let announce =
             AnnounceUploader { broker: broker.clone(), salt: writer.salt, url: URL.to_owned(), keys: Vec::new() };
         assert!(self.world.lock().apply(Command::Archive(ArchiveCommand::Announce(announce))));
-        let packer = Packer::new(archives.folder(archives.own_id()).unwrap(), writer, 0);
+        let packer = Packer::new(&archives, archives.folder(archives.own_id()).unwrap(), writer, 0);
         let mut uploads = Uploads::new(archives, broker, packer);
         tokio::spawn(async move {
             loop {
@@ -145,7 +145,9 @@ impl Cluster {
                 continue;
             }
             let (log, damaged) = (Log { cluster: self, server, partition: number }, BTreeSet::new());
+            let definition = self.world.lock().state.streams().get(partition.stream.as_str()).unwrap().definition();
             let job = Job {
+                definition,
                 partition,
                 leader_epoch: agreed.leader_epoch,
                 version: agreed.archive.version,

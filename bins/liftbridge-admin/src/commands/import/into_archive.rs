@@ -34,7 +34,8 @@ pub(super) async fn run(
     let location = ArchiveLocation { url, cluster_id: cluster_id.clone() };
     let folder = archives.learn(&location)?;
     folder.write_marker().await?;
-    let mut packer = Packer::new(folder, ArchiveWriter { incarnation: BrokerIncarnation::new(0), salt: 0 }, 0);
+    let mut packer =
+        Packer::new(&archives, folder, ArchiveWriter { incarnation: BrokerIncarnation::new(0), salt: 0 }, 0);
     let mut streams = Vec::new();
     for (id, source) in (1..).zip(sources) {
         let mut pointers = Vec::new();

@@ -14,6 +14,8 @@ use crate::streams::is_reserved;
 
 /// The memory for the blocks that a restore itself reads.
 const CACHE_BYTES: usize = 32 * 1024 * 1024;
+const REBUILT: &str = "the archive has no catalogue, so each stream is as at its last upload. Rules and users are not \
+                       restored. Deleted streams and truncated messages may come back. Run `archive verify` afterwards";
 
 /// What a restore is going to do.
 pub(super) struct Plan {
@@ -55,6 +57,7 @@ impl Plan {
         locations.push(location);
         let mut plan =
             Self { request, archives, folder, catalogue, locations, streams: Vec::new(), names, notes: Vec::new() };
+        plan.notes.extend(plan.is_rebuilt().then(|| REBUILT.to_owned()));
         for stream in plan.catalogue.streams.clone() {
             if plan.wants(&stream) {
                 plan.add(node, stream).await?;
@@ -63,6 +66,10 @@ impl Plan {
         plan.check(node)?;
         plan.note_other_rules(node);
         Ok(plan)
+    }
+
+    fn is_rebuilt(&self) -> bool {
+        self.request.backup.is_none() && self.names.is_empty()
     }
 
     /// Whether the request is for the rights too.
@@ -193,6 +200,8 @@ impl Plan {
         // A sweep that has not seen the pin has seen the catalogue, if that is still there.
         let is_there = match &self.request.backup {
             Some(backup) => self.folder.pins().await?.contains(backup),
+            // A sweep begins with a new catalogue.
+            None if self.is_rebuilt() => self.folder.catalogues().await?.is_empty(),
             None => self.folder.catalogues().await.map(|kept| self.names.iter().all(|name| kept.contains(name)))?,
         };
         is_there.then_some(()).ok_or_else(swept)
@@ -237,7 +246,7 @@ fn choose_cluster(mut clusters: Vec<String>, request: &Restore, own_id: &str) ->
 }
 
 /// The backup, or the newest catalogue. For a time: the first catalogue after it, with the streams that were deleted
-/// since the one before. Also returns the names of the catalogues.
+/// since the one before. Without a catalogue: the tables of contents. Also returns the names of the catalogues.
 async fn read_state(
     archives: &Archives,
     folder: &Folder,
@@ -254,9 +263,13 @@ async fn read_state(
         return Err(Refused(format!("the archive has no such backup. Its backups are: {backups:?}")));
     }
     let kept = folder.catalogues().await?;
-    let none =
-        || Refused("the archive has no catalogue yet: its cluster has not finished a round of uploads".to_owned());
-    let after = request.at.and_then(|at| kept.iter().find(|name| name.time >= at)).or(kept.last()).ok_or_else(none)?;
+    let Some(after) = request.at.and_then(|at| kept.iter().find(|name| name.time >= at)).or(kept.last()) else {
+        // A mount follows catalogues.
+        let rebuilt =
+            if request.mode == RestoreMode::Mount { None } else { archives.rebuild_catalogue(folder).await? };
+        let none = "the archive has no catalogue yet: its cluster has not finished a round of uploads";
+        return Ok((rebuilt.ok_or_else(|| Refused(none.to_owned()))?, Vec::new()));
+    };
     let before = request.at.and_then(|at| kept.iter().rfind(|name| name.time < at && *name < after));
     let mut catalogue = archives.catalogue(folder, *after).await?.ok_or_else(swept)?;
     if let Some((before, at)) = before.zip(request.at) {

@@ -77,7 +77,8 @@ fn a_message_that_was_not_stored_says_why() {
     check(offset, Code::Unknown, "incorrect expected offset");
     let large = PublishError::TooLarge { bytes: 2, limit: 1 };
     check(large, Code::InvalidArgument, "message exceeds max replication size");
-    let full = "disk is full: free space or inodes on the volume of the data directory, then publish again";
+    let full = "disk is full: free space or inodes on the volume of the data directory, then publish again. \
+                With tiered storage, see `archive status`";
     let alone = PublishError::TooFewInSync { in_sync_count: 1, minimum: 2 };
     let alone_text = "1 replicas are in sync, `ALL` needs 2: publish again when there are more";
     check(alone, Code::Unavailable, alone_text);
@@ -151,7 +152,8 @@ fn damage_names_stream_partition_and_offsets_and_the_way_on() {
     fn check(go_on: GoOn, way_on: &str) {
         let (stream, partition) = ("foo".to_owned(), one());
         let (start, last) = (Offset::new(5), Offset::new(9));
-        let status = subscription_end(&SubscriptionEnd::DataLoss { stream, partition, start, last, go_on });
+        let tier = liftbridge_broker::DamagedTier::Disk;
+        let status = subscription_end(&SubscriptionEnd::DataLoss { stream, partition, start, last, tier, go_on });
         assert_eq!(status.code(), Code::DataLoss);
         for part in ["foo", "partition 1", "5 to 9", way_on] {
             assert!(status.message().contains(part), "{part} in {status}");
@@ -206,7 +208,8 @@ fn a_cursor_that_was_not_set_says_whether_to_try_again() {
     check(CursorError::NoStream, Code::Internal, "Cursors stream does not exist");
     let elsewhere = "Server not leader for cursors partition 1";
     check(CursorError::NotLeader { partition: one() }, Code::FailedPrecondition, elsewhere);
-    let full = "disk is full: free space or inodes on the volume of the data directory, then publish again";
+    let full = "disk is full: free space or inodes on the volume of the data directory, then publish again. \
+                With tiered storage, see `archive status`";
     check(PublishError::DiskFull.into(), Code::Unavailable, full);
     let alone = PublishError::TooFewInSync { in_sync_count: 1, minimum: 2 };
     let alone_text = "1 replicas are in sync, `ALL` needs 2: publish again when there are more";

@@ -204,3 +204,18 @@ tests:
               summary: A server has refused its new settings or files. It may fail at its next start.
               description: "`liftbridge_config_reload_success` is 0 on a."
               runbook_url: docs/alerts.md#liftbridgereloadrefused
+
+  - name: the object store refuses uploads
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_archive_troubles{instance="a"}', values: 2+0x15}
+      - {series: 'liftbridge_archive_troubles{instance="b"}', values: 1+0x10 0+0x4}
+    alert_rule_test:
+      - alertname: LiftbridgeArchiveInTrouble
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: Uploads to the object store fail or lag, or an object is lost.
+              description: The archive has 2 troubles on a.
+              runbook_url: docs/alerts.md#liftbridgearchiveintrouble

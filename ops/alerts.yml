@@ -108,3 +108,12 @@ groups:
           summary: A server has refused its new settings or files. It may fail at its next start.
           description: "`liftbridge_config_reload_success` is {{ $value }} on {{ $labels.instance }}."
           runbook_url: docs/alerts.md#liftbridgereloadrefused
+
+      - alert: LiftbridgeArchiveInTrouble
+        expr: liftbridge_archive_troubles > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Uploads to the object store fail or lag, or an object is lost.
+          description: "The archive has {{ $value }} troubles on {{ $labels.instance }}."
+          runbook_url: docs/alerts.md#liftbridgearchiveintrouble

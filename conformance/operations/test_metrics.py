@@ -133,13 +133,15 @@ def test_every_alert_has_its_value_and_its_section_in_the_manual():
         assert texts["summary"] and "$value" in texts["description"]
 
 
-def test_the_page_of_a_cluster_is_valid_and_right_and_has_all_that_is_read_from_it(new_cluster, new_server):
+def test_the_page_of_a_cluster_is_valid_and_right_and_has_all_that_is_read_from_it(new_cluster, new_server, folder):
     cluster = start_with_group(new_cluster(PATIENT | {"groups.consumer.timeout": "1h"}))
     equipped = new_server()
     nats, kafka, collector = (equipped.reserve_address() for _ in range(3))
     equipped.configure({"nats.embedded": "true", "nats.listen": nats, "kafka.listen": kafka})
     equipped.configure({"tracing.endpoint": f"http://{collector}"})
+    equipped.configure(folder.settings)
     start_with_certificates(equipped)
+    wait_until(lambda: equipped.metric("liftbridge_archive_troubles") == 0, "the metrics of the archive")
 
     for server in cluster:
         make_traffic(server)
@@ -163,8 +165,8 @@ def test_the_page_of_a_cluster_is_valid_and_right_and_has_all_that_is_read_from_
     for variable in DASHBOARD["templating"]["list"][1:]:
         check_query(page, variable["query"], "")
     manuals = "".join(path.read_text() for path in (ROOT / "docs").glob("*.md"))
-    # docs/nats-endpoint.md leaves its prefix out.
-    shown = {re.sub("^liftbridge_nats_endpoint_|_(bucket|sum|count)$", "", name) for name, _, _ in page.series}
+    # Two manuals leave their prefix out.
+    shown = {re.sub("^liftbridge_(nats_endpoint|archive)_|_(bucket|sum|count)$", "", name) for name, _, _ in page.series}
     assert {name for name in shown if name not in manuals} == set()
 
 

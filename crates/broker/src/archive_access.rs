@@ -127,6 +127,10 @@ impl ArchiveAccess {
         }
     }
 
+    pub(crate) fn has_trouble(&self, task: Task) -> bool {
+        self.troubles.lock().contains_key(&task)
+    }
+
     /// What is wrong, one line each. No line names a stream.
     pub(crate) fn troubles(&self) -> Vec<String> {
         let mut troubles: Vec<_> = self.troubles.lock().values().cloned().collect();

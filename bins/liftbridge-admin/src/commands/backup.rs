@@ -8,8 +8,10 @@ use serde::Serialize;
 
 use crate::confirmation::ConfirmationArguments;
 use crate::failure::Failure;
-use crate::output::{Output, table};
+use crate::output::{Output, printable, table};
 use crate::values;
+
+const WARNING_PATIENCE: std::time::Duration = std::time::Duration::from_secs(5);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
@@ -61,6 +63,12 @@ pub(crate) async fn run(command: &BackupCommand, client: &Client, output: &mut O
             output.result(&DeletedView { deleted: name }, || format!("deleted backup `{name}`"))
         }
     }
+}
+
+/// The names of the backups that meet a condition, for a warning. `None` if they cannot be listed soon.
+pub(super) async fn names(client: &Client, condition: impl Fn(&Backup) -> bool) -> Option<Vec<String>> {
+    let backups = tokio::time::timeout(WARNING_PATIENCE, client.archive().list_backups()).await.ok()?.ok()?;
+    Some(backups.iter().filter(|it| it.time > 0 && condition(it)).map(|it| printable(&it.name)).collect())
 }
 
 impl BackupView {

@@ -1,11 +1,14 @@
 //! `keys`: the master keys with which servers encrypt their files.
 
+use std::collections::BTreeSet;
+
 use clap::Subcommand;
 use liftbridge_client::{Client, KeysChange, ServerKeys};
 use serde::Serialize;
 
+use super::backup;
 use crate::failure::Failure;
-use crate::output::{Output, table};
+use crate::output::{Output, printable, table};
 
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub(crate) enum KeysCommand {
@@ -45,7 +48,22 @@ pub(super) async fn run(command: KeysCommand, client: &Client, output: &mut Outp
         }
     }
     output.result(&rows, || table(&["SERVER", "KEY", "STATE", "FILES"], rows.iter().map(KeyRow::cells)))?;
+    warn_of_archive(client, &rows).await;
     if troubles.is_empty() { Ok(()) } else { Err(Failure::Keys { troubles: troubles.join("; ") }) }
+}
+
+/// A key that no file takes any more looks as if it could be removed.
+async fn warn_of_archive(client: &Client, rows: &[KeyRow]) {
+    for key in BTreeSet::from_iter(rows.iter().filter(|row| !row.current).map(|row| &row.key)) {
+        let Some(backups) = backup::names(client, |backup| backup.master_keys.contains(key)).await else { return };
+        let key = printable(key);
+        eprintln!(
+            "`archive upload` switches archived messages to the current key. Earlier catalogues still need `{key}`"
+        );
+        if !backups.is_empty() {
+            eprintln!("these backups need `{key}`: {}", backups.join(", "));
+        }
+    }
 }
 
 /// One row for each key that the server has, or that its files need.

@@ -58,11 +58,21 @@ pub(super) fn measure(node: &Node) {
     (backlog.stored_bytes, backlog.waiting, backlog.is_disk_tight) = (stored_bytes, waiting, is_disk_tight);
     let lag = backlog.since.map_or(Duration::ZERO, |since| since.elapsed());
     drop(backlog);
-    let trouble = format!(
-        "uploads are behind, and {} cannot leave the disk. Mend the store, or raise `storage.tiered.upload.rate`",
-        readable_size(bytes)
-    );
-    access.note(Task::Lag, (lag > LAG_MIN.max(access.config.interval * LAG_INTERVALS)).then_some(trouble));
+    let (is_late, size) = (lag > LAG_MIN.max(access.config.interval * LAG_INTERVALS), readable_size(bytes));
+    let trouble = if is_disk_tight && bytes > 0 && (is_late || access.has_trouble(Task::Upload)) {
+        Some(format!(
+            "the disk fills up, because {size} cannot leave it before their upload. Repair the store, add disk, or \
+             shorten retention"
+        ))
+    } else {
+        is_late.then(|| {
+            format!(
+                "uploads are behind, and {size} cannot leave the disk. Repair the store, or raise \
+                 `storage.tiered.upload.rate`"
+            )
+        })
+    };
+    access.note(Task::Lag, trouble);
     metrics::gauge!(names::STORED_BYTES).set(stored_bytes as f64);
     metrics::gauge!(names::LAG_BYTES).set(bytes as f64);
     metrics::gauge!(names::LAG_SECONDS).set(lag);

@@ -73,6 +73,8 @@ pub(crate) struct Reading<C: ReadCall> {
     /// Where the consumer group continues, if its position was beyond the end of the partition. Kept until the reader
     /// takes it.
     moved_to: Option<Offset>,
+    /// Why the last call was lost. Kept until the reader takes it.
+    interruption: Option<CallError>,
     phase: Phase<C>,
 }
 
@@ -101,7 +103,8 @@ impl<C: ReadCall> Reading<C> {
         patience: Patience,
     ) -> Result<Self, SubscribeError> {
         let begun = handshake::begin(&router, &subscribe, patience).await?;
-        let mut subscription = Self { router, rest: subscribe, last: None, moved_to: None, phase: Phase::Ended };
+        let mut subscription =
+            Self { router, rest: subscribe, last: None, moved_to: None, interruption: None, phase: Phase::Ended };
         subscription.receive(begun);
         Ok(subscription)
     }
@@ -121,6 +124,10 @@ impl<C: ReadCall> Reading<C> {
         self.moved_to.take()
     }
 
+    pub(crate) fn take_interruption(&mut self) -> Option<CallError> {
+        self.interruption.take()
+    }
+
     /// The offset of the last delivered message.
     pub(crate) fn last_offset(&self) -> Option<Offset> {
         self.last
@@ -138,6 +145,7 @@ impl<C: ReadCall> Reading<C> {
         let end = match error.code {
             Code::Unavailable => {
                 info!(%stream, %partition, last = ?self.last, %error, "subscription lost its server");
+                self.interruption = Some(error.clone());
                 self.go_on(error);
                 return None;
             }

@@ -8,7 +8,7 @@ use futures_util::Stream;
 use liftbridge_types::Offset;
 
 use crate::cluster::Router;
-use crate::error::SubscribeError;
+use crate::error::{CallError, SubscribeError};
 use crate::retry::Patience;
 use crate::subscribe::message_call::MessageCall;
 use crate::subscribe::reading::Reading;
@@ -38,6 +38,12 @@ impl Subscription {
     /// Returns each such position once.
     pub(crate) fn take_moved_to(&mut self) -> Option<Offset> {
         self.0.take_moved_to()
+    }
+
+    /// Why the subscription had to begin again: its server was lost, or the object store does not answer. Returns each
+    /// reason once. The subscription goes on by itself, so this is only for a log or a display.
+    pub fn take_interruption(&mut self) -> Option<CallError> {
+        self.0.take_interruption()
     }
 
     /// The offset of the last delivered message.

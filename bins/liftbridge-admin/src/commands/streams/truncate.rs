@@ -5,6 +5,7 @@ use liftbridge_types::InvalidTime;
 use serde::Serialize;
 
 use super::name::StreamNameArguments;
+use crate::commands::backup;
 use crate::commands::partitions::of_stream;
 use crate::confirmation::ConfirmationArguments;
 use crate::failure::Failure;
@@ -51,8 +52,18 @@ pub(super) async fn run(arguments: TruncateArguments, client: &Client, output: &
         let earliest = client.trim_partition(name, partition, before).await?;
         rows.push(TruncatedRow { partition: partition.get(), earliest: earliest.get() });
     }
+    warn_of_archive(client).await;
     let cells = |row: &TruncatedRow| vec![row.partition.to_string(), row.earliest.to_string()];
     output.result(&rows, || table(&["PARTITION", "EARLIEST"], rows.iter().map(cells)))
+}
+
+/// Operators truncate to get rid of messages, so they have to know of the copies.
+async fn warn_of_archive(client: &Client) {
+    let Some(backups) = backup::names(client, |_| true).await else { return };
+    eprintln!("the archive keeps removed messages for two days or more, and a bucket with versions keeps them longer");
+    if !backups.is_empty() {
+        eprintln!("these backups may still have them: {}", backups.join(", "));
+    }
 }
 
 fn meant(before: TrimPoint, partition: Option<PartitionId>) -> String {

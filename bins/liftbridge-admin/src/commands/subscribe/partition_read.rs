@@ -1,12 +1,16 @@
 //! Reads one partition and continues after damaged messages. The caller reports the damage and chooses the first and
 //! the last position.
 
+use std::future::poll_fn;
+use std::io::{Write, stderr};
+
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use liftbridge_client::{Client, Offset, PartitionId, ReceivedMessage, SubscribeError, Subscription};
 
 use crate::commands::subscribe::SubscribeArguments;
 use crate::failure::Failure;
+use crate::output::printable;
 
 /// The messages of a partition between the requested positions. A damaged range appears as an error in its place,
 /// and the messages after it follow. Any other error is the last item. `behind` replaces the first position.
@@ -16,7 +20,8 @@ pub(super) fn messages<'a>(
     partition: PartitionId,
     behind: Option<Offset>,
 ) -> BoxStream<'a, Result<ReceivedMessage, Failure>> {
-    let read = PartitionRead { arguments, client, partition, behind, phase: Phase::Beginning };
+    let read =
+        PartitionRead { arguments, client, partition, behind, interruption: String::new(), phase: Phase::Beginning };
     stream::unfold(read, |mut read| async move { read.next().await.map(|item| (item, read)) }).boxed()
 }
 
@@ -26,6 +31,8 @@ struct PartitionRead<'a> {
     partition: PartitionId,
     /// The offset at which reading last continued after damage.
     behind: Option<Offset>,
+    /// The last reason for an interruption that was shown.
+    interruption: String,
     phase: Phase,
 }
 
@@ -44,7 +51,7 @@ impl PartitionRead<'_> {
                     Ok(None) => Phase::Ended,
                     Err(failure) => return Some(Err(self.after(failure))),
                 },
-                Phase::Reading(subscription) => match subscription.next().await {
+                Phase::Reading(subscription) => match next_message(subscription, &mut self.interruption).await {
                     Some(Ok(message)) => return Some(Ok(message)),
                     Some(Err(error)) => return Some(Err(self.after(error.into()))),
                     None => Phase::Ended,
@@ -70,4 +77,20 @@ impl PartitionRead<'_> {
         self.behind = next;
         failure
     }
+}
+
+/// Says why it waits, because the subscription may try again for hours.
+async fn next_message(
+    subscription: &mut Subscription,
+    shown: &mut String,
+) -> Option<Result<ReceivedMessage, SubscribeError>> {
+    poll_fn(|context| {
+        let polled = subscription.poll_next_unpin(context);
+        if let Some(error) = subscription.take_interruption().filter(|error| error.message != *shown) {
+            let _ = writeln!(stderr(), "trying again: {}", printable(&error.to_string()));
+            *shown = error.message;
+        }
+        polled
+    })
+    .await
 }

@@ -1,9 +1,13 @@
-"""Object stores on loopback. Each has the `settings` for a server and the `url` for a restore."""
+"""Object stores on loopback.
+
+Each has the `settings` for a server and the `url` for a restore. `names()` lists its objects, and `remove(name)` deletes one.
+"""
 
 import base64
 import hmac
 import json
 import os
+import re
 import subprocess
 import threading
 from contextlib import contextmanager, suppress
@@ -15,17 +19,24 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 import httpx
 
-from server import reserve_port, wait_until
+from server import reserve_port, run, wait_until
 
 BUCKET = "liftbridge-archive"
 KEY_ID, SECRET = "archiver", "a-secret-that-no-log-may-have"
 PROFILE = f"[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n"
+# The flags of curl for one request to S3.
+SIGNED = ["--silent", "--fail", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY_ID}:{SECRET}"]
+SIGNED += ["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
 
 
 class Store:
     def __init__(self, url, **remote):
         self.url = url
         self.settings = {f"storage.tiered.remote.{name.replace('_', '.')}": value for name, value in remote.items()}
+
+    def data_names(self):
+        """The data objects of one server process, oldest first."""
+        return sorted(name for name in self.names() if "/data/" in name)
 
 
 def bucket(directory, kind, endpoint, credentials, **more):
@@ -42,6 +53,8 @@ def bucket(directory, kind, endpoint, credentials, **more):
 def folder(directory):
     store = Store(f"file://{directory}", type="local", path=directory)
     store.data_objects = lambda: sorted((it for it in directory.glob("*/data/*/*")), key=lambda it: it.stat().st_mtime_ns)
+    store.names = lambda: [str(it.relative_to(directory)) for it in directory.rglob("*") if it.is_file()]
+    store.remove = lambda name: (directory / name).unlink()
     yield store
 
 
@@ -71,6 +84,20 @@ def free_ports(count):
     return ports
 
 
+def s3(directory, endpoint, **more):
+    store = bucket(directory, "s3", endpoint, PROFILE, **more)
+    store.address = f"{endpoint}/{BUCKET}"
+
+    def sizes():
+        listed = re.findall(r"<Key>(.*?)</Key>.*?<Size>(\d+)</Size>", run("curl", *SIGNED, store.address).decode())
+        return {name: int(size) for name, size in listed}
+
+    store.sizes = sizes
+    store.names = lambda: list(store.sizes())
+    store.remove = lambda name: run("curl", *SIGNED, "--request", "DELETE", f"{store.address}/{name}")
+    return store
+
+
 @contextmanager
 def minio(directory):
     (directory / "drive" / BUCKET).mkdir(parents=True)
@@ -78,7 +105,7 @@ def minio(directory):
     command = ["minio", "--certs-dir", "certs", "server", "--quiet", "--address", address, "drive"]
     variables = {"MINIO_ROOT_USER": KEY_ID, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
     with running(directory, command, lambda: httpx.get(f"http://{address}/minio/health/cluster").is_success, **variables):
-        yield bucket(directory, "s3", f"http://{address}", PROFILE, region="us-east-1")
+        yield s3(directory, f"http://{address}", region="us-east-1")
 
 
 @contextmanager
@@ -95,7 +122,7 @@ def seaweedfs(directory):
         return written.is_success and httpx.get(endpoint)
 
     with running(directory, command, is_ready, AWS_ACCESS_KEY_ID=KEY_ID, AWS_SECRET_ACCESS_KEY=SECRET):
-        yield bucket(directory, "s3", endpoint, PROFILE)
+        yield s3(directory, endpoint)
 
 
 @contextmanager
@@ -104,16 +131,19 @@ def azurite(directory):
     command = ["azurite-blob", "--blobHost=127.0.0.1", f"--blobPort={port}", "--skipApiVersionCheck", "--disableTelemetry"]
     endpoint = f"http://127.0.0.1:{port}/{KEY_ID}"
 
-    def create_container():
+    def request(method, path="", **query):
         headers = {"x-ms-date": formatdate(usegmt=True), "x-ms-version": "2023-11-03"}
-        lines = ["PUT", *[""] * 11, *(f"{name}:{value}" for name, value in headers.items())]
-        text = "\n".join([*lines, f"/{KEY_ID}/{KEY_ID}/{BUCKET}", "restype:container"])
-        signature = base64.b64encode(hmac.digest(SECRET.encode(), text.encode(), "sha256")).decode()
+        lines = [method, *[""] * 11, *(f"{name}:{value}" for name, value in headers.items())]
+        lines += [f"/{KEY_ID}/{KEY_ID}/{BUCKET}{path}", *(f"{name}:{value}" for name, value in sorted(query.items()))]
+        signature = base64.b64encode(hmac.digest(SECRET.encode(), "\n".join(lines).encode(), "sha256")).decode()
         headers["Authorization"] = f"SharedKey {KEY_ID}:{signature}"
-        return httpx.put(f"{endpoint}/{BUCKET}?restype=container", headers=headers).raise_for_status()
+        return httpx.request(method, f"{endpoint}/{BUCKET}{path}", params=query, headers=headers).raise_for_status()
 
-    with running(directory, command, create_container, AZURITE_ACCOUNTS=f"{KEY_ID}:{key}"):
-        yield bucket(directory, "azure", endpoint, key, account=KEY_ID)
+    with running(directory, command, lambda: request("PUT", restype="container"), AZURITE_ACCOUNTS=f"{KEY_ID}:{key}"):
+        store = bucket(directory, "azure", endpoint, key, account=KEY_ID)
+        store.names = lambda: re.findall("<Name>(.*?)</Name>", request("GET", restype="container", comp="list").text)
+        store.remove = lambda name: request("DELETE", f"/{name}")
+        yield store
 
 
 class Requests(BaseHTTPRequestHandler):
@@ -179,6 +209,7 @@ def double(directory: Path, kind="s3"):
         key = json.dumps({"disable_oauth": True, "client_email": "", "private_key": "", "private_key_id": ""})
         http.store = store = bucket(directory, kind, f"http://127.0.0.1:{http.server_port}", PROFILE if kind == "s3" else key)
         store.objects, store.requests, store.fault = {}, [], lambda request: None
+        store.names, store.remove = lambda: list(store.objects), store.objects.pop
         # Servers are killed with open connections.
         http.handle_error = lambda *_: None
         threading.Thread(target=http.serve_forever, daemon=True).start()

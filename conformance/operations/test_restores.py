@@ -96,6 +96,27 @@ def test_a_backup_needs_no_tiering(folder, tiered, new):
     assert offsets(new) == list(range(110))
 
 
+def test_an_archive_without_catalogues_is_restored_from_its_tables_of_contents(folder, old, new):
+    old.admin("streams", "create", "prices", "--partitions", "3", "--subject", "shop.prices")
+    old.admin("publish", "prices", "deleted", "--partition", "0", "--ack", "all")
+    old.admin("archive", "upload")
+    old.admin("streams", "delete", "prices", "--yes")
+    old.admin("streams", "create", "prices", "--partitions", "3", "--subject", "shop.prices")
+    old.admin("publish", "prices", "kept", "--partition", "1", "--ack", "all")
+    old.admin("cursors", "set", "billing", "weather", "7")
+    archive(old, range(100, 200))
+    old.kill()
+    for name in (name for name in folder.names() if "/catalogue/" in name):
+        folder.remove(name)
+    assert "has no catalogue" in new.admin("restore", "--from", folder.url, "--yes").decode()
+    publish(new, [200])
+    assert offsets(new) == list(range(201))
+    assert new.values("prices") == ["kept"]
+    described = new.shown("streams", "describe", "prices")
+    assert (described["subject"], len(described["partitions"])) == ("shop.prices", 3)
+    assert cursor(new, "billing", "weather", 0) == 7
+
+
 def test_an_adopted_cluster_stops_its_uploads(folder, old, new):
     new.admin("restore", "--from", folder.url, "--adopt", "--yes")
     publish(old, range(100, 110))

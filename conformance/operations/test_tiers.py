@@ -4,39 +4,30 @@ These tests need `minio` and `kcat`. `--full` also needs `weed` of SeaweedFS, an
 """
 
 import json
-import random
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
-from email.utils import formatdate
 from shutil import rmtree
-from time import time
-
-import httpx
 
 import stores
-from server import DEADLINE, run, wait_until
-from tiers import KEY, SOON_COLD, TIERED, archive, local_start, offsets, publish, refusal, tiers, troubles, value
+from server import run, wait_until
+from tiers import KEY, TIERED, archive, create, offsets, publish, refusal, tiers, value
 
 
-def create(server, *flags, stream="weather"):
-    server.admin("streams", "create", stream, *SOON_COLD, *flags)
-
-
-def unavailable(server):
-    """The text for a reader that does not try again."""
-    answer = httpx.get(f"{server.url}/v1/streams/weather/messages", timeout=DEADLINE)
-    assert answer.status_code == 503, answer.text
-    return answer.text
-
-
-def test_each_store_serves_cold_messages_and_a_restore(any_store, tiered):
+def test_each_store_serves_cold_messages_and_a_restore_and_shows_a_loss(any_store, tiered):
     server = tiered(any_store)
     create(server)
     archive(server, range(0, 100))
     archive(server, range(100, 200))
     server.kill()
+    newest = any_store.data_names()[-1]
     server.start()
     publish(server, range(200, 210))
+    # The server dies somewhere in this upload. The simulation kills it at every step.
+    with subprocess.Popen([server.programs / "liftbridge-admin", "--address", server.grpc, "archive", "upload"]) as upload:
+        wait_until(lambda: any_store.data_names()[-1] != newest, "the next object")
+        server.kill()
+        upload.kill()
+    server.start()
     assert offsets(server) == list(range(210))
     server.admin("archive", "sweep")
     assert server.shown("archive", "verify", "--read")["faults"] == []
@@ -47,6 +38,13 @@ def test_each_store_serves_cold_messages_and_a_restore(any_store, tiered):
     publish(successor, range(210, 220))
     assert offsets(successor) == list(range(220))
     assert stores.SECRET not in server.logged() + successor.logged() + successor.metrics()
+    successor.kill()
+    any_store.remove(newest)
+    successor.start()
+    result = successor.try_admin("subscribe", "weather", "--values")
+    assert "100 to 199 are missing or damaged in the archive" in result.stderr
+    assert result.stdout.splitlines() == [value(number) for number in [*range(100), *range(200, 220)]]
+    assert f"offsets 100 to 199: {any_store.url}/{newest} is missing" in successor.try_admin("archive", "verify").stdout
 
 
 def test_the_example_of_the_manual(new_server, tmp_path, double):
@@ -86,7 +84,9 @@ def test_positions_times_and_truncation_reach_into_the_archive(folder, tiered):
     assert offsets(server, "weather", "--reverse") == list(range(199, -1, -1))
     for offset in (0, 57, 100, 199):
         assert offsets(server, "weather", "--from", messages[offset]["timestamp"], "--limit", "1") == [offset]
-    server.admin("streams", "truncate", "weather", "--partition", "0", "--before", "33", "--yes")
+    server.admin("backup", "create", "monday")
+    truncated = server.try_admin("streams", "truncate", "weather", "--partition", "0", "--before", "33", "--yes")
+    assert truncated.returncode == 0 and "may still have them: monday" in truncated.stderr
     server.admin("archive", "upload")
     server.kill()
     server.start()
@@ -104,115 +104,7 @@ def test_retention_and_deletion_free_the_store(folder, tiered):
     assert offsets(server) == []
     for _ in range(3):
         server.admin("archive", "sweep")
-    assert folder.data_objects() == []
-
-
-def test_a_lost_object_costs_only_its_offsets(folder, tiered):
-    server = tiered(folder)
-    create(server)
-    for start in (0, 100, 200):
-        archive(server, range(start, start + 100))
-    first, second, _ = folder.data_objects()
-    second.unlink()
-    content = bytearray(first.read_bytes())
-    content[500] ^= 1
-    first.write_bytes(content)
-    server.kill()
-    server.start()
-    result = server.try_admin("subscribe", "weather", "--values")
-    rest = result.stdout.splitlines()
-    assert result.returncode == 1 and "100 to 199" in result.stderr
-    assert 100 < len(rest) < 200 and rest == [value(number) for number in [*range(200 - len(rest), 100), *range(200, 300)]]
-    faults = server.try_admin("archive", "verify", "--read").stdout
-    assert first.name in faults and second.name in faults
-
-
-def test_messages_that_are_still_local_are_uploaded_again(folder, tiered):
-    server = tiered(folder)
-    server.create("weather")
-    publish(server, range(50))
-    server.admin("archive", "upload")
-    folder.data_objects()[0].unlink()
-    server.try_admin("archive", "verify")
-    assert server.shown("archive", "verify", "--read")["faults"] == []
-
-
-def test_an_unmounted_drive_is_no_loss(folder, tiered):
-    server = tiered(folder)
-    create(server)
-    archive(server, range(0, 100))
-    server.stop()
-    drive = folder.settings["storage.tiered.remote.path"]
-    away = drive.rename(drive.with_name("away"))
-    drive.mkdir()
-    server.start()
-    publish(server, range(100, 200))
-    assert "mount the drive" in refusal(server, "archive", "upload")
-    assert "mount the drive" in unavailable(server)
-    assert list(drive.iterdir()) == []
-    away.rename(drive)
-    server.admin("archive", "upload")
-    assert offsets(server) == list(range(200))
-
-
-def test_no_file_is_deleted_while_the_store_refuses(double, tiered):
-    double.fault = lambda request: (403, "AccessDenied", {})
-    server = tiered(double)
-    create(server)
-    for start in range(0, 100, 25):
-        publish(server, range(start, start + 25))
-    wait_until(lambda: "denied" in troubles(server), "the reason")
-    assert offsets(server) == list(range(100))
-    dice = random.Random(1)
-    double.fault = lambda request: dice.random() < 0.3 and (503, "SlowDown", {})
-    wait_until(lambda: server.try_admin("archive", "upload").returncode == 0, "an upload")
-    wait_until(lambda: local_start(server) > 0, "the deletion of archived files")
-    double.fault = lambda request: None
-    assert offsets(server) == list(range(100))
-
-
-def test_each_fault_has_its_own_text(double, tiered):
-    server = tiered(double)
-    create(server)
-    archive(server, range(0, 100))
-    late = {"Date": formatdate(time() + 1200, usegmt=True)}
-    for method, fault, text in [
-        ("GET", (301, "PermanentRedirect", {"x-amz-bucket-region": "eu-west-3"}), "to `eu-west-3`"),
-        ("GET", (404, "NoSuchBucket", {}), "the bucket does not exist"),
-        ("GET", (403, "RequestTimeTooSkewed", late), "by 20 minutes"),
-        ("GET", (400, "ExpiredToken", {}), "expired or wrong"),
-        ("DELETE", (403, "AccessDenied", {}), "s3:DeleteObject"),
-    ]:
-        double.fault = lambda request: None
-        for _ in range(2):
-            server.admin("archive", "upload")
-        double.fault = lambda request: request.command == method and fault
-        assert text in refusal(server, "archive", "sweep")
-    double.fault = lambda request: "renewed" not in request.headers["Authorization"] and (400, "ExpiredToken", {})
-    double.credentials.write_text(stores.PROFILE.replace(stores.KEY_ID, "renewed"))
-    wait_until(lambda: server.try_admin("archive", "sweep").returncode == 0, "the new credentials")
-    assert offsets(server) == list(range(100))
-    assert stores.SECRET not in server.logged()
-
-
-def test_cold_readers_share_requests_and_outlive_an_outage(double, tiered):
-    server = tiered(double)
-    create(server)
-    archive(server, range(0, 100))
-    server.stop()
-    double.fault = lambda request: (500, "InternalError", {})
-    server.start()
-    assert double.url in unavailable(server)
-    publish(server, [100])
-    assert offsets(server, "weather", "--from", "offset:100") == [100]
-    with ThreadPoolExecutor(10) as pool:
-        flags = ["--limit", "100"]
-        readers = [pool.submit(offsets, server, "weather", *flags) for _ in range(10)]
-        wait_until(lambda: server.metric("liftbridge_archive_waiting_readers") == 10, "waiting readers")
-        double.requests.clear()
-        double.fault = lambda request: None
-        assert all(reader.result() == list(range(100)) for reader in readers)
-    assert sum("/data/" in name for _, name in double.requests) <= 3
+    assert [name for name in folder.names() if "/data/" in name or "/contents/" in name] == []
 
 
 def test_one_object_holds_the_round_of_many_partitions(double, tiered, full):
@@ -223,7 +115,7 @@ def test_one_object_holds_the_round_of_many_partitions(double, tiered, full):
     double.requests.clear()
     server.admin("archive", "upload")
     written = [name.split("/")[1] for method, name in double.requests if method == "PUT"]
-    assert [folder for folder in written if folder != "probe"] == ["data", "catalogue"]
+    assert [folder for folder in written if folder != "probe"] == ["data", "contents", "catalogue"]
     assert server.shown("archive", "verify")["blocks"] == 200 * len(streams)
 
 
@@ -271,9 +163,11 @@ def test_the_store_has_no_plain_text_and_outlives_a_key(double, tiered, tmp_path
     create(server, "--encryption", "true")
     archive(server, range(0, 100))
     assert not any(b"message 0" in content for content in double.objects.values())
+    assert not any(b"weather" in content for name, content in double.objects.items() if "/contents/" in name)
+    server.admin("backup", "create", "monday")
     keys.write_text(old + new)
     server.admin("keys", "rotate")
-    server.admin("keys", "rewrap")
+    assert "these backups need `old`: monday" in server.try_admin("keys", "rewrap").stderr
     server.admin("archive", "upload")
     server.stop()
     keys.write_text(new)

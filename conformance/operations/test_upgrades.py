@@ -15,6 +15,7 @@ import pytest
 from load import Load, create_replicated, partitions
 from observing.clients import call
 from server import wait_until
+from tiers import TIERED, local_start, offsets, publish, refusal
 
 MANUAL = {"clustering.upgrade.finalize": "manual"}
 
@@ -281,3 +282,25 @@ def test_liftbridge_admin_works_with_servers_of_the_other_release(new_cluster, o
         for command in ("cluster upgrade status", "cluster maintenance on a", "config show a", "debug level debug"):
             refused = a.try_admin(*command.split())
             assert refused.returncode == 1 and "older" in refused.stderr, command
+
+
+def test_tiering_begins_after_a_rolling_restart_and_removes_nothing_before_its_upload(installation, new, folder):
+    cluster = installation.cluster
+    a = cluster.a
+    create_replicated(a, "weather", 1, "--segment-max-bytes", "4KiB", "--cleaner-interval", "1s")
+    for start in range(0, 100, 25):
+        publish(a, range(start, start + 25))
+    for server in cluster:
+        server.configure(TIERED | folder.settings | {"storage.tiered.local.retention.bytes": 1})
+        server.stop()
+        installation.install(server, new)
+    assert "feature level" in refusal(a, "archive", "upload")
+    assert folder.names() == []
+    for server in cluster:
+        assert offsets(server, "weather", "--read-isr-replica") == list(range(100))
+
+    a.admin("cluster", "upgrade", "finalize", "--yes")
+    wait_until(lambda: a.try_admin("archive", "upload").returncode == 0, "an upload")
+    wait_until(lambda: local_start(a) > 0, "the deletion of archived files")
+    for server in cluster:
+        assert offsets(server, "weather", "--read-isr-replica") == list(range(100))

@@ -3,10 +3,11 @@
 import json
 import re
 
+import httpx
 import pytest
 
 import stores
-from server import run, wait_until
+from server import DEADLINE, run, wait_until
 
 # Only the tests request rounds, unless they set another interval.
 TIERED = {"storage.tiered.enabled": "true", "storage.tiered.upload.interval": "24h", "storage.tiered.read.timeout": "2s"}
@@ -45,6 +46,17 @@ def tiered(new_server):
         return server
 
     return start
+
+
+def create(server, *flags, stream="weather"):
+    server.admin("streams", "create", stream, *SOON_COLD, *flags)
+
+
+def unavailable(server):
+    """The text for a reader that does not try again."""
+    answer = httpx.get(f"{server.url}/v1/streams/weather/messages", timeout=DEADLINE)
+    assert answer.status_code == 503, answer.text
+    return answer.text
 
 
 def value(number):

@@ -1,0 +1,87 @@
+"""The figures of tiered storage in `docs/performance.md`. They need `--full` and a quiet machine. `-s` shows them."""
+
+import os
+import tempfile
+import time
+from pathlib import Path
+from statistics import median
+
+import pytest
+
+import stores
+from server import MIB, run, wait_until
+from tiers import local_start
+
+UPLOAD_RATE = 20_000_000
+BLOCK_BYTES = 4 * MIB
+
+
+@pytest.fixture(params=["folder", "minio"])
+def store(request, full):
+    """A store in memory. A real one has its own disks."""
+    if not full:
+        pytest.skip("needs --full")
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory, stores.STORES[request.param](Path(directory)) as store:
+        yield store
+
+
+def report(what, pairs):
+    """Prints the rates with and without the work, and returns the median of their ratios."""
+    ratios = [own / other for own, other in pairs]
+    own, other = (median(rates) / 1e6 for rates in zip(*pairs))
+    print(f"\n{what}: {own:.0f} and {other:.0f} MB/s, ratio {median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})")
+    return median(ratios)
+
+
+def test_uploads_hardly_slow_publishers(store, tiered):
+    server, seconds, uploads = tiered(store, settings={"storage.tiered.upload.rate": UPLOAD_RATE}), 8, []
+    limits = ["--retention-max-bytes", "4GiB"]
+
+    def rate(is_tiered):
+        server.admin("streams", "create", "weather", "--tiered", str(is_tiered).lower(), *limits)
+        publish = ["bench", "publish", "--stream", "weather", "--batches", "--ack", "all"]
+        # The upload must be under way when the measurement begins.
+        server.admin(*publish, "--duration", "2s")
+        before = server.metric("liftbridge_archive_uploaded_bytes_total") or 0
+        result = server.shown(*publish, "--duration", f"{seconds}s")
+        if is_tiered:
+            uploads.append((server.metric("liftbridge_archive_uploaded_bytes_total") - before) / seconds)
+        server.admin("streams", "delete", "weather", "--yes")
+        for _ in range(3):
+            server.admin("archive", "sweep")
+        os.sync()
+        return result["messages_per_second"] * result["size_bytes"]
+
+    rounds = [{it: rate(it) for it in (turn % 2 == 0, turn % 2 == 1)} for turn in range(8)]
+    ratio = report(f"publishing with uploads of {median(uploads) / 1e6:.0f} MB/s, and without", [(it[True], it[False]) for it in rounds])
+    assert median(uploads) > 0.8 * UPLOAD_RATE
+    assert ratio >= 0.95
+
+
+@pytest.mark.parametrize("store", ["minio"], indirect=True)
+@pytest.mark.parametrize("size", [256, 4096])
+def test_a_cold_reader_gets_half_of_a_bare_download(store, tiered, size):
+    server, count = tiered(store), 1024 * MIB // size
+    server.admin("streams", "create", "weather", "--segment-max-bytes", "8MiB", "--local-retention", "1ms", "--cleaner-interval", "1s")
+    flags = ["--stream", "weather", "--size", str(size), "--count", str(count), "--batches"]
+    server.admin("bench", "publish", *flags, "--ack", "all")
+    server.admin("archive", "upload")
+    wait_until(lambda: local_start(server) > 0.99 * count, "the deletion of archived files")
+
+    def cold():
+        """A new process has nothing in its cache."""
+        server.stop()
+        server.start()
+        return server.shown("bench", "subscribe", *flags)["messages_per_second"] * size
+
+    def bare():
+        """One curl reads the same objects in pieces of a block, one after the other, over one connection."""
+        command = []
+        for name, length in store.sizes().items():
+            for start in range(0, length if "/data/" in name else 0, BLOCK_BYTES):
+                command += ["--next", *stores.SIGNED, "--range", f"{start}-{start + BLOCK_BYTES - 1}", f"{store.address}/{name}"]
+                command += ["--output", os.devnull, "--write-out", "%{size_download} "]
+        began = time.monotonic()
+        return sum(map(int, run("curl", *command[1:]).split())) / (time.monotonic() - began)
+
+    assert report(f"a cold reader of {size} B, and curl", [(cold(), bare()) for _ in range(7)]) >= 0.5

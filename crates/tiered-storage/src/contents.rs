@@ -1,7 +1,7 @@
 //! Tables of contents. Each data object with manifests has one, as an object of its own.
 //!
-//! A manifest lists blocks of many objects, so its loss would cost far more than its own object. The table has a copy of
-//! it. The table also names the streams, so they can be restored from an archive that has no catalogue.
+//! A manifest lists blocks of many objects, so its loss would cost far more than its own object. The table has a copy
+//! of it. The table also names the streams, so they can be restored from an archive that has no catalogue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,8 +75,8 @@ impl Archives {
         Ok(table.and_then(|table| decode_manifest(table.manifests.get(&place.position)?)))
     }
 
-    /// A catalogue from the tables of contents alone. Each stream is as at its last upload. It has no rights, and it has
-    /// the deleted streams that no sweep has removed yet. `None` if the archive has no table with a stream.
+    /// A catalogue from the tables of contents alone. Each stream is as at its last upload. It has no rights, and it
+    /// has the deleted streams that no sweep has removed yet. `None` if the archive has no table with a stream.
     ///
     /// # Errors
     /// When the store does not answer, or a master key is missing.

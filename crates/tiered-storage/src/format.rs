@@ -1,4 +1,5 @@
-//! The bytes of manifests, tables of contents and pins, and the frame that they share with catalogues. Numbers are little-endian.
+//! The bytes of manifests, tables of contents and pins, and the frame that they share with catalogues.
+//! Numbers are little-endian.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -10,7 +10,7 @@ import pytest
 
 import stores
 from server import run, wait_until
-from tiers import KEY, SOON_COLD, TIERED, archive, offsets, publish, refusal, troubles
+from tiers import KEY, SOON_COLD, TIERED, archive, flip_bit, offsets, publish, refusal, troubles
 
 ROOT = Path(__file__).parents[2]
 FIXTURE = ROOT / "crates" / "go-directory" / "fixture"
@@ -115,6 +115,24 @@ def test_an_archive_without_catalogues_is_restored_from_its_tables_of_contents(f
     described = new.shown("streams", "describe", "prices")
     assert (described["subject"], len(described["partitions"])) == ("shop.prices", 3)
     assert cursor(new, "billing", "weather", 0) == 7
+
+
+def test_a_restore_names_losses_and_brings_back_the_rest(folder, old, new):
+    old.admin("streams", "create", "prices", "--compact-enabled", "true")
+    for key in ("tea", "milk"):
+        old.admin("publish", "prices", key, "--key", key, "--ack", "all")
+        old.admin("archive", "upload")
+    old.admin("archive", "upload")
+    old.kill()
+    folder.data_objects()[-2].unlink()
+    flip_bit(max(folder.settings["storage.tiered.remote.path"].glob("*/catalogue/*")), 20)
+    assert "restore without --copy" in refusal(new, "restore", "--from", folder.url, "--copy", "--yes")
+    notes = " ".join(new.shown("restore", "--from", folder.url, "--yes")["notes"])
+    assert "another state is restored" in notes and "messages are lost: stream `prices` partition 0, offsets 0 to 0" in notes
+    new.admin("publish", "prices", "salt", "--key", "salt", "--ack", "all")
+    new.admin("archive", "upload")
+    read = new.try_admin("subscribe", "prices", "--values")
+    assert read.stdout.split() == ["milk", "salt"] and "0 to 0 are missing" in read.stderr
 
 
 def test_an_adopted_cluster_stops_its_uploads(folder, old, new):

@@ -3,13 +3,14 @@
 import random
 import subprocess
 from email.utils import formatdate
+from pathlib import Path
 from time import time
 
 import pytest
 
 import stores
 from server import MIB, wait_until
-from tiers import TIERED, archive, create, local_start, offsets, publish, refusal, troubles, unavailable, value
+from tiers import TIERED, archive, create, flip_bit, local_start, offsets, publish, refusal, troubles, unavailable, value
 
 DISK_MIB = 24
 
@@ -25,9 +26,7 @@ def test_a_lost_object_costs_only_its_offsets(folder, tiered):
         archive(server, range(start, start + 100))
     first, second, _ = folder.data_objects()
     second.unlink()
-    content = bytearray(first.read_bytes())
-    content[500] ^= 1
-    first.write_bytes(content)
+    flip_bit(first, 500)
     server.kill()
     server.start()
     result = server.try_admin("subscribe", "weather", "--values")
@@ -60,6 +59,7 @@ def test_an_unmounted_drive_is_no_loss(folder, tiered):
     publish(server, range(100, 200))
     assert "mount the drive" in refusal(server, "archive", "upload")
     assert "mount the drive" in unavailable(server)
+    assert "mount the drive" in refusal(server, "--timeout", "3s", "subscribe", "weather", "--from", "-1h")
     assert list(drive.iterdir()) == []
     away.rename(drive)
     server.admin("archive", "upload")
@@ -120,6 +120,61 @@ def test_the_object_with_the_newest_manifest_costs_only_its_offsets(folder, tier
     archive(server, range(200, 300))
     server.admin("archive", "sweep")
     assert offsets(server, "weather", "--to", "offset:99") == list(range(100))
+
+
+def table_of(data_object):
+    return Path(str(data_object).replace("/data/", "/contents/"))
+
+
+def test_a_manifest_that_comes_back_works_again_and_no_sweep_deletes_its_blocks(folder, tiered):
+    server = tiered(folder)
+    create(server)
+    for start in (0, 100):
+        archive(server, range(start, start + 100))
+    server.kill()
+    newest = folder.data_objects()[-1]
+    removed = {file: file.read_bytes() for file in (newest, table_of(newest))}
+    for file in removed:
+        file.unlink()
+    server.start()
+    for number in range(200, 220):
+        publish(server, [number])
+        server.admin("archive", "upload")
+    assert "both copies of a manifest" in refusal(server, "archive", "sweep")
+    assert offsets(server, "weather", "--from", "offset:200") == list(range(200, 220))
+    for file, content in removed.items():
+        file.write_bytes(content)
+    server.admin("archive", "sweep")
+    assert offsets(server) == list(range(220))
+
+
+def test_the_loss_of_one_copy_of_a_manifest_is_found_and_repaired(folder, tiered):
+    server = tiered(folder)
+    create(server)
+    archive(server, range(0, 100))
+    for damage in (lambda file: table_of(file).unlink(), lambda file: flip_bit(table_of(file), 20), lambda file: flip_bit(file, -5)):
+        damage(folder.data_objects()[-1])
+        assert "one of two copies of a manifest" in server.try_admin("archive", "verify", "--read").stdout
+        assert server.shown("archive", "verify", "--read")["faults"] == []
+    assert not troubles(server)
+    assert offsets(server) == list(range(100))
+
+
+def test_damage_stays_a_trouble_and_backups_are_checked(folder, tiered):
+    server = tiered(folder)
+    create(server)
+    archive(server, range(0, 100))
+    flip_bit(first := folder.data_objects()[0], 500)
+    server.try_admin("archive", "verify", "--read")
+    assert "damaged" in server.shown("backup", "create", "monday")["remark"]
+    server.admin("archive", "verify")
+    assert "wrong bytes" in troubles(server)
+    server.admin("streams", "delete", "weather", "--yes")
+    first.unlink()
+    assert "backup `monday`, stream `weather` partition 0, offsets 0 to" in server.try_admin("archive", "verify").stdout
+    server.admin("backup", "delete", "monday", "--yes")
+    server.admin("archive", "verify", "--read")
+    assert not troubles(server)
 
 
 @pytest.fixture

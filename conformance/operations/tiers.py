@@ -100,3 +100,9 @@ def refusal(server, *arguments):
     result = server.try_admin(*arguments)
     assert result.returncode != 0, result.stdout
     return result.stderr
+
+
+def flip_bit(file, position):
+    content = bytearray(file.read_bytes())
+    content[position] ^= 1
+    file.write_bytes(content)

@@ -255,9 +255,10 @@ impl Failure {
             Self::Subscribe(SubscribeError::DataLoss { go_on: Some(_), .. }) => {
                 Some("this command does that by itself")
             }
-            Self::NotAcknowledged { first: PublishError::Readonly { .. }, .. } => {
-                Some("`liftbridge-admin streams set-readonly STREAM --off` makes it writable")
-            }
+            Self::NotAcknowledged { first: PublishError::Readonly { .. }, .. } => Some(
+                "`liftbridge-admin streams set-readonly STREAM --off` makes it writable, unless it is a mount, an \
+                     import or a restore: `partitions explain STREAM 0` says so",
+            ),
             Self::NotAcknowledged { first: PublishError::AckTimeout { .. }, .. } => Some("--timeout waits longer"),
             Self::NotAcknowledged { first: PublishError::OutcomeUnknown { .. }, .. } => {
                 Some("`publish --ack all` publishes such messages again, and stores each only once")

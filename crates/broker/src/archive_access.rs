@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// The pause before a read is tried again.
 const READ_PAUSE: Duration = Duration::from_millis(500);
+pub(crate) const DAMAGE: &str = "an object has wrong bytes. `liftbridge-admin archive verify --read` names it";
 
 /// The settings for the archive.
 #[derive(Clone, Debug)]
@@ -67,6 +68,8 @@ pub(crate) enum Task {
     Catalogue,
     Sweep,
     Loss,
+    /// Wrong bytes. Only a check that reads everything ends this trouble.
+    Damage,
     Copy,
     Mount,
 }
@@ -222,6 +225,8 @@ impl ArchiveReads for ColdReads {
             let block = block?;
             if let Some(loss) = &block.loss {
                 access.note(Task::Loss, Some(loss.to_string()));
+            } else if !block.is_whole() {
+                access.note(Task::Damage, Some(DAMAGE.to_owned()));
             }
             Ok(Some(ArchivedBlock { offsets: block.offsets, batches: block.batches }))
         })

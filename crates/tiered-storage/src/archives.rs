@@ -35,7 +35,7 @@ pub(crate) struct Parts {
     pub(crate) keys: KeyRing,
     pub(crate) blocks: Arc<Cache<Arc<[Batch]>>>,
     pub(crate) manifests: Arc<Cache<Arc<[Span]>>>,
-    pub(crate) tables: Arc<Cache<Option<Arc<Table>>>>,
+    pub(crate) tables: Arc<Cache<Arc<Table>>>,
     stores: Arc<dyn Stores>,
     folders: RwLock<BTreeMap<ArchiveId, Folder>>,
     downloads: Semaphore,

@@ -67,40 +67,43 @@ impl Archives {
     pub(crate) async fn copy_of_manifest(&self, place: Place) -> Result<Option<Vec<Span>>, ArchiveError> {
         let (folder, object) = (self.folder(place.object.archive)?, place.object);
         // Thousands of partitions may need the same table.
-        let download = async move {
-            let found = read_table(&folder, object).await?;
-            Ok(found.map_or((None, None), |(table, bytes)| (Some(Arc::new(table)), Some(bytes))))
-        };
-        let table = self.0.tables.get(Place { object, ..Place::default() }, false, download).0.await?;
-        Ok(table.and_then(|table| decode_manifest(table.manifests.get(&place.position)?)))
+        let download =
+            async move { read_table(&folder, object).await.map(|(table, bytes)| (Arc::new(table), Some(bytes))) };
+        match self.0.tables.get(Place { object, ..Place::default() }, false, download).0.await {
+            Ok(table) => Ok(table.manifests.get(&place.position).and_then(|bytes| decode_manifest(bytes))),
+            Err(error) if error.is_loss() => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// A catalogue from the tables of contents alone. Each stream is as at its last upload. It has no rights, and it
     /// has the deleted streams that no sweep has removed yet. `None` if the archive has no table with a stream.
+    /// Also returns the number of damaged tables, whose uploads may be missing.
     ///
     /// # Errors
     /// When the store does not answer, or a master key is missing.
-    pub async fn rebuild_catalogue(&self, folder: &Folder) -> Result<Option<Catalogue>, ArchiveError> {
+    pub async fn rebuild_catalogue(&self, folder: &Folder) -> Result<Option<(Catalogue, usize)>, ArchiveError> {
         let listed = folder.list(CONTENTS).await?;
         let objects = Vec::from_iter(listed.iter().filter_map(|it| parse_object_name(folder.id(), &it.name)));
         let read = |object| async move { read_table(folder, object).await };
         let (mut tables, mut newest) = (stream::iter(objects).map(read).buffered(REQUESTS_MAX), Newest::default());
+        let mut damaged_count = 0;
         while let Some(table) = tables.next().await {
-            if let Some((table, _)) = table? {
-                newest.add(self.decode_catalogue(folder, CONTENTS, &table.catalogue)?);
+            match table {
+                Ok((table, _)) => newest.add(self.decode_catalogue(folder, CONTENTS, &table.catalogue)?),
+                Err(error) if error.is_loss() => damaged_count += 1,
+                Err(error) => return Err(error),
             }
         }
-        Ok(newest.into_catalogue(folder))
+        Ok(newest.into_catalogue(folder).map(|catalogue| (catalogue, damaged_count)))
     }
 }
 
-/// The table with its size. `None` if it is missing or damaged.
-async fn read_table(folder: &Folder, object: ObjectId) -> Result<Option<(Table, usize)>, ArchiveError> {
-    match folder.get(&Folder::contents_name(object), None).await {
-        Ok(bytes) => Ok(Table::decode(&bytes).map(|table| (table, bytes.len()))),
-        Err(error) if error.is_loss() => Ok(None),
-        Err(error) => Err(error),
-    }
+/// The table of an object, with its size.
+pub(crate) async fn read_table(folder: &Folder, object: ObjectId) -> Result<(Table, usize), ArchiveError> {
+    let name = Folder::contents_name(object);
+    let bytes = folder.get(&name, None).await?;
+    Ok((Table::decode(&bytes).ok_or_else(|| folder.lost(&name, "damaged"))?, bytes.len()))
 }
 
 /// The newest state of each stream in some tables.

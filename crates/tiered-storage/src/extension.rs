@@ -27,6 +27,8 @@ pub struct Extension {
     archives: Archives,
     before: ArchivePointer,
     is_encrypted: bool,
+    /// Whether the manifest and all leaves are written anew.
+    rewrites: bool,
     blocks: Vec<Span>,
     /// The block that is being filled. Its offsets begin at the end of the last block.
     open: Span,
@@ -37,7 +39,20 @@ impl Extension {
     /// Continues at the end of `before`.
     pub fn new(archives: &Archives, before: ArchivePointer, is_encrypted: bool) -> Self {
         let open = empty_block(before.end);
-        Self { archives: archives.clone(), before, is_encrypted, blocks: Vec::new(), open, content: Vec::new() }
+        Self {
+            archives: archives.clone(),
+            before,
+            is_encrypted,
+            rewrites: false,
+            blocks: Vec::new(),
+            open,
+            content: Vec::new(),
+        }
+    }
+
+    /// Says whether the manifest and all leaves are written anew, even without a new batch.
+    pub(crate) fn rewriting(self, rewrites: bool) -> Self {
+        Self { rewrites, ..self }
     }
 
     /// The offset after the last batch.
@@ -86,10 +101,11 @@ impl Extension {
         if !self.content.is_empty() {
             self.close_block(packer).await?;
         }
-        if self.blocks.is_empty() && !(rewraps && self.before.manifest.is_some()) {
+        let rewrites = self.rewrites || rewraps;
+        if self.blocks.is_empty() && !(rewrites && self.before.manifest.is_some()) {
             return Ok(self.before);
         }
-        let (mut spans, mut loose) = self.former_spans(rewraps).await?;
+        let (mut spans, mut loose) = self.former_spans(rewrites).await?;
         let mut master_keys = BTreeSet::from_iter(self.before.master_keys.iter().filter(|_| !rewraps).cloned());
         for block in loose.iter_mut().filter(|block| rewraps && !block.key.is_empty()) {
             block.key = self.archives.0.keys.rewrap_apart(&sealing_place(block.place), &block.key)?.into();

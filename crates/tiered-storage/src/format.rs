@@ -14,7 +14,7 @@ const OBJECT_LIST: [u8; 4] = *b"LBP\x01";
 const TABLE: [u8; 4] = *b"LBT\x01";
 pub(crate) const CATALOGUE: [u8; 4] = *b"LBC\x01";
 
-/// One entry of a manifest: a block of batches, or a link to a leaf. A leaf is a manifest that has only blocks.
+/// One entry of a manifest: a block of batches, or a link to a leaf. A leaf is a manifest with older blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Span {
     pub(crate) offsets: Range<Offset>,

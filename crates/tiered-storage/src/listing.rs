@@ -11,6 +11,9 @@ use crate::archives::Archives;
 use crate::error::ArchiveError;
 use crate::format::{Span, decode_manifest, total};
 
+/// The most links on the way to a block. Each lost manifest adds one.
+const DEPTH_MAX: usize = 16;
+
 impl Archives {
     /// The spans of the manifest or leaf at `place`, or else of its copy.
     pub(crate) async fn manifest(&self, place: Place) -> Result<Arc<[Span]>, ArchiveError> {
@@ -24,7 +27,7 @@ impl Archives {
         self.0.manifests.get(place, false, download).0.await
     }
 
-    async fn download_manifest(&self, place: Place) -> Result<Vec<Span>, ArchiveError> {
+    pub(crate) async fn download_manifest(&self, place: Place) -> Result<Vec<Span>, ArchiveError> {
         // The first answer may have been damaged on its way.
         for _ in 0..2 {
             if let Some(spans) = decode_manifest(&self.download(place).await?) {
@@ -45,34 +48,41 @@ impl Archives {
         Ok(within(&self.manifest(place).await?, &pointer.offsets()))
     }
 
-    /// The blocks of a span that have some of `offsets`. None of them ends later than these.
+    /// The blocks of a span that have some of `offsets`. None of them ends later than these. A link in its leaf stands
+    /// for a manifest that was lost once. While that is so, the link stays in the result, and reads of it fail.
     pub(crate) async fn blocks_of(&self, span: &Span, offsets: &Range<Offset>) -> Result<Vec<Span>, ArchiveError> {
-        let offsets = offsets.start..offsets.end.min(span.offsets.end);
-        let mut blocks = match span.is_link() {
-            true => within(&self.manifest(span.place).await?, &offsets),
-            false => within(std::slice::from_ref(span), &offsets),
-        };
-        blocks.iter_mut().for_each(|block| block.offsets.end = block.offsets.end.min(offsets.end));
+        let (mut blocks, mut rest) = (Vec::new(), Vec::from_iter(cut(span, offsets).map(|span| (span, 0))));
+        while let Some((span, depth)) = rest.pop() {
+            if !span.is_link() || depth == DEPTH_MAX {
+                blocks.push(span);
+                continue;
+            }
+            let offsets = offsets.start..span.offsets.end;
+            match self.manifest(span.place).await {
+                Ok(leaf) => rest.extend(leaf.iter().rev().filter_map(|it| Some((cut(it, &offsets)?, depth + 1)))),
+                Err(error) if error.is_loss() && depth > 0 => blocks.push(span),
+                Err(error) => return Err(error),
+            }
+        }
         Ok(blocks)
     }
 
-    /// Like [`Self::blocks_of`]. A lost leaf becomes one lost block, so that uploads and retention can go on.
+    /// Like [`Self::blocks_of`]. A lost leaf stays a link, so that uploads and retention can go on.
     pub(crate) async fn blocks_or_loss(&self, span: &Span, offsets: &Range<Offset>) -> Result<Vec<Span>, ArchiveError> {
         match self.blocks_of(span, offsets).await {
-            Err(error) if error.is_loss() => {
-                let offsets = span.offsets.start..span.offsets.end.min(offsets.end);
-                Ok(vec![Span { offsets, linked_count: 0, ..span.clone() }])
-            }
+            Err(error) if error.is_loss() => Ok(Vec::from_iter(cut(span, offsets))),
             blocks => blocks,
         }
     }
 
-    /// Like [`Self::spans`]. A lost manifest becomes one lost block.
+    /// Like [`Self::spans`]. A lost manifest becomes a link. So it works again if its object is brought back, and no
+    /// sweep deletes its blocks meanwhile.
     pub(crate) async fn spans_or_loss(&self, pointer: &ArchivePointer) -> Result<Vec<Span>, ArchiveError> {
         match (self.spans(pointer).await, pointer.manifest) {
             (Err(error), Some(place)) if error.is_loss() => {
-                let ArchivePointer { bytes, messages, newest_time, .. } = *pointer;
-                Ok(vec![Span { offsets: pointer.offsets(), bytes, messages, newest_time, ..Span::link(&[], place) }])
+                let (ArchivePointer { bytes, messages, newest_time, .. }, offsets) =
+                    (pointer.clone(), pointer.offsets());
+                Ok(vec![Span { offsets, linked_count: 1, bytes, messages, newest_time, ..Span::link(&[], place) }])
             }
             (spans, _) => spans,
         }
@@ -106,6 +116,12 @@ impl Archives {
             ..narrowed
         })
     }
+}
+
+/// The span without its offsets after these. `None` if it has none of them.
+fn cut(span: &Span, offsets: &Range<Offset>) -> Option<Span> {
+    let kept = span.offsets.start..span.offsets.end.min(offsets.end);
+    span.overlaps(offsets).then(|| Span { offsets: kept, ..span.clone() })
 }
 
 fn within(spans: &[Span], offsets: &Range<Offset>) -> Vec<Span> {

@@ -77,7 +77,7 @@ impl Archives {
         manifests
     }
 
-    /// The first offset from `start` on that needs one of these objects.
+    /// The first offset from `start` on whose block is in one of these objects, or cannot be found.
     pub(crate) async fn first_offset_in(
         &self,
         pointer: &ArchivePointer,
@@ -85,16 +85,29 @@ impl Archives {
         objects: &BTreeSet<ObjectId>,
     ) -> Result<Option<Offset>, ArchiveError> {
         let pointer = pointer.starting_at(start);
-        let Some(manifest) = pointer.manifest.filter(|_| !objects.is_empty()) else { return Ok(None) };
-        let is_in = |span: &Span| objects.contains(&span.place.object);
-        for span in self.spans_or_loss(&pointer).await? {
+        for span in if objects.is_empty() { Vec::new() } else { self.spans_or_loss(&pointer).await? } {
             let blocks = self.blocks_or_loss(&span, &pointer.offsets()).await?;
-            if let Some(found) = Some(&span).filter(|span| is_in(span)).or_else(|| blocks.iter().find(|it| is_in(it))) {
+            if let Some(found) = blocks.iter().find(|block| objects.contains(&block.place.object)) {
                 return Ok(Some(found.offsets.start.max(pointer.start)));
             }
         }
-        // The manifest came from memory or from its copy. The upload of the last message writes a new one.
-        Ok(pointer.end.previous().filter(|_| objects.contains(&manifest.object)))
+        Ok(None)
+    }
+
+    /// Whether the manifest of the pointer, or one of its leaves, is in one of these objects and can still be read.
+    pub(crate) async fn has_manifest_in(
+        &self,
+        pointer: &ArchivePointer,
+        objects: &BTreeSet<ObjectId>,
+    ) -> Result<bool, ArchiveError> {
+        let Some(manifest) = pointer.manifest.filter(|_| !objects.is_empty()) else { return Ok(false) };
+        let links = self.spans_or_loss(pointer).await?.into_iter().filter(Span::is_link).map(|link| link.place);
+        for place in links.chain([manifest]).filter(|place| objects.contains(&place.object)).collect::<Vec<_>>() {
+            if self.manifest(place).await.is_ok() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 

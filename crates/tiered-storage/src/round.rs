@@ -79,7 +79,7 @@ pub struct Job<'a> {
     pub is_encrypted: bool,
     /// Whether the archived data keys are to be wrapped with the current master key.
     pub rewraps: bool,
-    /// Objects whose messages are uploaded again, as far as the log has them.
+    /// Objects whose manifests are written again, and whose messages too, as far as the log has them.
     pub damaged: &'a BTreeSet<ObjectId>,
     /// The time of day.
     pub now: Timestamp,
@@ -146,13 +146,15 @@ impl Round<'_> {
     /// When the store or the cluster fails. The round must be dropped then.
     pub async fn add(&mut self, job: &Job<'_>) -> Result<bool, ArchiveError> {
         let mut next = self.retained(job).await?;
+        let rewrites = self.uploads.archives.has_manifest_in(&next, job.damaged).await?;
         let mut has_more = false;
         if let Some(log) = job.log {
-            (next, has_more) = self.extended(job, log, next).await?;
+            (next, has_more) = self.extended(job, log, next, rewrites).await?;
         }
-        if job.rewraps && next.manifest == job.pointer.as_ref().and_then(|pointer| pointer.manifest) {
+        if (rewrites || job.rewraps) && next.manifest == job.pointer.as_ref().and_then(|pointer| pointer.manifest) {
             self.check_open().await?;
-            next = Extension::new(&self.uploads.archives, next, false).finish(&mut self.uploads.packer, true).await?;
+            let extension = Extension::new(&self.uploads.archives, next, false).rewriting(true);
+            next = extension.finish(&mut self.uploads.packer, job.rewraps).await?;
         }
         if next.manifest.is_some() && next.manifest != job.pointer.as_ref().and_then(|pointer| pointer.manifest) {
             self.uploads.packer.table.add_pointer(job, &next);
@@ -226,6 +228,7 @@ impl Round<'_> {
         job: &Job<'_>,
         log: &dyn LeaderLog,
         before: ArchivePointer,
+        rewrites: bool,
     ) -> Result<(ArchivePointer, bool), ArchiveError> {
         let (archives, committed) = (self.uploads.archives.clone(), log.committed());
         let goal = job.goal.min(committed.end);
@@ -236,7 +239,7 @@ impl Round<'_> {
         self.check_open().await?;
         let is_bloated = before.bytes / 2 > Size::after(&log.segments(), Offset::ZERO).bytes + 1024 * 1024;
         if damaged_from.is_none() && !(job.is_compacted && is_bloated) {
-            let mut extension = Extension::new(&archives, before.clone(), job.is_encrypted);
+            let mut extension = Extension::new(&archives, before.clone(), job.is_encrypted).rewriting(rewrites);
             let bytes_max = if job.is_compacted { u64::MAX } else { COMMIT_BYTES };
             let copied = self.copy(job, log, &mut extension, goal, bytes_max).await?;
             if copied == Copied::Dense || !job.is_compacted {
@@ -248,7 +251,7 @@ impl Round<'_> {
         // A compacted log is replaced as a whole. A mix of old and new files could have a deleted key, or lack one.
         let start = damaged_from.filter(|_| !job.is_compacted).unwrap_or(committed.start);
         let kept = archives.narrowed(&before, before.start.min(start)..start).await?;
-        let mut extension = Extension::new(&archives, kept, job.is_encrypted);
+        let mut extension = Extension::new(&archives, kept, job.is_encrypted).rewriting(rewrites);
         for _ in 0..CATCH_UPS_MAX {
             let end = if job.is_compacted { log.committed().end } else { before.end };
             match self.copy(job, log, &mut extension, end, u64::MAX).await? {

@@ -133,7 +133,7 @@ impl Run {
         assert_eq!(swept.kept_objects, marks.objects.len() as u64);
         assert_eq!(controller.verify(&catalogue, None).await.unwrap().faults, [""; 0]);
         self.check(&catalogue).await;
-        let rebuilt = controller.rebuild_catalogue(&folder).await.unwrap().unwrap();
+        let (rebuilt, _) = controller.rebuild_catalogue(&folder).await.unwrap().unwrap();
         for (rebuilt, agreed) in rebuilt.pointers().zip(catalogue.pointers()).filter(|(_, it)| it.manifest.is_some()) {
             assert!(rebuilt.end == agreed.end && rebuilt.start <= agreed.start, "{rebuilt:?} for {agreed:?}");
         }

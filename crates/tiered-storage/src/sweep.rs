@@ -41,7 +41,13 @@ impl Archives {
         let (marks, states) = self.mark_everything(&folder, present, kept_count).await?;
         // A manifest in another archive refers to objects in this one only under a pin.
         if let Some((_, error)) = marks.unread.iter().find(|(object, _)| object.archive == folder.id()) {
-            return Err(error.clone());
+            return Err(match error {
+                ArchiveError::Lost { object, how } => ArchiveError::Other(format!(
+                    "both copies of a manifest are lost, so its blocks are not known: {object} is {how}. Bring it back, \
+                     or truncate the offsets that `archive verify` names"
+                )),
+                error => error.clone(),
+            });
         }
         // An unmounted drive lists no pins.
         folder.check_open().await?;

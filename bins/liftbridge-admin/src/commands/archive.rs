@@ -64,10 +64,7 @@ pub(crate) async fn run(command: &ArchiveCommand, client: &Client, output: &mut 
             let (deleted_objects, deleted_bytes, kept_objects) =
                 (swept.deleted_objects, swept.deleted_bytes, swept.kept_objects);
             output.result(&SweptView { deleted_objects, deleted_bytes, kept_objects }, || {
-                format!(
-                    "deleted {deleted_objects} objects with {}, and kept {kept_objects}",
-                    readable_size(deleted_bytes)
-                )
+                format!("objects deleted: {deleted_objects} ({}), kept: {kept_objects}", readable_size(deleted_bytes))
             })
         }
     }

@@ -11,7 +11,7 @@ use liftbridge_types::Timestamp;
 use tokio::time::Instant;
 
 use super::checkpoints::{Checkpoint, ROUND_PATIENCE, catalogue};
-use crate::archive_access::Task;
+use crate::archive_access::{DAMAGE, Task};
 use crate::broker::{AdminCalls, Broker};
 use crate::errors::ArchiveCallError;
 use crate::node::Node;
@@ -133,7 +133,11 @@ impl AdminCalls<'_> {
         if let Some(gap) = gap {
             return Err(ArchiveCallError::Refused(format!("no backup was made: {gap}")));
         }
-        let damage = self.node.lasting_loss().await;
+        // The old archive of restored streams may be away. That must not stop the backups of the others.
+        let damage = match self.node.lasting_loss().await {
+            Ok(damage) => damage.map(str::to_owned),
+            Err(error) => Some(format!("its earlier objects were not checked: {error}")),
+        };
         let backup = Backup::of(name.to_owned(), &self.node.write_backup(name, catalogue.time).await?);
         Ok(Backup { remark: damage.or(backup.remark), ..backup })
     }
@@ -214,26 +218,31 @@ impl Node {
         self.run_round(is_backup, Vec::new(), UPLOAD_PATIENCE).await
     }
 
-    /// Why a backup may lack messages of earlier uploads. The first check has the lost ones uploaded again.
-    async fn lasting_loss(&self) -> Option<String> {
-        for _ in 0..2 {
-            match self.verify(false).await {
-                Ok(verified) if verified.lost_blocks == 0 => return None,
-                Ok(_) => {}
-                Err(error) => return Some(format!("its earlier objects were not checked: {error}")),
+    fn present(&self) -> Catalogue {
+        let index = self.member.agreement.carried_out();
+        catalogue(&self.member.metadata.state(), index, self.replicas.clock.now())
+    }
+
+    /// Why a backup may lack messages of earlier uploads. Lost ones are uploaded again first, if a leader has them.
+    async fn lasting_loss(&self) -> Result<Option<&'static str>, ArchiveCallError> {
+        let access = &self.replicas.archive;
+        if !access.archives().losses(&self.present().streams).await?.incomplete.is_empty() {
+            self.verify(false).await?;
+            if !access.archives().losses(&self.present().streams).await?.incomplete.is_empty() {
+                return Ok(Some("it lacks messages that the store has lost: see `archive verify`"));
             }
         }
-        Some("it lacks messages that the store has lost: see `archive verify`".to_owned())
+        Ok(access.has_trouble(Task::Damage).then_some("it may have damaged messages: see `archive verify --read`"))
     }
 
     pub(super) async fn verify(&self, reads: bool) -> Result<Verified, ArchiveCallError> {
-        let (access, now) = (&self.replicas.archive, self.replicas.clock.now());
-        let present = catalogue(&self.member.metadata.state(), self.member.agreement.carried_out(), now);
+        let (access, present) = (&self.replicas.archive, self.present());
         let verified = access.archives().verify(&present, reads.then(|| self.replicas.host.scrub_rate())).await?;
-        let count = verified.damaged.len();
-        let trouble =
-            format!("{count} objects are missing or damaged. `liftbridge-admin archive verify` names their offsets");
-        access.note(Task::Loss, (count > 0).then_some(trouble));
+        let trouble = "objects are missing or damaged. `liftbridge-admin archive verify` names them";
+        access.note(Task::Loss, (!verified.faults.is_empty() && !verified.has_wrong_bytes).then(|| trouble.to_owned()));
+        if reads {
+            access.note(Task::Damage, verified.has_wrong_bytes.then(|| DAMAGE.to_owned()));
+        }
         let damaged = Vec::from_iter(verified.damaged.iter().copied());
         let has_archive = self.member.metadata.state().archive_location().is_some();
         for some in damaged.chunks(ARCHIVE_ITEMS_MAX).filter(|_| has_archive) {

@@ -61,8 +61,8 @@ pub(super) fn measure(node: &Node) {
     let (is_late, size) = (lag > LAG_MIN.max(access.config.interval * LAG_INTERVALS), readable_size(bytes));
     let trouble = if is_disk_tight && bytes > 0 && (is_late || access.has_trouble(Task::Upload)) {
         Some(format!(
-            "the disk fills up, because {size} cannot leave it before their upload. Repair the store, add disk, or \
-             shorten retention"
+            "the disk fills up, because files with {size} are not uploaded yet. Repair the store, add disk, or shorten \
+             retention"
         ))
     } else {
         is_late.then(|| {

@@ -181,10 +181,11 @@ impl Node {
         {
             let block = self.replicas.archive.archives().block(source, next, BLOCKS_AHEAD).await?;
             if !block.is_whole() {
-                let (start, end) = (block.offsets.start, block.offsets.end);
-                let reason =
-                    format!("archived messages between offsets {start} and {end} are lost: restore it without a copy");
-                return Err(ArchiveCallError::Refused(block.loss.map_or(reason, |loss| loss.to_string())));
+                let (start, last) = (block.offsets.start, block.offsets.end.get().saturating_sub(1));
+                return Err(ArchiveCallError::Refused(format!(
+                    "archived messages between offsets {start} and {last} are lost, so they cannot be copied. Delete the \
+                     stream, and read the rest with `streams mount --pin`"
+                )));
             }
             let parts = block.batches.iter().filter_map(|batch| batch.part(&(next..block.offsets.end)).transpose());
             let parts =

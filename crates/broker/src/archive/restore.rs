@@ -1,9 +1,10 @@
-//! Creates streams from an archive. `plan` reads and checks, this file changes the cluster, and `positions` and
+//! Creates streams from an archive. `state` reads and `plan` checks, this file changes the cluster, and `positions` and
 //! `rights` add the rest.
 
 mod plan;
 mod positions;
 mod rights;
+mod state;
 
 use std::sync::Arc;
 use std::time::Duration;

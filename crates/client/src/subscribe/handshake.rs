@@ -29,7 +29,7 @@ pub(crate) async fn begin<C: ReadCall>(
     patience: Patience,
 ) -> Result<Begun<C>, SubscribeError> {
     let mut tries = router.limits().tries(patience);
-    let mut asked_again = false;
+    let (mut asked_again, mut refusal) = (false, None);
     loop {
         let error = match begin_once(router, tries.time_left(), subscribe).await {
             Ok(begun) => return Ok(begun),
@@ -45,7 +45,12 @@ pub(crate) async fn begin<C: ReadCall>(
             error => error.retryable(),
         };
         if !again || !tries.go_on() {
-            return Err(error);
+            // The last try may have had little time. A server's answer before it says more.
+            let is_silence = matches!(&error, SubscribeError::Call(call) if call.code == Code::DeadlineExceeded);
+            return Err(refusal.filter(|_| is_silence).unwrap_or(error));
+        }
+        if matches!(&error, SubscribeError::Call(call) if call.code == Code::Unavailable && !call.never_sent) {
+            refusal = Some(error.clone());
         }
         let Subscribe { stream, partition, .. } = subscribe;
         debug!(stream, %partition, %error, try_number = tries.number(), "subscribing again");

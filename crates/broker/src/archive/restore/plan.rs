@@ -1,12 +1,13 @@
-//! Finds the state to restore and checks it. Nothing is changed.
+//! Decides how each stream is restored, and checks that it can be. Nothing is changed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use liftbridge_metadata_raft::{ArchiveLocation, Catalogue, CataloguedStream};
-use liftbridge_tiered_storage::{Archives, CatalogueName, Folder, Pin, clusters_in, is_legal_backup_name};
+use liftbridge_tiered_storage::{Archives, Folder, clusters_in};
 use liftbridge_types::{SettingOverrides, StreamName, Subject, Timestamp, TopicConfigs, matches_name};
 
+use super::state::{Origin, State};
 use super::{Restore, RestoreMode, Restored, RestoredStream, is_half_restored};
 use crate::errors::ArchiveCallError::{self, Refused};
 use crate::node::Node;
@@ -14,8 +15,8 @@ use crate::streams::is_reserved;
 
 /// The memory for the blocks that a restore itself reads.
 const CACHE_BYTES: usize = 32 * 1024 * 1024;
-const REBUILT: &str = "the archive has no catalogue, so each stream is as at its last upload. Rules and users are not \
-                       restored. Deleted streams and truncated messages may come back. Run `archive verify` afterwards";
+/// The most lines about lost messages.
+const LOSSES_MAX: usize = 10;
 
 /// What a restore is going to do.
 pub(super) struct Plan {
@@ -26,8 +27,7 @@ pub(super) struct Plan {
     pub(super) catalogue: Catalogue,
     pub(super) locations: Vec<ArchiveLocation>,
     pub(super) streams: Vec<Planned>,
-    /// The catalogues that were read.
-    names: Vec<CatalogueName>,
+    origin: Origin,
     notes: Vec<String>,
 }
 
@@ -49,27 +49,42 @@ impl Plan {
         let archives = Archives::new(own_id, stores.clone(), node.replicas.host.keys().clone(), CACHE_BYTES);
         let location = ArchiveLocation { cluster_id, url: store.url().to_owned() };
         let folder = archives.learn(&location)?;
-        let (catalogue, names) = read_state(&archives, &folder, &request).await?;
+        let State { catalogue, origin, notes } = State::read(&archives, &folder, &request).await?;
         // The archive may have been copied to another store since.
         let mut locations = catalogue.locations.clone();
         locations.retain(|other| other.id() != location.id());
         locations.iter().try_for_each(|other| archives.learn(other).map(drop))?;
         locations.push(location);
-        let mut plan =
-            Self { request, archives, folder, catalogue, locations, streams: Vec::new(), names, notes: Vec::new() };
-        plan.notes.extend(plan.is_rebuilt().then(|| REBUILT.to_owned()));
+        let mut plan = Self { request, archives, folder, catalogue, locations, streams: Vec::new(), origin, notes };
         for stream in plan.catalogue.streams.clone() {
             if plan.wants(&stream) {
                 plan.add(node, stream).await?;
             }
         }
         plan.check(node)?;
+        plan.check_losses().await?;
         plan.note_other_rules(node);
         Ok(plan)
     }
 
-    fn is_rebuilt(&self) -> bool {
-        self.request.backup.is_none() && self.names.is_empty()
+    /// A copy cannot leave out lost messages, because its readers would not learn of the loss.
+    async fn check_losses(&mut self) -> Result<(), ArchiveCallError> {
+        let streams = Vec::from_iter(self.streams.iter().map(|planned| planned.stream.clone()));
+        let lost = self.archives.losses(&streams).await?;
+        if let Some(fault) = lost.faults.first().filter(|_| self.request.mode == RestoreMode::Copy) {
+            return Err(Refused(format!("lost messages cannot be copied, so restore without --copy: {fault}")));
+        }
+        self.notes.extend(lost.faults.iter().take(LOSSES_MAX).map(|fault| format!("messages are lost: {fault}")));
+        for Planned { stream, .. } in self.streams.iter_mut().filter(|it| lost.incomplete.contains(&it.stream.id)) {
+            if stream.pointers.iter().any(|pointer| pointer.is_compacted) && !self.request.mode.is_mount() {
+                stream.pointers.iter_mut().for_each(|pointer| pointer.is_compacted = false);
+                self.notes.push(format!(
+                    "the old messages of `{}` stay in the archive, where they are not compacted any further",
+                    stream.definition.name
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Whether the request is for the rights too.
@@ -197,14 +212,7 @@ impl Plan {
         self.archives.pin_restored(pointers, now).await.map_err(|error| {
             Refused(format!("{error}. Without the right to write to the old archive, restore with --copy"))
         })?;
-        // A sweep that has not seen the pin has seen the catalogue, if that is still there.
-        let is_there = match &self.request.backup {
-            Some(backup) => self.folder.pins().await?.contains(backup),
-            // A sweep begins with a new catalogue.
-            None if self.is_rebuilt() => self.folder.catalogues().await?.is_empty(),
-            None => self.folder.catalogues().await.map(|kept| self.names.iter().all(|name| kept.contains(name)))?,
-        };
-        is_there.then_some(()).ok_or_else(swept)
+        self.origin.check_still_kept(&self.folder).await
     }
 
     pub(super) fn described(&self) -> Restored {
@@ -224,10 +232,6 @@ impl Plan {
     }
 }
 
-fn swept() -> ArchiveCallError {
-    ArchiveCallError::Unavailable("a sweep has just deleted that state: try again".to_owned())
-}
-
 /// The cluster's own archive counts only if there is no other: a new cluster may have begun one in the same bucket.
 fn choose_cluster(mut clusters: Vec<String>, request: &Restore, own_id: &str) -> Result<String, ArchiveCallError> {
     let (url, all) = (&request.url, clusters.join("`, `"));
@@ -243,51 +247,4 @@ fn choose_cluster(mut clusters: Vec<String>, request: &Restore, own_id: &str) ->
             "{url} has the archives of `{all}`: name one with --cluster. This cluster is `{own_id}`"
         ))),
     }
-}
-
-/// The backup, or the newest catalogue. For a time: the first catalogue after it, with the streams that were deleted
-/// since the one before. Without a catalogue: the tables of contents. Also returns the names of the catalogues.
-async fn read_state(
-    archives: &Archives,
-    folder: &Folder,
-    request: &Restore,
-) -> Result<(Catalogue, Vec<CatalogueName>), ArchiveCallError> {
-    if let Some(backup) = &request.backup {
-        if is_legal_backup_name(backup)
-            && let Some(Pin::Catalogue(catalogue)) = archives.pin(folder, backup).await?
-        {
-            return Ok((*catalogue, Vec::new()));
-        }
-        let mut backups = folder.pins().await?;
-        backups.retain(|name| is_legal_backup_name(name));
-        return Err(Refused(format!("the archive has no such backup. Its backups are: {backups:?}")));
-    }
-    let kept = folder.catalogues().await?;
-    let Some(after) = request.at.and_then(|at| kept.iter().find(|name| name.time >= at)).or(kept.last()) else {
-        // A mount follows catalogues.
-        let rebuilt =
-            if request.mode == RestoreMode::Mount { None } else { archives.rebuild_catalogue(folder).await? };
-        let none = "the archive has no catalogue yet: its cluster has not finished a round of uploads";
-        return Ok((rebuilt.ok_or_else(|| Refused(none.to_owned()))?, Vec::new()));
-    };
-    let before = request.at.and_then(|at| kept.iter().rfind(|name| name.time < at && *name < after));
-    let mut catalogue = archives.catalogue(folder, *after).await?.ok_or_else(swept)?;
-    if let Some((before, at)) = before.zip(request.at) {
-        let mut deleted = archives.catalogue(folder, *before).await?.ok_or_else(swept)?.streams;
-        let earlier_names = BTreeSet::from_iter(deleted.iter().map(|stream| stream.definition.name.clone()));
-        catalogue.streams.retain(|it| it.definition.at <= at || !earlier_names.contains(&it.definition.name));
-        // Compaction since then may have removed the messages that were the newest of their keys.
-        for stream in &mut catalogue.streams {
-            let earlier = deleted.iter().find(|it| it.id == stream.id).map_or(&[][..], |it| &it.pointers);
-            for (pointer, earlier) in stream.pointers.iter_mut().zip(earlier) {
-                if pointer.is_compacted && pointer.newest_time > at {
-                    pointer.clone_from(earlier);
-                }
-            }
-        }
-        let names = BTreeSet::from_iter(catalogue.streams.iter().map(|stream| stream.definition.name.clone()));
-        deleted.retain(|stream| !names.contains(&stream.definition.name));
-        catalogue.streams.extend(deleted);
-    }
-    Ok((catalogue, std::iter::once(after).chain(before).copied().collect()))
 }

@@ -70,7 +70,7 @@ def running(directory, command, is_ready, **variables):
 
     try:
         wait_until(answers, "the start of the store")
-        yield
+        yield process
     finally:
         process.kill()
         process.wait()
@@ -104,8 +104,10 @@ def minio(directory):
     address = f"127.0.0.1:{free_ports(1)[0]}"
     command = ["minio", "--certs-dir", "certs", "server", "--quiet", "--address", address, "drive"]
     variables = {"MINIO_ROOT_USER": KEY_ID, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
-    with running(directory, command, lambda: httpx.get(f"http://{address}/minio/health/cluster").is_success, **variables):
-        yield s3(directory, f"http://{address}", region="us-east-1")
+    with running(directory, command, lambda: httpx.get(f"http://{address}/minio/health/cluster").is_success, **variables) as process:
+        store = s3(directory, f"http://{address}", region="us-east-1")
+        store.process = process
+        yield store
 
 
 @contextmanager

@@ -88,7 +88,8 @@ def test_many_readers_share_their_blocks_within_the_memory_of_the_cache(double, 
     server.start()
     before = server.memory()
     double.requests.clear()
-    server.admin("bench", "subscribe", *flags, "--subscribers", str(readers))
+    # The command opens all readers before it reads. More than 64 of them would fill the window of one connection.
+    server.admin("bench", "subscribe", *flags, "--subscribers", str(readers), "--connections", "8")
     growth = server.memory_peak() - before
     print(f"{readers} readers of {blocks} blocks: {data_requests(double)} requests, {growth // MIB} MiB")
     assert blocks - 1 <= data_requests(double) <= blocks * 1.25 + 2

@@ -272,3 +272,12 @@ def test_the_files_of_level_9_stay_readable(double, new_server, tiered):
     new = tiered(double, "new", variables=KEY)
     new.admin("restore", "--from", double.url, "--cluster", cluster, "--backup", "monday", "--yes")
     assert offsets(new) == offsets(new, "secrets") == list(range(40))
+    # These objects have no tables of contents. The first check has the manifests written again.
+    old.try_admin("archive", "verify")
+    assert old.shown("archive", "verify", "--read")["faults"] == []
+
+
+def test_the_tables_of_contents_of_level_9_stay_readable(folder, new):
+    copytree(ROOT / "tests" / "fixtures" / "tables-v9", folder.settings["storage.tiered.remote.path"], dirs_exist_ok=True)
+    new.admin("restore", "--from", folder.url, "--yes")
+    assert offsets(new) == list(range(4))

@@ -16,12 +16,12 @@ UPLOAD_RATE = 20_000_000
 BLOCK_BYTES = 4 * MIB
 
 
-@pytest.fixture(params=["folder", "minio"])
+@pytest.fixture
 def store(request, full):
     """A store in memory. A real one has its own disks."""
     if not full:
         pytest.skip("needs --full")
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory, stores.STORES[request.param](Path(directory)) as store:
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory, getattr(stores, request.param)(Path(directory)) as store:
         yield store
 
 
@@ -33,6 +33,8 @@ def report(what, pairs):
     return median(ratios)
 
 
+# MinIO would take its processor time from the publisher.
+@pytest.mark.parametrize("store", ["folder", "double"], indirect=True)
 def test_uploads_hardly_slow_publishers(store, tiered):
     server, seconds, uploads = tiered(store, settings={"storage.tiered.upload.rate": UPLOAD_RATE}), 8, []
     limits = ["--retention-max-bytes", "4GiB"]
@@ -56,6 +58,25 @@ def test_uploads_hardly_slow_publishers(store, tiered):
     ratio = report(f"publishing with uploads of {median(uploads) / 1e6:.0f} MB/s, and without", [(it[True], it[False]) for it in rounds])
     assert median(uploads) > 0.8 * UPLOAD_RATE
     assert ratio >= 0.95
+
+
+def processor_seconds(process):
+    return sum(map(int, Path(f"/proc/{process.pid}/stat").read_text().split()[13:15])) / os.sysconf("SC_CLK_TCK")
+
+
+@pytest.mark.parametrize("store", ["minio"], indirect=True)
+def test_uploads_take_little_processor_time(store, tiered):
+    server = tiered(store)
+    server.admin("streams", "create", "weather", "--tiered", "false")
+    server.admin("bench", "publish", "--stream", "weather", "--batches", "--ack", "all", "--count", "4000000")
+    processes = (server.process, store.process)
+    before = [processor_seconds(process) for process in processes]
+    server.admin("streams", "alter", "weather", "--tiered", "true")
+    server.admin("archive", "upload")
+    seconds = server.metric("liftbridge_archive_uploaded_bytes_total") / UPLOAD_RATE
+    own, minio = ((processor_seconds(process) - earlier) / seconds for process, earlier in zip(processes, before))
+    print(f"\nuploads of 20 MB/s take {own:.1%} of a processor in the server, and {minio:.1%} in MinIO")
+    assert own < 0.1
 
 
 @pytest.mark.parametrize("store", ["minio"], indirect=True)

@@ -69,6 +69,8 @@ storage:
     server.start_with("--config", file)
     server.create("weather")
     publish(server, range(5))
+    # The body is not signed, so only this lets the store find damage on the way.
+    double.fault = lambda request: request.command == "PUT" and not request.headers["x-amz-checksum-crc64nvme"] and (400, "", {})
     server.admin("archive", "upload")
     assert tiers(server)["archive"].startswith("offsets 0 to 4")
     assert "s3://liftbridge-archive" in server.shown("cluster", "status")["archive"]

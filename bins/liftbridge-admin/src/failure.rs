@@ -28,6 +28,9 @@ const EXIT_USAGE: u8 = 2;
 /// No broker could be reached.
 const EXIT_UNREACHABLE: u8 = 3;
 
+const READONLY_ADVICE: &str = "`liftbridge-admin streams set-readonly STREAM --off` makes it writable, unless it is a \
+                               mount, an import or a restore: `partitions explain STREAM 0` says so";
+
 /// Every error of a command.
 #[derive(Debug, Error)]
 pub(crate) enum Failure {
@@ -255,10 +258,7 @@ impl Failure {
             Self::Subscribe(SubscribeError::DataLoss { go_on: Some(_), .. }) => {
                 Some("this command does that by itself")
             }
-            Self::NotAcknowledged { first: PublishError::Readonly { .. }, .. } => Some(
-                "`liftbridge-admin streams set-readonly STREAM --off` makes it writable, unless it is a mount, an \
-                     import or a restore: `partitions explain STREAM 0` says so",
-            ),
+            Self::NotAcknowledged { first: PublishError::Readonly { .. }, .. } => Some(READONLY_ADVICE),
             Self::NotAcknowledged { first: PublishError::AckTimeout { .. }, .. } => Some("--timeout waits longer"),
             Self::NotAcknowledged { first: PublishError::OutcomeUnknown { .. }, .. } => {
                 Some("`publish --ack all` publishes such messages again, and stores each only once")

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_tiered_storage::Cause;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
@@ -38,6 +38,9 @@ pub(crate) fn build(
             let mut builder = with_profile(AmazonS3Builder::from_env(), credentials)?.with_bucket_name(bucket);
             builder = endpoint.into_iter().fold(builder, AmazonS3Builder::with_endpoint);
             builder = access.region.iter().fold(builder, AmazonS3Builder::with_region);
+            // The store checks a CRC instead of SHA-256. That hash took most of the processor time of an upload, and
+            // kept a thread of the runtime from other work for 0.1 s.
+            builder = builder.with_unsigned_payload(true).with_checksum_algorithm(Checksum::CRC64NVME);
             // A request for many deletions can hide its errors in the body of a success.
             let builder = builder.with_disable_bulk_delete(true).with_client_options(options).with_retry(once);
             builder.with_http_connector(Connector).build().map(|it| Arc::new(it) as _)

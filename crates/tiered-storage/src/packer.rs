@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use liftbridge_types::{ArchiveWriter, ObjectId, Place};
+use tokio::time::Instant;
 
 use crate::archives::Archives;
 use crate::contents::Contents;
@@ -24,13 +25,23 @@ pub struct Packer {
     pub(crate) table: Contents,
     /// The most bytes a second. 0 = no limit.
     rate: u64,
+    /// The time at which the bytes so far are within that rate.
+    paid_until: Instant,
 }
 
 impl Packer {
     /// There must be only one packer for each writer, because it numbers the objects.
     pub fn new(archives: &Archives, folder: Folder, writer: ArchiveWriter, rate: u64) -> Self {
         let object = ObjectId { archive: folder.id(), writer, number: 1 };
-        Self { archives: archives.clone(), folder, object, content: Vec::new(), table: Contents::default(), rate }
+        Self {
+            archives: archives.clone(),
+            folder,
+            object,
+            content: Vec::new(),
+            table: Contents::default(),
+            rate,
+            paid_until: Instant::now(),
+        }
     }
 
     pub(crate) fn folder(&self) -> &Folder {
@@ -40,6 +51,7 @@ impl Packer {
     /// Gives up the bytes that are not uploaded yet. Returns the number of the next object.
     pub(crate) fn begin_anew(&mut self) -> u64 {
         (self.content, self.table) = Default::default();
+        self.paid_until = Instant::now();
         self.object.number += 1;
         self.object.number
     }
@@ -54,11 +66,19 @@ impl Packer {
         if self.content.len() + length > OBJECT_BYTES_TARGET {
             self.flush().await?;
         }
-        if self.rate > 0 {
-            tokio::time::sleep(Duration::from_secs_f64(length as f64 / self.rate as f64)).await;
-        }
+        self.keep_rate(length).await;
         let small = |bytes: usize| u32::try_from(bytes).expect("a batch has at most 128 MiB");
         Ok(Place { object: self.object, position: small(self.content.len()), length: small(length) })
+    }
+
+    /// The time of reads and requests counts towards the pause. After a long stall, at most one object is made up for.
+    async fn keep_rate(&mut self, length: usize) {
+        if self.rate > 0 {
+            let time_of = |bytes: usize| Duration::from_secs_f64(bytes as f64 / self.rate as f64);
+            let stalled = self.paid_until.elapsed().saturating_sub(time_of(OBJECT_BYTES_TARGET));
+            self.paid_until += stalled + time_of(length);
+            tokio::time::sleep_until(self.paid_until).await;
+        }
     }
 
     pub(crate) fn push(&mut self, bytes: &[u8]) {

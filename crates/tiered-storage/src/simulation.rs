@@ -7,16 +7,19 @@ mod bucket;
 mod cluster;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use liftbridge_commitlog::KeyRing;
 use liftbridge_metadata_raft::Catalogue;
-use liftbridge_types::{ArchivePointer, ObjectId, Offset};
+use liftbridge_types::{ArchivePointer, ArchiveWriter, ObjectId, Offset};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use crate::archives::Archives;
 use crate::catalogues::Pin;
 use crate::folder::Folder;
 use crate::marking::Marks;
+use crate::packer::Packer;
 use bucket::{Access, Bucket};
 use cluster::{CLUSTER_ID, Cluster, PARTITIONS, SERVERS, value_of};
 
@@ -171,6 +174,18 @@ async fn values(archives: &Archives, pointer: &ArchivePointer) -> Vec<String> {
         next = wanted.end;
     }
     values
+}
+
+#[tokio::test(start_paused = true)]
+async fn uploads_reach_their_rate_although_the_work_takes_time() {
+    let archives = archives(&Bucket::new(0).frozen_copy(), 0);
+    let folder = archives.folder(archives.own_id()).unwrap();
+    let (mut packer, began) = (Packer::new(&archives, folder, ArchiveWriter::default(), 1000), Instant::now());
+    for _ in 0..10 {
+        tokio::time::sleep(Duration::from_millis(600)).await;
+        packer.reserve(1000).await.unwrap();
+    }
+    assert_eq!(began.elapsed().as_secs(), 10);
 }
 
 #[tokio::test]

@@ -50,12 +50,18 @@ const BACKGROUND: &[Step] = &[
 const TESTS: &[Step] = &[
     ("tests", all_tests::run),
     ("conformance", || done(conformance::run())),
+    ("clients and operations", || side_by_side(CLIENT_SUITES, OPERATIONS_SUITE)),
+    ("cluster", || done(short_cluster_test())),
+];
+
+/// These suites run one test at a time, and have long deadlines. So two of them can share two processors.
+const CLIENT_SUITES: &[Step] = &[
     ("conformance-http", || done(conformance::http::run(&conformance::http::HttpArguments::default()))),
     ("conformance-security", || done(conformance::security::run_in_ci())),
     ("conformance-kafka", || done(conformance::kafka::run(&conformance::kafka::KafkaArguments::default()))),
-    ("conformance-operations", || done(conformance::operations::run(&Default::default()))),
-    ("cluster", || done(short_cluster_test())),
 ];
+const OPERATIONS_SUITE: &[Step] =
+    &[("conformance-operations", || done(conformance::operations::run(&Default::default())))];
 
 /// Runs all checks. The last line names the check that failed, or the tests that were tried twice.
 pub(crate) fn run() -> Result<(), Failure> {
@@ -94,6 +100,15 @@ fn run_steps(steps: &[Step]) -> Result<String, Failure> {
         println!("    {name}: ok in {:.1} s", started.elapsed().as_secs_f64());
     }
     Ok(remarks)
+}
+
+fn side_by_side(some: &[Step], others: &[Step]) -> Result<String, Failure> {
+    std::thread::scope(|scope| {
+        let beside = scope.spawn(|| run_steps(others));
+        let remarks = run_steps(some);
+        let beside = beside.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        Ok(remarks? + &beside?)
+    })
 }
 
 /// The result of a check that the last line does not mention.

@@ -106,12 +106,19 @@ def test_each_fault_has_its_own_text(double, tiered):
     assert stores.SECRET not in server.logged()
 
 
-def test_the_object_with_the_newest_manifest_costs_only_its_offsets(folder, tiered):
+@pytest.fixture
+def stopped(folder, tiered):
+    """A server that was killed after two uploads of 100 messages. So it has no manifest in memory at its next start."""
     server = tiered(folder)
     create(server)
     for start in (0, 100):
         archive(server, range(start, start + 100))
     server.kill()
+    return server
+
+
+def test_the_object_with_the_newest_manifest_costs_only_its_offsets(folder, stopped):
+    server = stopped
     folder.data_objects()[-1].unlink()
     server.start()
     assert offsets(server, "weather", "--to", "offset:99") == list(range(100))
@@ -126,12 +133,8 @@ def table_of(data_object):
     return Path(str(data_object).replace("/data/", "/contents/"))
 
 
-def test_a_manifest_that_comes_back_works_again_and_no_sweep_deletes_its_blocks(folder, tiered):
-    server = tiered(folder)
-    create(server)
-    for start in (0, 100):
-        archive(server, range(start, start + 100))
-    server.kill()
+def test_a_manifest_that_comes_back_works_again_and_no_sweep_deletes_its_blocks(folder, stopped):
+    server = stopped
     newest = folder.data_objects()[-1]
     removed = {file: file.read_bytes() for file in (newest, table_of(newest))}
     for file in removed:

@@ -50,7 +50,7 @@ const BACKGROUND: &[Step] = &[
 const TESTS: &[Step] = &[
     ("tests", all_tests::run),
     ("conformance", || done(conformance::run())),
-    ("clients and operations", || side_by_side(CLIENT_SUITES, OPERATIONS_SUITE)),
+    ("clients and operations", clients_and_operations),
     ("cluster", || done(short_cluster_test())),
 ];
 
@@ -71,11 +71,8 @@ pub(crate) fn run() -> Result<(), Failure> {
     let failed = |error| Failure(format!("cannot run the lints: {error}"));
     let mut command = Command::new("nice");
     command.args(["-n", "19"]).arg(build_programs(&["xtask"], false)?.join("xtask")).arg("ci-background");
-    let (tested, checked) = std::thread::scope(|scope| {
-        let background = scope.spawn(|| command.output());
-        (run_steps(TESTS), background.join())
-    });
-    let checked = checked.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map_err(failed)?;
+    let (tested, checked) = side_by_side(|| run_steps(TESTS), || command.output());
+    let checked = checked.map_err(failed)?;
     print!("{}{}", String::from_utf8_lossy(&checked.stdout), String::from_utf8_lossy(&checked.stderr));
     let remarks = tested?;
     if !checked.status.success() {
@@ -102,12 +99,16 @@ fn run_steps(steps: &[Step]) -> Result<String, Failure> {
     Ok(remarks)
 }
 
-fn side_by_side(some: &[Step], others: &[Step]) -> Result<String, Failure> {
+fn clients_and_operations() -> Result<String, Failure> {
+    let (clients, operations) = side_by_side(|| run_steps(CLIENT_SUITES), || run_steps(OPERATIONS_SUITE));
+    Ok(clients? + &operations?)
+}
+
+/// Runs `other` on a thread of its own, and waits for both.
+fn side_by_side<T, U: Send>(one: impl FnOnce() -> T, other: impl FnOnce() -> U + Send) -> (T, U) {
     std::thread::scope(|scope| {
-        let beside = scope.spawn(|| run_steps(others));
-        let remarks = run_steps(some);
-        let beside = beside.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        Ok(remarks? + &beside?)
+        let other = scope.spawn(other);
+        (one(), other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     })
 }
 

@@ -14,7 +14,7 @@ use liftbridge_types::{ArchiveId, ArchivePointer, ObjectId, Place, StreamId, Tim
 use crate::archives::Archives;
 use crate::error::ArchiveError;
 use crate::folder::{CONTENTS, Folder};
-use crate::format::{Span, Table, decode_manifest, parse_object_name};
+use crate::format::{Span, Table, decode_manifest};
 use crate::round::Job;
 
 /// The most tables that are read at once.
@@ -83,9 +83,8 @@ impl Archives {
     /// # Errors
     /// When the store does not answer, or a master key is missing.
     pub async fn rebuild_catalogue(&self, folder: &Folder) -> Result<Option<(Catalogue, usize)>, ArchiveError> {
-        let listed = folder.list(CONTENTS).await?;
-        let objects = Vec::from_iter(listed.iter().filter_map(|it| parse_object_name(folder.id(), &it.name)));
-        let read = |object| async move { read_table(folder, object).await };
+        let objects = folder.objects(CONTENTS).await?;
+        let read = |(object, _)| async move { read_table(folder, object).await };
         let (mut tables, mut newest) = (stream::iter(objects).map(read).buffered(REQUESTS_MAX), Newest::default());
         let mut damaged_count = 0;
         while let Some(table) = tables.next().await {

@@ -8,7 +8,7 @@ use liftbridge_metadata_raft::ArchiveLocation;
 use liftbridge_types::{ArchiveId, ObjectId};
 
 use crate::error::ArchiveError;
-use crate::format::object_name;
+use crate::format::{object_name, parse_object_name};
 use crate::store::{Listed, Store};
 
 const MARKER: &str = "archive.json";
@@ -163,6 +163,12 @@ impl Folder {
 
     pub(crate) async fn list(&self, folder: &str) -> Result<Vec<Listed>, ArchiveError> {
         Ok(self.store.list(&self.full(folder)).await?)
+    }
+
+    /// The objects in [`DATA`] or [`CONTENTS`], with their sizes. Names that no server has given are left out.
+    pub(crate) async fn objects(&self, folder: &str) -> Result<Vec<(ObjectId, u64)>, ArchiveError> {
+        let (archive, listed) = (self.id(), self.list(folder).await?);
+        Ok(listed.iter().filter_map(|it| Some((parse_object_name(archive, &it.name)?, it.bytes))).collect())
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<(), ArchiveError> {

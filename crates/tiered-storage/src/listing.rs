@@ -80,8 +80,8 @@ impl Archives {
     pub(crate) async fn spans_or_loss(&self, pointer: &ArchivePointer) -> Result<Vec<Span>, ArchiveError> {
         match (self.spans(pointer).await, pointer.manifest) {
             (Err(error), Some(place)) if error.is_loss() => {
-                let (ArchivePointer { bytes, messages, newest_time, .. }, offsets) =
-                    (pointer.clone(), pointer.offsets());
+                let ArchivePointer { bytes, messages, newest_time, .. } = *pointer;
+                let offsets = pointer.offsets();
                 Ok(vec![Span { offsets, linked_count: 1, bytes, messages, newest_time, ..Span::link(&[], place) }])
             }
             (spans, _) => spans,

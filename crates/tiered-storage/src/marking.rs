@@ -84,8 +84,11 @@ impl Archives {
         start: Offset,
         objects: &BTreeSet<ObjectId>,
     ) -> Result<Option<Offset>, ArchiveError> {
+        if objects.is_empty() {
+            return Ok(None);
+        }
         let pointer = pointer.starting_at(start);
-        for span in if objects.is_empty() { Vec::new() } else { self.spans_or_loss(&pointer).await? } {
+        for span in self.spans_or_loss(&pointer).await? {
             let blocks = self.blocks_or_loss(&span, &pointer.offsets()).await?;
             if let Some(found) = blocks.iter().find(|block| objects.contains(&block.place.object)) {
                 return Ok(Some(found.offsets.start.max(pointer.start)));

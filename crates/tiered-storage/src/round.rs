@@ -151,12 +151,13 @@ impl Round<'_> {
         if let Some(log) = job.log {
             (next, has_more) = self.extended(job, log, next, rewrites).await?;
         }
-        if (rewrites || job.rewraps) && next.manifest == job.pointer.as_ref().and_then(|pointer| pointer.manifest) {
+        let agreed_manifest = job.pointer.as_ref().and_then(|pointer| pointer.manifest);
+        if (rewrites || job.rewraps) && next.manifest == agreed_manifest {
             self.check_open().await?;
             let extension = Extension::new(&self.uploads.archives, next, false).rewriting(true);
             next = extension.finish(&mut self.uploads.packer, job.rewraps).await?;
         }
-        if next.manifest.is_some() && next.manifest != job.pointer.as_ref().and_then(|pointer| pointer.manifest) {
+        if next.manifest.is_some() && next.manifest != agreed_manifest {
             self.uploads.packer.table.add_pointer(job, &next);
         }
         if next != job.pointer.as_deref().cloned().unwrap_or_default() {

@@ -11,7 +11,6 @@ use crate::archives::Archives;
 use crate::catalogues::Pin;
 use crate::error::ArchiveError;
 use crate::folder::{CONTENTS, DATA, Folder};
-use crate::format::parse_object_name;
 use crate::marking::Marks;
 use crate::metrics::SWEPT_OBJECTS;
 
@@ -56,14 +55,13 @@ impl Archives {
         let is_garbage =
             |object: &_| !marks.objects.contains(object) && states.iter().all(|state| state.is_settled(*object));
         // The tables go first, because a restore without a catalogue trusts them.
-        for listed in folder.list(CONTENTS).await? {
-            if let Some(object) = parse_object_name(folder.id(), &listed.name).filter(is_garbage) {
+        for (object, _) in folder.objects(CONTENTS).await? {
+            if is_garbage(&object) {
                 folder.delete(&Folder::contents_name(object)).await?;
             }
         }
         let mut swept = Swept::default();
-        for listed in folder.list(DATA).await? {
-            let Some(object) = parse_object_name(folder.id(), &listed.name) else { continue };
+        for (object, bytes) in folder.objects(DATA).await? {
             if !is_garbage(&object) {
                 swept.kept_objects += 1;
                 continue;
@@ -71,7 +69,7 @@ impl Archives {
             folder.delete(&Folder::data_name(object)).await?;
             metrics::counter!(SWEPT_OBJECTS).increment(1);
             swept.deleted_objects += 1;
-            swept.deleted_bytes += listed.bytes;
+            swept.deleted_bytes += bytes;
         }
         for archive in present.locations.iter().map(ArchiveLocation::id).filter(|_| marks.unread.is_empty()) {
             if let Err(error) = self.renew_pin(archive, &marks, present.time).await {

@@ -13,7 +13,7 @@ use crate::catalogues::Pin;
 use crate::contents::read_table;
 use crate::error::ArchiveError;
 use crate::folder::{CONTENTS, DATA, Folder};
-use crate::format::{Span, parse_object_name};
+use crate::format::Span;
 use crate::marking::Marks;
 use crate::reading::Block;
 
@@ -222,10 +222,9 @@ impl<'a> Verifier<'a> {
             Entry::Occupied(listed) => listed.into_mut(),
             Entry::Vacant(unlisted) => {
                 let folder = self.archives.folder(object.archive)?;
-                let listed = folder.list(name).await?;
+                let objects = folder.objects(name).await?;
                 folder.check_marker().await?;
-                let sizes = listed.iter().filter_map(|it| Some((parse_object_name(folder.id(), &it.name)?, it.bytes)));
-                unlisted.insert(sizes.collect())
+                unlisted.insert(objects.into_iter().collect())
             }
         };
         Ok(sizes.get(&object).copied())

@@ -65,10 +65,18 @@ pub(crate) async fn run(command: &BackupCommand, client: &Client, output: &mut O
     }
 }
 
-/// The names of the backups that meet a condition, for a warning. `None` if they cannot be listed soon.
-pub(super) async fn names(client: &Client, condition: impl Fn(&Backup) -> bool) -> Option<Vec<String>> {
-    let backups = tokio::time::timeout(WARNING_PATIENCE, client.archive().list_backups()).await.ok()?.ok()?;
-    Some(backups.iter().filter(|it| it.time > 0 && condition(it)).map(|it| printable(&it.name)).collect())
+/// The backups, for a warning. `None` if they cannot be listed soon.
+pub(super) async fn listed_soon(client: &Client) -> Option<Vec<Backup>> {
+    let mut backups = tokio::time::timeout(WARNING_PATIENCE, client.archive().list_backups()).await.ok()?.ok()?;
+    // The other pins have no time.
+    backups.retain(|backup| backup.time > 0);
+    Some(backups)
+}
+
+/// Their names in one line. `None` if there are none.
+pub(super) fn names<'a>(backups: impl IntoIterator<Item = &'a Backup>) -> Option<String> {
+    let names = Vec::from_iter(backups.into_iter().map(|backup| printable(&backup.name)));
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 impl BackupView {

@@ -54,14 +54,19 @@ pub(super) async fn run(command: KeysCommand, client: &Client, output: &mut Outp
 
 /// A key that no file takes any more looks as if it could be removed.
 async fn warn_of_archive(client: &Client, rows: &[KeyRow]) {
-    for key in BTreeSet::from_iter(rows.iter().filter(|row| !row.current).map(|row| &row.key)) {
-        let Some(backups) = backup::names(client, |backup| backup.master_keys.contains(key)).await else { return };
+    let older = BTreeSet::from_iter(rows.iter().filter(|row| !row.current).map(|row| &row.key));
+    if older.is_empty() {
+        return;
+    }
+    let Some(backups) = backup::listed_soon(client).await else { return };
+    for key in older {
+        let names = backup::names(backups.iter().filter(|backup| backup.master_keys.contains(key)));
         let key = printable(key);
         eprintln!(
             "`archive upload` switches archived messages to the current key. Earlier catalogues still need `{key}`"
         );
-        if !backups.is_empty() {
-            eprintln!("these backups need `{key}`: {}", backups.join(", "));
+        if let Some(names) = names {
+            eprintln!("these backups need `{key}`: {names}");
         }
     }
 }

@@ -10,7 +10,7 @@ use liftbridge_tiered_storage::{ArchiveError, Folder, Pin, Swept, Verified, is_l
 use liftbridge_types::Timestamp;
 use tokio::time::Instant;
 
-use super::checkpoints::{Checkpoint, ROUND_PATIENCE, catalogue};
+use super::checkpoints::{Checkpoint, ROUND_PATIENCE};
 use crate::archive_access::{DAMAGE, Task};
 use crate::broker::{AdminCalls, Broker};
 use crate::errors::ArchiveCallError;
@@ -218,25 +218,25 @@ impl Node {
         self.run_round(is_backup, Vec::new(), UPLOAD_PATIENCE).await
     }
 
-    fn present(&self) -> Catalogue {
-        let index = self.member.agreement.carried_out();
-        catalogue(&self.member.metadata.state(), index, self.replicas.clock.now())
-    }
-
     /// Why a backup may lack messages of earlier uploads. Lost ones are uploaded again first, if a leader has them.
     async fn lasting_loss(&self) -> Result<Option<&'static str>, ArchiveCallError> {
         let access = &self.replicas.archive;
-        if !access.archives().losses(&self.present().streams).await?.incomplete.is_empty() {
+        if self.has_lost_messages().await? {
             self.verify(false).await?;
-            if !access.archives().losses(&self.present().streams).await?.incomplete.is_empty() {
+            if self.has_lost_messages().await? {
                 return Ok(Some("it lacks messages that the store has lost: see `archive verify`"));
             }
         }
         Ok(access.has_trouble(Task::Damage).then_some("it may have damaged messages: see `archive verify --read`"))
     }
 
+    async fn has_lost_messages(&self) -> Result<bool, ArchiveError> {
+        let present = self.present(self.replicas.clock.now());
+        Ok(!self.replicas.archive.archives().losses(&present.streams).await?.incomplete.is_empty())
+    }
+
     pub(super) async fn verify(&self, reads: bool) -> Result<Verified, ArchiveCallError> {
-        let (access, present) = (&self.replicas.archive, self.present());
+        let (access, present) = (&self.replicas.archive, self.present(self.replicas.clock.now()));
         let verified = access.archives().verify(&present, reads.then(|| self.replicas.host.scrub_rate())).await?;
         let trouble = "objects are missing or damaged. `liftbridge-admin archive verify` names them";
         access.note(Task::Loss, (!verified.faults.is_empty() && !verified.has_wrong_bytes).then(|| trouble.to_owned()));

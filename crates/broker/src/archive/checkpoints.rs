@@ -84,12 +84,16 @@ impl Node {
         Some(Checkpoint { catalogue: catalogue(&state, index, time), gap, has_moved })
     }
 
+    /// The catalogue of the present state, with this time.
+    pub(super) fn present(&self, time: Timestamp) -> Catalogue {
+        // The index comes first, because the state must have applied it.
+        let index = self.member.agreement.carried_out();
+        catalogue(&self.member.metadata.state(), index, time)
+    }
+
     /// Keeps the present state under a name. It has everything that was committed before `time`.
     pub(super) async fn write_backup(&self, name: &str, time: Timestamp) -> Result<Catalogue, ArchiveCallError> {
-        let present = || {
-            let index = self.member.agreement.carried_out();
-            catalogue(&self.member.metadata.state(), index, time)
-        };
+        let present = || self.present(time);
         Ok(self
             .replicas
             .archive
@@ -131,7 +135,7 @@ impl Node {
 }
 
 /// The catalogue without the mounts that follow another cluster. That cluster keeps their objects.
-pub(super) fn catalogue(state: &ClusterState, index: LogIndex, time: Timestamp) -> Catalogue {
+fn catalogue(state: &ClusterState, index: LogIndex, time: Timestamp) -> Catalogue {
     let mut catalogue = state.catalogue(index, time);
     catalogue
         .streams

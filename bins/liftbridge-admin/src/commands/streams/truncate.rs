@@ -59,10 +59,10 @@ pub(super) async fn run(arguments: TruncateArguments, client: &Client, output: &
 
 /// Operators truncate to get rid of messages, so they have to know of the copies.
 async fn warn_of_archive(client: &Client) {
-    let Some(backups) = backup::names(client, |_| true).await else { return };
+    let Some(backups) = backup::listed_soon(client).await else { return };
     eprintln!("the archive keeps removed messages for two days or more, and a bucket with versions keeps them longer");
-    if !backups.is_empty() {
-        eprintln!("these backups may still have them: {}", backups.join(", "));
+    if let Some(names) = backup::names(&backups) {
+        eprintln!("these backups may still have them: {names}");
     }
 }
 

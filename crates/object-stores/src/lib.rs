@@ -8,6 +8,7 @@ mod clients;
 mod folder;
 mod measured;
 mod refusals;
+mod turns;
 mod url;
 
 use std::path::PathBuf;
@@ -40,11 +41,11 @@ impl Stores for StoreAccess {
         let url: StoreUrl = url.parse()?;
         let text = url.to_string();
         Ok(match url {
-            StoreUrl::Folder(root) => Arc::new(Measured(FolderStore::new(text, root))),
+            StoreUrl::Folder(root) => Arc::new(Measured::new(FolderStore::new(text, root))),
             StoreUrl::Bucket { provider, bucket, prefix } => {
                 let access =
                     if self.provider.is_none_or(|own| own == provider) { self.clone() } else { Self::default() };
-                Arc::new(Measured(BucketStore::new(text, (provider, bucket, prefix), access)))
+                Arc::new(Measured::new(BucketStore::new(text, (provider, bucket, prefix), access)))
             }
         })
     }

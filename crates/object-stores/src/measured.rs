@@ -8,6 +8,8 @@ use bytes::Bytes;
 use liftbridge_tiered_storage::metrics::{REQUEST_SECONDS, REQUESTS};
 use liftbridge_tiered_storage::{Cause, Listed, Operation, Store, StoreError, StoreFuture};
 
+use crate::turns::Turns;
+
 /// A repeated request has the same name and bytes, so it does no harm if the first one got through.
 const TRIES_MAX: u32 = 6;
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -39,17 +41,26 @@ pub(crate) trait Requests: Debug + Send + Sync {
 }
 
 #[derive(Debug)]
-pub(crate) struct Measured<R>(pub(crate) R);
+pub(crate) struct Measured<R> {
+    requests: R,
+    turns: Turns,
+}
 
 impl<R: Requests> Measured<R> {
+    pub(crate) fn new(requests: R) -> Self {
+        Self { requests, turns: Turns::default() }
+    }
+
     async fn run<T, F>(&self, operation: Operation, request: impl Fn() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, Failed>>,
     {
         let (first_began, mut tries) = (Instant::now(), 0);
         loop {
+            let turn = self.turns.take(operation).await;
             let began = Instant::now();
             let result = request().await;
+            turn.end(result.as_ref().is_err_and(|failed| failed.cause == Cause::Throttled));
             let outcome = result.as_ref().map_or_else(|failed| label(&failed.cause), |_| "ok");
             metrics::counter!(REQUESTS, "operation" => operation.name(), "result" => outcome).increment(1);
             metrics::histogram!(REQUEST_SECONDS, "operation" => operation.name()).record(began.elapsed());
@@ -57,7 +68,7 @@ impl<R: Requests> Measured<R> {
             match result {
                 Err(Failed { is_passing: true, .. }) if tries < TRIES_MAX && first_began.elapsed() < PATIENCE => {}
                 result => {
-                    let url = self.0.url();
+                    let url = self.requests.url();
                     return result.map_err(|Failed { cause, .. }| StoreError { url: url.to_owned(), operation, cause });
                 }
             }
@@ -79,32 +90,66 @@ fn label(cause: &Cause) -> &'static str {
 
 impl<R: Requests> Store for Measured<R> {
     fn url(&self) -> &str {
-        self.0.url()
+        self.requests.url()
     }
 
     fn put<'a>(&'a self, name: &'a str, content: Bytes) -> StoreFuture<'a, ()> {
-        Box::pin(self.run(Operation::Put, move || self.0.put(name, content.clone())))
+        Box::pin(self.run(Operation::Put, move || self.requests.put(name, content.clone())))
     }
 
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Bytes> {
-        Box::pin(self.run(Operation::Get, move || self.0.get(name, range.clone())))
+        Box::pin(self.run(Operation::Get, move || self.requests.get(name, range.clone())))
     }
 
     fn list<'a>(&'a self, folder: &'a str) -> StoreFuture<'a, Vec<Listed>> {
-        Box::pin(self.run(Operation::List, move || self.0.list(folder)))
+        Box::pin(self.run(Operation::List, move || self.requests.list(folder)))
     }
 
     fn folders(&self) -> StoreFuture<'_, Vec<String>> {
-        Box::pin(self.run(Operation::List, || self.0.folders()))
+        Box::pin(self.run(Operation::List, || self.requests.folders()))
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> StoreFuture<'a, ()> {
         let delete = move || async move {
-            self.0
+            self.requests
                 .delete(name)
                 .await
                 .or_else(|failed| if failed.cause == Cause::Missing { Ok(()) } else { Err(failed) })
         };
         Box::pin(self.run(Operation::Delete, delete))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use futures_util::future::join_all;
+    use tokio::sync::{Notify, Semaphore};
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::folder::FolderStore;
+
+    #[tokio::test(start_paused = true)]
+    async fn readers_settle_at_the_number_of_requests_that_a_store_takes() {
+        let store = Measured::new(FolderStore::new(String::new(), "unused".into()));
+        let (room, answers, throttled) = (Semaphore::new(4), Notify::new(), AtomicUsize::new(0));
+        let request = || async {
+            let taken = room.try_acquire();
+            answers.notified().await;
+            throttled.fetch_add(usize::from(taken.is_err()), Ordering::Relaxed);
+            taken.map(drop).map_err(|_| Cause::Throttled.into())
+        };
+        let reader = async |_| {
+            for _ in 0..50 {
+                store.run(Operation::Get, request).await.unwrap();
+            }
+        };
+        let mut readers = join_all((0..16).map(reader));
+        while timeout(Duration::from_millis(100), &mut readers).await.is_err() {
+            answers.notify_waiters();
+        }
+        assert!(throttled.load(Ordering::Relaxed) < 16 * 50 / 5, "{throttled:?} requests were throttled");
     }
 }

@@ -34,7 +34,8 @@
 //! * **Tracing.** If the program uses OpenTelemetry, a publish puts the current context into its message. See also
 //!   [`ReceivedMessage::process_span`].
 //! * **Limits.** Outstanding publishes, retries, waiting times, message sizes and caches are limited.
-//!   [`ClientBuilder`] sets the limits.
+//!   [`ClientBuilder`] sets the limits. A subscription holds up to 2 MiB that the program has not read yet. More than
+//!   1,000 such subscriptions to one server hold up the client's other calls to that server.
 
 mod access;
 mod activity;

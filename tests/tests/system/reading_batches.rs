@@ -148,3 +148,19 @@ async fn refusals_and_ends_are_the_same() {
         assert_eq!(end, [Err(SubscribeError::StreamDeleted { stream: "orders".to_owned() })]);
     }
 }
+
+#[tokio::test]
+async fn a_hundred_unread_subscriptions_hold_up_no_other_call() {
+    let both = BothWays::start().await;
+    both.client.create_stream(NewStream::new("orders")).await.unwrap();
+    for _ in 0..16 {
+        both.client.publish_acked("orders", Outgoing::new(vec![0; 256 * 1024])).await.unwrap();
+    }
+    for client in [&both.client, &both.single] {
+        let mut unread = Vec::new();
+        for _ in 0..100 {
+            unread.push(client.subscribe(whole("orders")).await.unwrap());
+        }
+        assert_eq!(read(client, whole("orders")).await.len(), 16);
+    }
+}

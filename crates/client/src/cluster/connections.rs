@@ -90,9 +90,9 @@ const CONNECTIONS_MAX: usize = 1024;
 /// How many bytes of one subscription may be on their way to a slow reader. An answer to `Read` has about 1 MiB,
 /// so the server can send the next one while the client works on this one.
 const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
-/// The same for a whole connection. It is much more than the share of one stream, so that a slow reader does not
-/// delay acks.
-const CONNECTION_WINDOW_BYTES: u32 = 64 * STREAM_WINDOW_BYTES;
+/// The same for a whole connection. When unread subscriptions have filled it, no other call gets an answer. So it is
+/// the most that HTTP/2 allows.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 /// The largest frame that a server may send: a full batch. With the protocol's default of 16 KiB, a server makes a
 /// system call for each 16 KiB.
 const FRAME_BYTES_MAX: u32 = 256 * 1024;

@@ -124,7 +124,10 @@ def seaweedfs(directory):
         return written.is_success and httpx.get(endpoint)
 
     with running(directory, command, is_ready, AWS_ACCESS_KEY_ID=KEY_ID, AWS_SECRET_ACCESS_KEY=SECRET):
-        yield s3(directory, endpoint)
+        store = s3(directory, endpoint)
+        # After its start, it may hold writes for 15 s while it waits for volume servers.
+        run("curl", *SIGNED, "--request", "PUT", "--data", "1", f"{store.address}/ready")
+        yield store
 
 
 @contextmanager

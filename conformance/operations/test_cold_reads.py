@@ -12,7 +12,8 @@ def data_requests(store):
     return sum(method == "GET" and "/data/" in name for method, name in store.requests)
 
 
-def test_cold_readers_share_requests_and_outlive_an_outage(double, tiered):
+def test_cold_readers_share_requests_and_outlive_an_outage(double, tiered, full):
+    count = 100 if full else 10
     server = tiered(double)
     create(server)
     archive(server, range(0, 100))
@@ -21,14 +22,15 @@ def test_cold_readers_share_requests_and_outlive_an_outage(double, tiered):
     server.start()
     assert double.url in unavailable(server)
     publish(server, [100])
-    assert offsets(server, "weather", "--from", "offset:100") == [100]
-    with ThreadPoolExecutor(10) as pool:
-        flags = ["--limit", "100"]
-        readers = [pool.submit(offsets, server, "weather", *flags) for _ in range(10)]
-        wait_until(lambda: server.metric("liftbridge_archive_waiting_readers") == 10, "waiting readers")
+    with ThreadPoolExecutor(2 * count) as pool:
+        cold = [pool.submit(offsets, server, "weather", "--limit", "100") for _ in range(count)]
+        hot = [pool.submit(offsets, server, "weather", "--from", "offset:100", "--follow", "--limit", "3") for _ in range(count)]
+        wait_until(lambda: server.metric("liftbridge_archive_waiting_readers") == count, "waiting readers")
+        publish(server, [101, 102])
+        assert all(reader.result() == [100, 101, 102] for reader in hot)
         double.requests.clear()
         double.fault = lambda request: None
-        assert all(reader.result() == list(range(100)) for reader in readers)
+        assert all(reader.result() == list(range(100)) for reader in cold)
     assert data_requests(double) <= 3
 
 
@@ -88,8 +90,7 @@ def test_many_readers_share_their_blocks_within_the_memory_of_the_cache(double, 
     server.start()
     before = server.memory()
     double.requests.clear()
-    # The command opens all readers before it reads. More than 64 of them would fill the window of one connection.
-    server.admin("bench", "subscribe", *flags, "--subscribers", str(readers), "--connections", "8")
+    server.admin("bench", "subscribe", *flags, "--subscribers", str(readers))
     growth = server.memory_peak() - before
     print(f"{readers} readers of {blocks} blocks: {data_requests(double)} requests, {growth // MIB} MiB")
     assert blocks - 1 <= data_requests(double) <= blocks * 1.25 + 2

@@ -22,7 +22,7 @@ def test_each_store_serves_cold_messages_and_a_restore_and_shows_a_loss(any_stor
     newest = any_store.data_names()[-1]
     server.start()
     publish(server, range(200, 210))
-    # The server dies somewhere in this upload. The simulation kills it at every step.
+    # The server dies somewhere in this upload. `test_upload_kills.py` kills it at every step.
     with subprocess.Popen([server.programs / "liftbridge-admin", "--address", server.grpc, "archive", "upload"]) as upload:
         wait_until(lambda: any_store.data_names()[-1] != newest, "the next object")
         server.kill()

@@ -286,7 +286,7 @@ mod tests {
         assert_eq!(text(AckForm::Json, acked()), r#"{"offset":12,"partition":1,"stream":"o","timestamp":5}"#);
         assert_eq!(text(AckForm::Text, acked()), "+OK o 1 12 5");
         let full = "disk is full: free space or inodes on the volume of the data directory, then publish again. \
-                    With tiered storage, see `archive status`";
+                    With tiered storage, uploads may be behind: see `archive status`";
         let refused = text(AckForm::Json, Err(PublishError::DiskFull));
         assert_eq!(refused, format!(r#"{{"error":"{full}","partition":1,"stream":"o"}}"#));
         assert_eq!(text(AckForm::Text, Err(PublishError::DiskFull)), format!("-ERR {full}"));

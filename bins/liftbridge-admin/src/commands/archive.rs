@@ -75,7 +75,7 @@ async fn verify(read: bool, client: &Client, output: &mut Output) -> Result<(), 
     let view = VerifiedView { blocks: found.blocks, bytes: found.bytes, faults: found.faults };
     output.result(&view, || {
         let checked =
-            format!("checked {} blocks with {}: {} faults", view.blocks, readable_size(view.bytes), view.faults.len());
+            format!("blocks checked: {} ({}), faults: {}", view.blocks, readable_size(view.bytes), view.faults.len());
         view.faults.iter().map(|fault| printable(fault)).chain([checked]).collect::<Vec<_>>().join("\n")
     })?;
     if view.faults.is_empty() { Ok(()) } else { Err(Failure::ArchiveFaults) }

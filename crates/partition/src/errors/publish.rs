@@ -111,7 +111,7 @@ pub enum PublishError {
     /// The disk is full. Reads go on; publishing works again when there is space.
     #[error(
         "disk is full: free space or inodes on the volume of the data directory, then publish again. With tiered \
-         storage, see `archive status`"
+         storage, uploads may be behind: see `archive status`"
     )]
     DiskFull,
     /// No more files can be opened. Files that are open go on working. Publishing works again when files or

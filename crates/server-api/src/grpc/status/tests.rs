@@ -78,7 +78,7 @@ fn a_message_that_was_not_stored_says_why() {
     let large = PublishError::TooLarge { bytes: 2, limit: 1 };
     check(large, Code::InvalidArgument, "message exceeds max replication size");
     let full = "disk is full: free space or inodes on the volume of the data directory, then publish again. \
-                With tiered storage, see `archive status`";
+                With tiered storage, uploads may be behind: see `archive status`";
     let alone = PublishError::TooFewInSync { in_sync_count: 1, minimum: 2 };
     let alone_text = "1 replicas are in sync, `ALL` needs 2: publish again when there are more";
     check(alone, Code::Unavailable, alone_text);
@@ -209,7 +209,7 @@ fn a_cursor_that_was_not_set_says_whether_to_try_again() {
     let elsewhere = "Server not leader for cursors partition 1";
     check(CursorError::NotLeader { partition: one() }, Code::FailedPrecondition, elsewhere);
     let full = "disk is full: free space or inodes on the volume of the data directory, then publish again. \
-                With tiered storage, see `archive status`";
+                With tiered storage, uploads may be behind: see `archive status`";
     check(PublishError::DiskFull.into(), Code::Unavailable, full);
     let alone = PublishError::TooFewInSync { in_sync_count: 1, minimum: 2 };
     let alone_text = "1 replicas are in sync, `ALL` needs 2: publish again when there are more";

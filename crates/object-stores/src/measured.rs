@@ -2,18 +2,19 @@
 
 use std::fmt::Debug;
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_tiered_storage::metrics::{REQUEST_SECONDS, REQUESTS};
 use liftbridge_tiered_storage::{Cause, Listed, Operation, Store, StoreError, StoreFuture};
+use tokio::time::Instant;
 
-use crate::turns::Turns;
+use crate::turns::{Ticket, Turns};
 
 /// A repeated request has the same name and bytes, so it does no harm if the first one got through.
 const TRIES_MAX: u32 = 6;
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// No further try begins after this time.
+/// No further try begins after tries have taken this time. Waiting for a turn does not count.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Why one request has failed.
@@ -55,18 +56,12 @@ impl<R: Requests> Measured<R> {
     where
         F: Future<Output = Result<T, Failed>>,
     {
-        let (first_began, mut tries) = (Instant::now(), 0);
+        let (ticket, mut spent, mut tries) = (self.turns.ticket(operation), Duration::ZERO, 0);
         loop {
-            let turn = self.turns.take(operation).await;
-            let began = Instant::now();
-            let result = request().await;
-            turn.end(result.as_ref().is_err_and(|failed| failed.cause == Cause::Throttled));
-            let outcome = result.as_ref().map_or_else(|failed| label(&failed.cause), |_| "ok");
-            metrics::counter!(REQUESTS, "operation" => operation.name(), "result" => outcome).increment(1);
-            metrics::histogram!(REQUEST_SECONDS, "operation" => operation.name()).record(began.elapsed());
-            tries += 1;
+            let (result, took) = self.try_once(operation, ticket, request()).await;
+            (spent, tries) = (spent + took, tries + 1);
             match result {
-                Err(Failed { is_passing: true, .. }) if tries < TRIES_MAX && first_began.elapsed() < PATIENCE => {}
+                Err(Failed { is_passing: true, .. }) if tries < TRIES_MAX && spent < PATIENCE => {}
                 result => {
                     let url = self.requests.url();
                     return result.map_err(|Failed { cause, .. }| StoreError { url: url.to_owned(), operation, cause });
@@ -75,6 +70,28 @@ impl<R: Requests> Measured<R> {
             let pause = (FIRST_PAUSE * (1 << (tries - 1))).mul_f64(rand::random_range(0.5..1.5));
             tokio::time::sleep(pause).await;
         }
+    }
+
+    /// Sends a request in its turn. Returns the result, and the time that the store took.
+    async fn try_once<T>(
+        &self,
+        operation: Operation,
+        ticket: Ticket,
+        request: impl Future<Output = Result<T, Failed>>,
+    ) -> (Result<T, Failed>, Duration) {
+        let turn = self.turns.take(ticket).await;
+        let began = Instant::now();
+        let (result, took) = (request.await, began.elapsed());
+        match &result {
+            Err(Failed { cause: Cause::Throttled, .. }) => turn.note_answer(true),
+            // A timeout or a fault of the store is no sign that it takes more.
+            Err(Failed { is_passing: true, .. }) => {}
+            _ => turn.note_answer(false),
+        }
+        let outcome = result.as_ref().map_or_else(|failed| label(&failed.cause), |_| "ok");
+        metrics::counter!(REQUESTS, "operation" => operation.name(), "result" => outcome).increment(1);
+        metrics::histogram!(REQUEST_SECONDS, "operation" => operation.name()).record(took);
+        (result, took)
     }
 }
 
@@ -132,7 +149,7 @@ mod tests {
     use crate::folder::FolderStore;
 
     #[tokio::test(start_paused = true)]
-    async fn readers_settle_at_the_number_of_requests_that_a_store_takes() {
+    async fn readers_and_uploads_settle_at_the_number_of_requests_that_a_slow_store_takes() {
         let store = Measured::new(FolderStore::new(String::new(), "unused".into()));
         let (room, answers, throttled) = (Semaphore::new(4), Notify::new(), AtomicUsize::new(0));
         let request = || async {
@@ -141,15 +158,15 @@ mod tests {
             throttled.fetch_add(usize::from(taken.is_err()), Ordering::Relaxed);
             taken.map(drop).map_err(|_| Cause::Throttled.into())
         };
-        let reader = async |_| {
-            for _ in 0..50 {
-                store.run(Operation::Get, request).await.unwrap();
+        let repeat = async |operation| {
+            for _ in 0..20 {
+                store.run(operation, request).await.unwrap();
             }
         };
-        let mut readers = join_all((0..16).map(reader));
-        while timeout(Duration::from_millis(100), &mut readers).await.is_err() {
+        let mut all = join_all([Operation::Get; 16].into_iter().chain([Operation::Put]).map(repeat));
+        while timeout(Duration::from_secs(1), &mut all).await.is_err() {
             answers.notify_waiters();
         }
-        assert!(throttled.load(Ordering::Relaxed) < 16 * 50 / 5, "{throttled:?} requests were throttled");
+        assert!(throttled.load(Ordering::Relaxed) < 17 * 20 / 5, "{throttled:?} requests were throttled");
     }
 }

@@ -133,12 +133,17 @@ def table_of(data_object):
     return Path(str(data_object).replace("/data/", "/contents/"))
 
 
-def test_a_manifest_that_comes_back_works_again_and_no_sweep_deletes_its_blocks(folder, stopped):
-    server = stopped
+def remove_newest_manifest(folder):
+    """Removes both copies, and returns their files with their contents."""
     newest = folder.data_objects()[-1]
     removed = {file: file.read_bytes() for file in (newest, table_of(newest))}
     for file in removed:
         file.unlink()
+    return removed
+
+
+def test_a_manifest_that_comes_back_works_again_and_no_sweep_deletes_its_blocks(folder, stopped):
+    server, removed = stopped, remove_newest_manifest(folder)
     server.start()
     for number in range(200, 220):
         publish(server, [number])
@@ -149,6 +154,27 @@ def test_a_manifest_that_comes_back_works_again_and_no_sweep_deletes_its_blocks(
         file.write_bytes(content)
     server.admin("archive", "sweep")
     assert offsets(server) == list(range(220))
+
+
+def test_a_key_stays_in_use_while_a_manifest_is_lost(folder, tiered, tmp_path):
+    keys, old, new = tmp_path / "keys", "old " + "1f" * 32 + "\n", "new " + "2e" * 32 + "\n"
+    keys.write_text(old)
+    server = tiered(folder, settings={"encryption.key.file": keys})
+    create(server, "--encryption", "true")
+    archive(server, range(0, 100))
+    server.kill()
+    removed = remove_newest_manifest(folder)
+    keys.write_text(old + new)
+    server.start()
+    server.try_admin("keys", "rewrap")
+    server.admin("archive", "upload")
+    for file, content in removed.items():
+        file.write_bytes(content)
+    server.admin("archive", "upload")
+    server.stop()
+    keys.write_text(new)
+    server.start()
+    assert offsets(server) == list(range(100))
 
 
 def test_the_loss_of_one_copy_of_a_manifest_is_found_and_repaired(folder, tiered):
@@ -173,8 +199,9 @@ def test_damage_stays_a_trouble_and_backups_are_checked(folder, tiered):
     server.admin("archive", "verify")
     assert "wrong bytes" in troubles(server)
     server.admin("streams", "delete", "weather", "--yes")
-    first.unlink()
-    assert "backup `monday`, stream `weather` partition 0, offsets 0 to" in server.try_admin("archive", "verify").stdout
+    for damage in (lambda: first.write_bytes(b""), first.unlink):
+        damage()
+        assert "backup `monday`, stream `weather` partition 0, offsets 0 to" in server.try_admin("archive", "verify").stdout
     server.admin("backup", "delete", "monday", "--yes")
     server.admin("archive", "verify", "--read")
     assert not troubles(server)

@@ -106,7 +106,9 @@ impl Extension {
             return Ok(self.before);
         }
         let (mut spans, mut loose) = self.former_spans(rewrites).await?;
-        let mut master_keys = BTreeSet::from_iter(self.before.master_keys.iter().filter(|_| !rewraps).cloned());
+        // A link here stands for a lost manifest. If it comes back, its blocks still need their old keys.
+        let keeps_keys = !rewraps || loose.iter().any(Span::is_link);
+        let mut master_keys = BTreeSet::from_iter(self.before.master_keys.iter().filter(|_| keeps_keys).cloned());
         for block in loose.iter_mut().filter(|block| rewraps && !block.key.is_empty()) {
             block.key = self.archives.0.keys.rewrap_apart(&sealing_place(block.place), &block.key)?.into();
         }

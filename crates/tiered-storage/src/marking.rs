@@ -23,6 +23,8 @@ type Wanted = BTreeMap<Place, Range<Offset>>;
 #[derive(Debug, Default)]
 pub(crate) struct Marks {
     pub(crate) objects: BTreeSet<ObjectId>,
+    /// The least size that each object of a block must have.
+    pub(crate) sizes: BTreeMap<ObjectId, u64>,
     /// The manifests that could not be read, by their object. They may refer to further objects.
     pub(crate) unread: BTreeMap<ObjectId, ArchiveError>,
     /// The manifests that were read. Consecutive catalogues share most of them.
@@ -51,6 +53,9 @@ impl Archives {
                         if span.is_link() {
                             let within = offsets.start.max(span.offsets.start)..offsets.end.min(span.offsets.end);
                             want(&mut wanted, &marks.read, span.place, within);
+                        } else {
+                            let size = marks.sizes.entry(span.place.object).or_default();
+                            *size = span.place.range().end.max(*size);
                         }
                     }
                 }

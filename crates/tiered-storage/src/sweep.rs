@@ -42,8 +42,9 @@ impl Archives {
         if let Some((_, error)) = marks.unread.iter().find(|(object, _)| object.archive == folder.id()) {
             return Err(match error {
                 ArchiveError::Lost { object, how } => ArchiveError::Other(format!(
-                    "both copies of a manifest are lost, so its blocks are not known: {object} is {how}. Bring it back, \
-                     or truncate the offsets that `archive verify` names"
+                    "both copies of a manifest are lost, so its blocks are not known: {object} is {how}. Bring it back. \
+                     Or truncate the offsets and delete the backups that `archive verify` names: then sweeps go on \
+                     within two days"
                 )),
                 error => error.clone(),
             });

@@ -70,7 +70,7 @@ impl Archives {
         Ok(verifier.verified)
     }
 
-    /// Finds the messages of these streams whose objects are missing. It takes few requests if there are none.
+    /// Finds the messages of these streams whose objects are missing or too short. Without any, it takes few requests.
     ///
     /// # Errors
     /// When the store does not answer.
@@ -127,7 +127,8 @@ impl<'a> Verifier<'a> {
         self.archives.mark(&mut marks, streams.iter().flat_map(|stream| &stream.pointers).collect()).await;
         let mut has_all = marks.unread.is_empty();
         for object in marks.objects {
-            has_all &= self.size(DATA, object).await?.is_some();
+            let needed = marks.sizes.get(&object).copied().unwrap_or(0);
+            has_all &= self.size(DATA, object).await?.is_some_and(|size| size >= needed);
         }
         Ok(has_all)
     }

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use liftbridge_client::{BatchReader, Client, PartitionId, PendingAck, PublishError, Record, StreamProducer};
+use liftbridge_client::{
+    Client, PartitionId, PendingAck, PublishError, Record, StreamProducer, Subscribe, SubscribeError,
+};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -91,11 +93,14 @@ pub(super) struct Read {
     pub(super) latencies: Latencies,
 }
 
-/// Each reader reads its partitions in turn, `count` messages altogether.
-pub(super) async fn read(readers: Vec<Vec<BatchReader>>, count: u64) -> Result<Read, Failure> {
+/// A client, and its request for each partition.
+pub(super) type Subscriber = (Client, Vec<Subscribe>);
+
+/// Each subscriber reads its partitions in turn, `count` messages altogether.
+pub(super) async fn read(subscribers: Vec<Subscriber>, count: u64) -> Result<Read, Failure> {
     let mut tasks = JoinSet::new();
-    for partitions in readers {
-        tasks.spawn(read_some(partitions, count));
+    for subscriber in subscribers {
+        tasks.spawn(read_some(subscriber, count));
     }
     let mut total = Read { messages: 0, bytes: 0, latencies: Latencies::new() };
     for read in tasks.join_all().await {
@@ -106,9 +111,13 @@ pub(super) async fn read(readers: Vec<Vec<BatchReader>>, count: u64) -> Result<R
     Ok(total)
 }
 
-async fn read_some(partitions: Vec<BatchReader>, count: u64) -> Result<(u64, u64), Failure> {
+async fn read_some((client, partitions): Subscriber, count: u64) -> Result<(u64, u64), Failure> {
     let (mut messages, mut bytes) = (0, 0);
-    for mut reader in partitions {
+    for asked in partitions {
+        let mut reader = match client.read(asked).await {
+            Err(SubscribeError::NothingToRead { .. }) => continue,
+            opened => opened?,
+        };
         while messages < count
             && let Some(batch) = reader.next().await.transpose()?
         {

@@ -2,16 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use futures_util::StreamExt;
-use liftbridge_client::{
-    AckPolicy, BatchReader, Client, PartitionId, Start, Stop, Subscribe, SubscribeError, Subscription,
-};
+use futures_util::future::try_join_all;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryFutureExt};
+use liftbridge_client::{AckPolicy, Client, PartitionId, ReceivedMessage, Start, Stop, Subscribe, SubscribeError};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::arguments::ConnectionArguments;
-use crate::commands::bench::batches;
+use crate::commands::bench::batches::{self, Subscriber};
 use crate::commands::bench::latency::{Latencies, LatencyView};
 use crate::commands::bench::load::{Load, STAMP_BYTES, stamp_of};
 use crate::commands::bench::pacer::Extent;
@@ -70,6 +70,8 @@ struct ReportView {
 
 /// The messages that the subscribers received.
 type Received = batches::Read;
+/// The messages of one partition.
+type Messages = BoxStream<'static, Result<ReceivedMessage, SubscribeError>>;
 
 pub(super) async fn run(
     arguments: &SubscribeBenchArguments,
@@ -121,12 +123,15 @@ impl SubscribeBenchArguments {
     async fn catch_up(&self, clients: &[Client], stream: BenchStream) -> Result<(Received, Duration), Failure> {
         self.fill(&clients[0], stream.is_ours || self.fill).await?;
         let started = Instant::now();
+        // Each subscription is read as soon as it is open. Unread ones would fill memory, and then the connection.
+        let subscribers = self.subscribers(clients, stream.partitions, Start::Earliest, Stop::Latest);
         if self.batches {
-            let readers = self.begin_batches(clients, stream.partitions).await?;
-            let received = batches::read(readers, self.count).await?;
-            return Ok((received, started.elapsed()));
+            return Ok((batches::read(subscribers, self.count).await?, started.elapsed()));
         }
-        let readers = self.begin(clients, stream.partitions, Start::Earliest, Stop::Latest).await?;
+        let open_later = |(client, asked): Subscriber| -> Vec<Messages> {
+            asked.into_iter().map(|asked| open(client.clone(), asked).try_flatten_stream().boxed()).collect()
+        };
+        let readers = subscribers.into_iter().map(open_later).collect();
         let until = self.duration.map(|duration| started + duration);
         let (_, never) = watch::channel(());
         let received = read_all(readers, self.count, until, None, never).await?;
@@ -156,7 +161,10 @@ impl SubscribeBenchArguments {
 
     /// Reads messages while they are being published.
     async fn follow(&self, clients: &[Client], partitions: u32) -> Result<(Received, Duration), Failure> {
-        let readers = self.begin(clients, partitions, Start::NewOnly, Stop::OnCancel).await?;
+        let mut readers = Vec::new();
+        for (client, asked) in self.subscribers(clients, partitions, Start::NewOnly, Stop::OnCancel) {
+            readers.push(try_join_all(asked.into_iter().map(|asked| open(client.clone(), asked))).await?);
+        }
         let started = Instant::now();
         let mut load = self.load(self.count);
         load.extent.duration = self.duration;
@@ -169,46 +177,17 @@ impl SubscribeBenchArguments {
         Ok((received, started.elapsed()))
     }
 
-    /// Starts a reader of batches for each subscriber and partition.
-    async fn begin_batches(&self, clients: &[Client], partitions: u32) -> Result<Vec<Vec<BatchReader>>, Failure> {
-        let mut readers = Vec::new();
-        for (_, client) in (0..self.subscribers).zip(clients.iter().cycle()) {
-            let mut of_partitions = Vec::new();
-            for partition in (0..partitions).filter_map(PartitionId::new) {
-                let asked = Subscribe::new(&self.workload.stream).partition(partition);
-                match client.read(asked.start(Start::Earliest).stop(Stop::Latest)).await {
-                    Ok(reader) => of_partitions.push(reader),
-                    Err(SubscribeError::NothingToRead { .. }) => {}
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            readers.push(of_partitions);
-        }
-        Ok(readers)
+    fn subscribers(&self, clients: &[Client], partitions: u32, start: Start, stop: Stop) -> Vec<Subscriber> {
+        let ask = |partition| Subscribe::new(&self.workload.stream).partition(partition).start(start).stop(stop);
+        let asked: Vec<_> = (0..partitions).filter_map(PartitionId::new).map(ask).collect();
+        (0..self.subscribers).zip(clients.iter().cycle()).map(|(_, client)| (client.clone(), asked.clone())).collect()
     }
+}
 
-    /// Starts a subscription for each subscriber and partition.
-    async fn begin(
-        &self,
-        clients: &[Client],
-        partitions: u32,
-        start: Start,
-        stop: Stop,
-    ) -> Result<Vec<Vec<Subscription>>, Failure> {
-        let mut readers = Vec::new();
-        for (_, client) in (0..self.subscribers).zip(clients.iter().cycle()) {
-            let mut subscriptions = Vec::new();
-            for partition in (0..partitions).filter_map(PartitionId::new) {
-                let subscribe = Subscribe::new(&self.workload.stream).partition(partition).start(start).stop(stop);
-                match client.subscribe(subscribe).await {
-                    Ok(subscription) => subscriptions.push(subscription),
-                    Err(SubscribeError::NothingToRead { .. }) => {}
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            readers.push(subscriptions);
-        }
-        Ok(readers)
+async fn open(client: Client, asked: Subscribe) -> Result<Messages, SubscribeError> {
+    match client.subscribe(asked).await {
+        Err(SubscribeError::NothingToRead { .. }) => Ok(stream::empty().boxed()),
+        opened => opened.map(StreamExt::boxed),
     }
 }
 
@@ -225,7 +204,7 @@ async fn published(load: &Load, client: &Client) -> Result<(), Failure> {
 
 /// Each reader reads `count` messages. It stops early at `until`, or a while after `nothing_follows` was dropped.
 async fn read_all(
-    readers: Vec<Vec<Subscription>>,
+    readers: Vec<Vec<Messages>>,
     count: u64,
     until: Option<Instant>,
     stamped_since: Option<Instant>,
@@ -260,12 +239,12 @@ async fn last_call(until: Option<Instant>, is_live: bool, mut nothing_follows: w
 }
 
 async fn read(
-    subscriptions: Vec<Subscription>,
+    subscriptions: Vec<Messages>,
     count: u64,
     stamped_since: Option<Instant>,
     last_call: impl Future<Output = ()>,
 ) -> Result<Received, Failure> {
-    let mut messages = futures_util::stream::select_all(subscriptions);
+    let mut messages = stream::select_all(subscriptions);
     let mut received = Received { messages: 0, bytes: 0, latencies: Latencies::new() };
     tokio::pin!(last_call);
     while received.messages < count {

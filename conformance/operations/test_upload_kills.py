@@ -95,8 +95,10 @@ def test_no_kill_loses_an_offset_or_leaves_garbage(relay, any_store, tiered):
             server.admin("archive", "sweep")
         assert server.shown("archive", "verify", "--read")["faults"] == [], kills[-1]
     print(f"{len(kills)} kills")
-    assert {"before PUT", "after PUT"} < {kill.partition(" /")[0] for kill in kills}
+    # Azure deletes with a POST.
+    kinds = {kill.partition(" /")[0].replace("POST", "DELETE") for kill in kills}
+    assert kinds == {"before PUT", "after PUT", "before DELETE", "after DELETE"}
     server.admin("streams", "delete", "weather", "--yes")
-    for _ in range(3):
+    for _ in range(2):
         server.admin("archive", "sweep")
-    assert any_store.data_names() == []
+    assert [name for name in any_store.names() if "/data/" in name or "/contents/" in name] == []

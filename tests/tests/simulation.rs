@@ -65,7 +65,12 @@ fn check_cluster(seed: u64, steps: u64) -> Summary {
 
 #[test]
 fn no_seed_of_a_cluster_breaks_a_rule() {
-    let done: Vec<Summary> = (0..CLUSTER_SEEDS).map(|seed| check_cluster(seed, CLUSTER_STEPS)).collect();
+    // On one thread, this test would outlast all others.
+    let half = |first| Vec::from_iter((first..CLUSTER_SEEDS).step_by(2).map(|seed| check_cluster(seed, CLUSTER_STEPS)));
+    let done: Vec<Summary> = std::thread::scope(|scope| {
+        let odd = scope.spawn(|| half(1));
+        half(0).into_iter().chain(odd.join().unwrap()).collect()
+    });
     let sum = |count: fn(&Summary) -> usize| done.iter().map(count).sum::<usize>();
     let (acked, committed, duplicates) = (sum(|it| it.acked), sum(|it| it.committed), sum(|it| it.duplicates));
     assert!(acked > 500, "the publishers get something done: {acked}");

@@ -49,12 +49,12 @@ const BACKGROUND: &[Step] = &[
 /// The checks that depend on real time.
 const TESTS: &[Step] = &[
     ("tests", all_tests::run),
-    ("conformance", || done(conformance::run())),
     ("clients and operations", clients_and_operations),
     ("cluster", || done(short_cluster_test())),
 ];
 
-/// These suites run one test at a time, and have long deadlines. So two of them can share two processors.
+/// These suites run one test at a time, and have long deadlines. So they can share two processors.
+const GO_SUITE: &[Step] = &[("conformance", || done(conformance::run()))];
 const CLIENT_SUITES: &[Step] = &[
     ("conformance-http", || done(conformance::http::run(&conformance::http::HttpArguments::default()))),
     ("conformance-security", || done(conformance::security::run_in_ci())),
@@ -100,8 +100,9 @@ fn run_steps(steps: &[Step]) -> Result<String, Failure> {
 }
 
 fn clients_and_operations() -> Result<String, Failure> {
-    let (clients, operations) = side_by_side(|| run_steps(CLIENT_SUITES), || run_steps(OPERATIONS_SUITE));
-    Ok(clients? + &operations?)
+    let clients = || side_by_side(|| run_steps(GO_SUITE), || run_steps(CLIENT_SUITES));
+    let ((go, clients), operations) = side_by_side(clients, || run_steps(OPERATIONS_SUITE));
+    Ok(go? + &clients? + &operations?)
 }
 
 /// Runs `other` on a thread of its own, and waits for both.

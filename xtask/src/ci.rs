@@ -49,12 +49,13 @@ const BACKGROUND: &[Step] = &[
 /// The checks that depend on real time.
 const TESTS: &[Step] = &[
     ("tests", all_tests::run),
+    // This suite runs alone. It accepts no refusal, and a server that waits too long for a processor loses its lease.
+    ("conformance", || done(conformance::run())),
     ("clients and operations", clients_and_operations),
     ("cluster", || done(short_cluster_test())),
 ];
 
-/// These suites run one test at a time, and have long deadlines. So they can share two processors.
-const GO_SUITE: &[Step] = &[("conformance", || done(conformance::run()))];
+/// These suites run one test at a time, and have long deadlines. So two of them can share two processors.
 const CLIENT_SUITES: &[Step] = &[
     ("conformance-http", || done(conformance::http::run(&conformance::http::HttpArguments::default()))),
     ("conformance-security", || done(conformance::security::run_in_ci())),
@@ -73,7 +74,11 @@ pub(crate) fn run() -> Result<(), Failure> {
     command.args(["-n", "19"]).arg(build_programs(&["xtask"], false)?.join("xtask")).arg("ci-background");
     let (tested, checked) = side_by_side(|| run_steps(TESTS), || command.output());
     let checked = checked.map_err(failed)?;
-    print!("{}{}", String::from_utf8_lossy(&checked.stdout), String::from_utf8_lossy(&checked.stderr));
+    print!("{}", String::from_utf8_lossy(&checked.stdout));
+    // The warnings of checks that passed would push a failed test out of sight.
+    if !checked.status.success() {
+        print!("{}", String::from_utf8_lossy(&checked.stderr));
+    }
     let remarks = tested?;
     if !checked.status.success() {
         return Err(Failure("ci stopped at `cargo xtask ci-background`".to_owned()));
@@ -100,9 +105,8 @@ fn run_steps(steps: &[Step]) -> Result<String, Failure> {
 }
 
 fn clients_and_operations() -> Result<String, Failure> {
-    let clients = || side_by_side(|| run_steps(GO_SUITE), || run_steps(CLIENT_SUITES));
-    let ((go, clients), operations) = side_by_side(clients, || run_steps(OPERATIONS_SUITE));
-    Ok(go? + &clients? + &operations?)
+    let (clients, operations) = side_by_side(|| run_steps(CLIENT_SUITES), || run_steps(OPERATIONS_SUITE));
+    Ok(clients? + &operations?)
 }
 
 /// Runs `other` on a thread of its own, and waits for both.

@@ -17,7 +17,7 @@ use std::process::{Child, Command, Stdio};
 
 use clap::Subcommand;
 
-use crate::workspace::{Failure, build_programs, root, run as run_command};
+use crate::workspace::{Failure, build_programs, root, shown};
 
 /// The clients that `cargo xtask conformance` runs in place of the Go client.
 #[derive(Subcommand)]
@@ -45,13 +45,13 @@ pub(crate) fn run() -> Result<(), Failure> {
     let program = build_programs(&["liftbridged"], false)?.join("liftbridged");
     let data = DataDirectory::create()?;
     let server = Server::start(&program, &data.path.join("alone"), &[])?;
-    run_command(go_program(".").env("LIFTBRIDGE_ADDRESS", &server.address))?;
+    run_go(go_program(".").env("LIFTBRIDGE_ADDRESS", &server.address))?;
     let server = Server::start(&program, &data.path.join("flatbuffers"), &[])?;
-    run_command(go_program("./flatbuffers").env("LIFTBRIDGE_ADDRESS", &server.address))?;
+    run_go(go_program("./flatbuffers").env("LIFTBRIDGE_ADDRESS", &server.address))?;
     founding::run_from_the_first_moment(&program, &data.path)?;
     let cluster = start_cluster(&program, &data.path)?;
     let servers = cluster.iter().map(|(id, server)| format!("{id}={}={}", server.address, server.process.id()));
-    run_command(go_program("./cluster").env("LIFTBRIDGE_SERVERS", servers.collect::<Vec<_>>().join(",")))?;
+    run_go(go_program("./cluster").env("LIFTBRIDGE_SERVERS", servers.collect::<Vec<_>>().join(",")))?;
     drop(cluster);
     let server = Server::start(&program, &data.path.join("endpoint"), &["--embedded-nats"])?;
     run_nats_client(&server, &server.nats)?;
@@ -61,7 +61,7 @@ pub(crate) fn run() -> Result<(), Failure> {
 }
 
 fn run_nats_client(server: &Server, nats: &str) -> Result<(), Failure> {
-    run_command(go_program("./nats").env("LIFTBRIDGE_ADDRESS", &server.address).env("NATS_ADDRESS", nats))
+    run_go(go_program("./nats").env("LIFTBRIDGE_ADDRESS", &server.address).env("NATS_ADDRESS", nats))
 }
 
 fn go_program(package: &str) -> Command {
@@ -69,6 +69,20 @@ fn go_program(package: &str) -> Command {
     program.args(["run", package]).current_dir(root().join("conformance/go"));
     program.env("LIFTBRIDGE_LIMITS_SUBSCRIPTIONS", SUBSCRIPTIONS_MAX);
     program
+}
+
+/// Runs a Go program. If it fails, the error names the step: that line would be lost in the output of CI.
+fn run_go(program: &mut Command) -> Result<(), Failure> {
+    let ended = program.stdout(Stdio::inherit()).output();
+    let ended = ended.map_err(|error| Failure(format!("cannot start {}: {error}", shown(program))))?;
+    let errors = String::from_utf8_lossy(&ended.stderr);
+    eprint!("{errors}");
+    if ended.status.success() {
+        return Ok(());
+    }
+    let step = errors.lines().find_map(|line| line.strip_prefix("FAIL "));
+    let reason = step.map_or_else(|| ended.status.to_string(), |step| step.trim().to_owned());
+    Err(Failure(format!("{} failed: {reason}", shown(program))))
 }
 
 /// Starts three servers that form a cluster, and returns them with their ids.
@@ -211,5 +225,15 @@ mod tests {
         let output = "starting\nliftbridged ready: grpc=127.0.0.1:4001 data=/tmp/x\nmore\n";
         assert_eq!(ready_line(output.as_bytes()).as_deref(), Some("grpc=127.0.0.1:4001 data=/tmp/x"));
         assert_eq!(ready_line("failed\n".as_bytes()), None);
+    }
+
+    #[test]
+    fn the_error_of_a_program_names_the_step_that_failed() {
+        let run = |script| run_go(Command::new("sh").args(["-c", script])).map_err(|failure| failure.0);
+        assert_eq!(run("true"), Ok(()));
+        assert!(
+            run("printf 'FAIL  %s\\nmore' publish:refused >&2; exit 1").unwrap_err().ends_with(": publish:refused")
+        );
+        assert!(run("exit 3").unwrap_err().ends_with("failed: exit status: 3"));
     }
 }

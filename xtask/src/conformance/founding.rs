@@ -5,8 +5,8 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command};
 
-use crate::conformance::go_program;
-use crate::workspace::{Failure, run};
+use crate::conformance::{go_program, run_go};
+use crate::workspace::Failure;
 
 /// The servers. They are stopped at the end of the run.
 struct Servers(Vec<Child>);
@@ -23,10 +23,10 @@ impl Drop for Servers {
 
 /// Starts the servers at the same time, as `docs/clustering.md` describes, and uses them before they are ready.
 pub(super) fn run_from_the_first_moment(program: &Path, data: &Path) -> Result<(), Failure> {
-    let clients = free_addresses()?;
-    let peers = free_addresses()?;
+    let addresses = free_addresses(6)?;
+    let (clients, peers) = addresses.split_at(3);
     let mut servers = Servers(Vec::new());
-    for (number, (client, peer)) in clients.iter().zip(&peers).enumerate() {
+    for (number, (client, peer)) in clients.iter().zip(peers).enumerate() {
         let mut command = Command::new(program);
         command.args(["--http-listen", "off", "--id", &format!("server-{number}"), "--listen", client]);
         command.args(["--cluster-listen", peer, "--data-dir"]).arg(data.join(format!("founding-{number}")));
@@ -39,15 +39,14 @@ pub(super) fn run_from_the_first_moment(program: &Path, data: &Path) -> Result<(
         let started = command.spawn().map_err(|error| Failure(format!("cannot start liftbridged: {error}")))?;
         servers.0.push(started);
     }
-    run(go_program("./founding").env("LIFTBRIDGE_ADDRESSES", clients.join(",")))
+    run_go(go_program("./founding").env("LIFTBRIDGE_ADDRESSES", clients.join(",")))
 }
 
 /// Returns addresses whose ports were free a moment ago.
-fn free_addresses() -> Result<[String; 3], Failure> {
+fn free_addresses(count: usize) -> Result<Vec<String>, Failure> {
     let failed = |error: std::io::Error| Failure(format!("there is no free port: {error}"));
-    let bind = || TcpListener::bind("127.0.0.1:0").map_err(failed);
     // All listeners are open at the same time, so that their ports differ.
-    let listeners = [bind()?, bind()?, bind()?];
-    let [first, second, third] = listeners.each_ref().map(|listener| listener.local_addr().map_err(failed));
-    Ok([first?.to_string(), second?.to_string(), third?.to_string()])
+    let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>();
+    let address = |listener: &TcpListener| Ok(listener.local_addr().map_err(failed)?.to_string());
+    listeners.map_err(failed)?.iter().map(address).collect()
 }

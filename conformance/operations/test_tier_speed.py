@@ -4,7 +4,7 @@ import os
 import tempfile
 import time
 from pathlib import Path
-from statistics import median
+from statistics import mean, median, stdev
 
 import pytest
 
@@ -14,6 +14,8 @@ from tiers import local_start
 
 UPLOAD_RATE = 20_000_000
 BLOCK_BYTES = 4 * MIB
+# Two equal runs differ by a tenth, which is more than uploads cost.
+PUBLISH_ROUNDS = 40
 
 
 @pytest.fixture
@@ -30,13 +32,14 @@ def report(what, pairs):
     ratios = [own / other for own, other in pairs]
     own, other = (median(rates) / 1e6 for rates in zip(*pairs))
     print(f"\n{what}: {own:.0f} and {other:.0f} MB/s, ratio {median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})")
+    print(f"two standard errors of the mean ratio: {2 * stdev(ratios) / len(ratios) ** 0.5:.2f}")
     return median(ratios)
 
 
 # MinIO would take its processor time from the publisher.
 @pytest.mark.parametrize("store", ["folder", "double"], indirect=True)
 def test_uploads_hardly_slow_publishers(store, tiered):
-    server, seconds, uploads = tiered(store, settings={"storage.tiered.upload.rate": UPLOAD_RATE}), 8, []
+    server, seconds, uploads = tiered(store, settings={"storage.tiered.upload.rate": UPLOAD_RATE}), 4, []
     limits = ["--retention-max-bytes", "4GiB"]
 
     def rate(is_tiered):
@@ -54,9 +57,9 @@ def test_uploads_hardly_slow_publishers(store, tiered):
         os.sync()
         return result["messages_per_second"] * result["size_bytes"]
 
-    rounds = [{it: rate(it) for it in (turn % 2 == 0, turn % 2 == 1)} for turn in range(8)]
-    ratio = report(f"publishing with uploads of {median(uploads) / 1e6:.0f} MB/s, and without", [(it[True], it[False]) for it in rounds])
-    assert median(uploads) > 0.8 * UPLOAD_RATE
+    rounds = [{it: rate(it) for it in (turn % 2 == 0, turn % 2 == 1)} for turn in range(PUBLISH_ROUNDS)]
+    ratio = report(f"publishing with uploads of {mean(uploads) / 1e6:.0f} MB/s, and without", [(it[True], it[False]) for it in rounds])
+    assert mean(uploads) > 0.8 * UPLOAD_RATE
     assert ratio >= 0.95
 
 

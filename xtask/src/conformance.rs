@@ -17,7 +17,7 @@ use std::process::{Child, Command, Stdio};
 
 use clap::Subcommand;
 
-use crate::workspace::{Failure, build_programs, root, shown};
+use crate::workspace::{Failure, build_programs, root, run_to_end, shown};
 
 /// The clients that `cargo xtask conformance` runs in place of the Go client.
 #[derive(Subcommand)]
@@ -73,8 +73,7 @@ fn go_program(package: &str) -> Command {
 
 /// Runs a Go program. If it fails, the error names the step: that line would be lost in the output of CI.
 fn run_go(program: &mut Command) -> Result<(), Failure> {
-    let ended = program.stdout(Stdio::inherit()).output();
-    let ended = ended.map_err(|error| Failure(format!("cannot start {}: {error}", shown(program))))?;
+    let ended = run_to_end(program.stdout(Stdio::inherit()))?;
     let errors = String::from_utf8_lossy(&ended.stderr);
     eprint!("{errors}");
     if ended.status.success() {

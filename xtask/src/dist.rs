@@ -15,8 +15,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::workspace::{Failure, root};
-use files::{copy, copy_tree, create_folder, failed, names_in, output_of, remove_folder, write};
+use crate::workspace::{Failure, output_of, root};
+use files::{copy, copy_tree, create_folder, failed, names_in, remove_folder, write};
 use release::{Release, VERSION};
 
 /// The programs that the packing starts, and where each comes from.

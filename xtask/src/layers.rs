@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use crate::circles;
-use crate::workspace::{Failure, cargo, shown};
+use crate::workspace::{Failure, cargo, output_of};
 
 /// The rules for one crate.
 struct Layer {
@@ -283,13 +283,9 @@ struct Metadata {
 
 /// Compares the table with the dependencies that cargo reports.
 pub(crate) fn run() -> Result<(), Failure> {
-    let mut command = cargo(["metadata", "--format-version", "1", "--no-deps", "--locked"]);
-    let output = command.output().map_err(|error| Failure(format!("cannot run {}: {error}", shown(&command))))?;
-    if !output.status.success() {
-        return Err(Failure(format!("{}: {}", shown(&command), String::from_utf8_lossy(&output.stderr))));
-    }
+    let output = output_of(&mut cargo(["metadata", "--format-version", "1", "--no-deps", "--locked"]))?;
     let metadata: Metadata =
-        serde_json::from_slice(&output.stdout).map_err(|error| Failure(format!("cargo metadata: {error}")))?;
+        serde_json::from_str(&output).map_err(|error| Failure(format!("cargo metadata: {error}")))?;
     let mut wrong = wrong_arrows(LAYERS, &metadata.packages);
     wrong.extend(circles::findings()?);
     if wrong.is_empty() { Ok(()) } else { Err(Failure(format!("layers\n  {}", wrong.join("\n  ")))) }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
-use crate::workspace::{Failure, cargo, root, run as run_command, shown};
+use crate::workspace::{Failure, cargo, output_of, root, run as run_command};
 
 /// The name and the directory of each crate, in the order in which they are published.
 const PACKAGES: &[(&str, &str)] = &[("liftbridge-types", "crates/types"), ("liftbridge-commitlog", "crates/commitlog")];
@@ -29,11 +29,7 @@ pub(crate) fn run() -> Result<(), Failure> {
 
 fn packaged_files(name: &str) -> Result<BTreeSet<PathBuf>, Failure> {
     let mut command = cargo(["package", "--list", "--allow-dirty", "--offline", "--quiet", "-p", name]);
-    let output = command.output().map_err(|error| Failure(format!("cannot start {}: {error}", shown(&command))))?;
-    if !output.status.success() {
-        return Err(Failure(format!("{} failed: {}", shown(&command), String::from_utf8_lossy(&output.stderr))));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).lines().map(PathBuf::from).collect())
+    Ok(output_of(&mut command)?.lines().map(PathBuf::from).collect())
 }
 
 fn missing_includes(folder: &Path, files: &BTreeSet<PathBuf>) -> Result<Vec<String>, Failure> {

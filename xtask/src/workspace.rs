@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The reason why a command failed. It has one line, or several if there is a list of findings.
@@ -62,6 +62,21 @@ pub(crate) fn build_programs(names: &[&str], release: bool) -> Result<PathBuf, F
 pub(crate) fn run(command: &mut Command) -> Result<(), Failure> {
     let status = command.status().map_err(|error| Failure(format!("cannot start {}: {error}", shown(command))))?;
     if status.success() { Ok(()) } else { Err(Failure(format!("{} failed ({status})", shown(command)))) }
+}
+
+/// Runs a command and returns its standard output. Its standard error is shown only if it fails.
+pub(crate) fn output_of(command: &mut Command) -> Result<String, Failure> {
+    let output = run_to_end(command)?;
+    if !output.status.success() {
+        let reason = String::from_utf8_lossy(&output.stderr);
+        return Err(Failure(format!("{} failed ({}): {}", shown(command), output.status, reason.trim_end())));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Runs a command and returns what it printed, even if it fails.
+pub(crate) fn run_to_end(command: &mut Command) -> Result<Output, Failure> {
+    command.output().map_err(|error| Failure(format!("cannot start {}: {error}", shown(command))))
 }
 
 /// The command as a user would type it.

@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use super::files::{copy_tree, output_of, write};
+use super::files::{copy_tree, write};
 use super::release::{Release, VERSION};
-use crate::workspace::{Failure, root};
+use crate::workspace::{Failure, output_of, root};
 
 /// Returns the names of the package and of the manifests.
 pub(super) fn pack(release: &Release) -> Result<[String; 2], Failure> {

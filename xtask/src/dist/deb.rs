@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::files::{copy, copy_tree, failed, files_below, output_of, read, set_usual_modes, write};
+use super::files::{copy, copy_tree, failed, files_below, read, set_usual_modes, write};
 use super::release::{Release, VERSION};
-use crate::workspace::{Failure, root, run};
+use crate::workspace::{Failure, output_of, root, run};
 
 /// Files of `ops/`, and their places in the package.
 const FILES: &[(&str, &str)] = &[

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::workspace::{Failure, run, shown};
+use crate::workspace::{Failure, run};
 
 pub(super) fn failed(action: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure + use<> {
     let attempt = format!("cannot {action} `{}`", path.display());
@@ -67,14 +67,4 @@ pub(super) fn files_below(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
 /// Sets the modes 755 and 644, so that a package does not depend on the umask.
 pub(super) fn set_usual_modes(folder: &Path) -> Result<(), Failure> {
     run(Command::new("chmod").args(["-R", "u=rwX,go=rX,a-s"]).arg(folder))
-}
-
-/// Runs a command and returns its standard output. Its standard error is shown only if it fails.
-pub(super) fn output_of(command: &mut Command) -> Result<String, Failure> {
-    let output = command.output().map_err(|error| Failure(format!("cannot start {}: {error}", shown(command))))?;
-    if !output.status.success() {
-        let reason = String::from_utf8_lossy(&output.stderr);
-        return Err(Failure(format!("{} failed ({}): {}", shown(command), output.status, reason.trim_end())));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::files::{copy, copy_tree, create_folder, names_in, output_of, read, set_usual_modes, write};
+use super::files::{copy, copy_tree, create_folder, names_in, read, set_usual_modes, write};
 use super::release::{Release, VERSION};
-use crate::workspace::{Failure, root};
+use crate::workspace::{Failure, output_of, root};
 
 /// Mozilla's authorities. The bundle in `/etc/ssl` also has the private authorities of the build machine.
 pub(super) const AUTHORITIES: &str = "/usr/share/ca-certificates/mozilla";

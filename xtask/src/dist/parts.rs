@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::files::{names_in, output_of, read, write};
+use super::files::{names_in, read, write};
 use super::programs::{PROGRAMS, TARGET};
 use super::release::{Release, VERSION};
-use crate::workspace::{Failure, cargo, root};
+use crate::workspace::{Failure, cargo, output_of, root};
 
 /// Crates keep their licenses in files whose names begin like this.
 const LICENSE_FILES: [&str; 5] = ["LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE"];

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::files::{create_folder, output_of, write};
+use super::files::{create_folder, write};
 use super::parts::Metadata;
 use super::release::{Release, VERSION};
-use crate::workspace::{Failure, cargo, root, run};
+use crate::workspace::{Failure, cargo, output_of, root, run};
 
 /// Each program is in the crate of the same name.
 pub(super) const PROGRAMS: [&str; 3] = ["liftbridged", "liftbridge-admin", "liftbridge"];

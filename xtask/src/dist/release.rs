@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::files::{names_in, output_of, set_usual_modes};
-use crate::workspace::{Failure, root, run};
+use super::files::{names_in, set_usual_modes};
+use crate::workspace::{Failure, output_of, root, run};
 
 /// All crates of the workspace have the same version.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use crate::workspace::{Failure, build_programs, cargo, note_programs_built, run as run_command, shown};
-use crate::{all_tests, cluster_test, conformance, layers, packages, sim, tidy};
+use crate::{all_tests, cluster_test, conformance, layers, packages, released, sim, tidy};
 
 /// The simulations that every run includes, with the number of seeds and the steps for each. The seeds are new in
 /// every run, so over time the runs cover more and more of them.
@@ -43,6 +43,7 @@ const BACKGROUND: &[Step] = &[
         println!("    {}", shown(&command));
         done(run_command(command.env("RUSTDOCFLAGS", "-D warnings")))
     }),
+    ("released", || done(released::run(released::ReleasedArguments::default()))),
     ("simulation", || done(fresh_simulation())),
 ];
 

@@ -256,6 +256,7 @@ const LAYERS: &[Layer] = &[
         never: &["tokio", "prost", "axum", "raft"],
     },
     Layer { name: "liftbridge-tests", may_use: MayUse::Everything, never: &[] },
+    Layer { name: "liftbridge-released", may_use: MayUse::Only(&["liftbridge-admin"]), never: &[] },
     Layer { name: "liftbridge-benches", may_use: MayUse::Everything, never: &[] },
     Layer { name: "xtask", may_use: MayUse::Only(&[]), never: &["tokio"] },
     // Built before the programs, so it depends on nothing.

@@ -13,6 +13,7 @@ mod dist;
 mod install;
 mod layers;
 mod packages;
+mod released;
 mod sim;
 mod tidy;
 mod workspace;
@@ -34,12 +35,14 @@ enum Command {
     Install(install::InstallArguments),
     /// Everything a change has to pass: format, lints, layers, tests, docs, a burst of simulation, dependencies.
     Ci,
-    /// The part of `ci` that runs beside the tests: dependencies, packages, clippy, docs, simulation.
+    /// The part of `ci` that runs beside the tests: dependencies, packages, lints, docs, released, simulation.
     CiBackground,
     /// Holds the crates' dependencies against the table of allowed ones.
     Layers,
     /// Makes the packages of the crates that are published, without building them.
     Packages,
+    /// Fails if a released API, `.proto` file, flag, setting, metric or route has changed incompatibly.
+    Released(released::ReleasedArguments),
     /// Makes the files of a release: archive, Debian package, image, Helm chart, list of parts and checksums.
     Dist(dist::DistArguments),
     /// Checks the conventions that no lint knows: module docs, sizes, sleeps in tests, impure calls in pure crates.
@@ -73,6 +76,7 @@ fn main() -> ExitCode {
         Command::CiBackground => ci::background(),
         Command::Layers => layers::run(),
         Command::Packages => packages::run(),
+        Command::Released(arguments) => released::run(arguments),
         Command::Dist(arguments) => dist::run(&arguments),
         Command::Tidy => tidy::run(),
         Command::Bench(arguments) => bench::run(&arguments),

@@ -19,6 +19,7 @@ mod nats_endpoint;
 mod one_program;
 mod process;
 mod reading_batches;
+mod release_fixture;
 mod rust_client;
 mod times;
 mod weather;

@@ -1,3 +1,5 @@
+//! Plants breaks and harmless changes in a small crate, which the real rustdoc describes.
+
 use std::process::Command;
 
 use super::*;

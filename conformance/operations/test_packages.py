@@ -303,6 +303,14 @@ def test_the_archive_has_programs_manuals_and_licenses(unpacked):
     assert "\ntokio 1." in (unpacked / "share/doc/liftbridge/third-party-licenses.txt").read_text()
 
 
+def test_the_programs_of_the_archive_run_the_demo(unpacked, tmp_path):
+    command, environment = [unpacked / "bin/liftbridge", "demo", "--free-ports"], {"TMPDIR": str(tmp_path)}
+    with subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True) as demo:
+        is_running = any("Ctrl-C" in line for line in demo.stdout)
+        demo.terminate()
+    assert is_running and demo.returncode == 0 and not list(tmp_path.iterdir())
+
+
 def test_the_list_of_parts_has_the_crates_of_the_programs_only(dist):
     document = json.loads(only(dist, "*.cdx.json").read_text())
     parts = {part["name"]: part for part in document["components"]}

@@ -1,7 +1,10 @@
-//! One program for all of Liftbridge. `liftbridge admin` has the commands of `liftbridge-admin`, and `liftbridge
-//! server` starts `liftbridged`.
+//! One program for all of Liftbridge. `liftbridge admin` has the commands of `liftbridge-admin`, `liftbridge
+//! server` starts `liftbridged`, and `liftbridge demo` shows both.
 
+mod demo;
 mod manuals;
+#[cfg(test)]
+mod reference;
 mod server;
 // `liftbridged` parses its flags itself. This program only needs them for completion scripts.
 #[path = "../../liftbridged/src/flags.rs"]
@@ -12,6 +15,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use liftbridge_admin::{Arguments, Program, commands_behind};
 
+use crate::demo::DemoArguments;
 use crate::server::ServerArguments;
 
 /// A durable message log: its command line and its server.
@@ -28,6 +32,8 @@ enum Command {
     Admin(Box<Arguments>),
     /// Start a server: `liftbridged` with the same flags.
     Server(ServerArguments),
+    /// Start a server on loopback with sample data and all protocols. Ctrl-C ends it and deletes its data.
+    Demo(DemoArguments),
     /// Write the man pages and completion scripts of all three programs, for a package.
     #[command(hide = true)]
     Manuals {
@@ -46,6 +52,7 @@ fn main() -> ExitCode {
             liftbridge_admin::run(*arguments, Program { name: ADMIN, command_line: completed_command_line })
         }
         Command::Server(arguments) => server::start(&arguments),
+        Command::Demo(arguments) => demo::run(arguments),
         Command::Manuals { share } => {
             let admin = commands_behind("liftbridge-admin", Arguments::command());
             manuals::write(&share, command_line(), server_flags::Arguments::command(), admin)

@@ -5,7 +5,20 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
+use thiserror::Error;
+
 const SERVER: &str = "liftbridged";
+
+/// The server's program is missing, or cannot be run.
+#[derive(Debug, Error)]
+#[error(
+    "cannot start `{}`: {error} (install `{SERVER}` in the folder of this program, or in one that PATH names)",
+    program.display()
+)]
+pub(crate) struct CannotStart {
+    pub(crate) program: PathBuf,
+    pub(crate) error: std::io::Error,
+}
 
 #[derive(Debug, clap::Args)]
 #[command(disable_help_flag = true)]
@@ -21,19 +34,14 @@ pub(crate) fn start(arguments: &ServerArguments) -> ExitCode {
     let program = program();
     let mut command = Command::new(&program);
     command.args(&arguments.flags);
-    let error = match hand_over(&mut command) {
-        Ok(code) => return code,
-        Err(error) => error,
-    };
-    eprintln!(
-        "error: cannot start `{}`: {error} (install `{SERVER}` in the folder of this program, or in one that PATH names)",
-        program.display()
-    );
-    ExitCode::FAILURE
+    hand_over(&mut command).unwrap_or_else(|error| {
+        eprintln!("error: {}", CannotStart { program, error });
+        ExitCode::FAILURE
+    })
 }
 
 /// The server program in the directory of this program. If there is none, the one that a shell would find.
-fn program() -> PathBuf {
+pub(crate) fn program() -> PathBuf {
     let beside =
         std::env::current_exe().map(|own| own.with_file_name(format!("{SERVER}{}", std::env::consts::EXE_SUFFIX)));
     beside.ok().filter(|path| path.is_file()).unwrap_or_else(|| SERVER.into())

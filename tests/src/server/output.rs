@@ -41,7 +41,7 @@ impl Output {
     }
 
     /// Waits until the output has ended, and returns all of it.
-    pub(super) async fn all(&self) -> String {
+    pub async fn all(&self) -> String {
         let mut said = self.said.clone();
         // The collecting task sets `ended` before it ends, so this cannot fail early.
         let _ = said.wait_for(|said| said.ended).await;

@@ -8,6 +8,7 @@ mod api;
 mod batches;
 mod cluster;
 mod crash;
+mod demo;
 mod encryption;
 mod exactly_once;
 mod fixtures;

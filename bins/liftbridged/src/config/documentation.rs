@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::key::{Key, Status};
-use super::keys::KEYS;
+use super::keys::TOPICS;
 
 /// The page in Markdown that `liftbridged --settings` prints.
 #[derive(Clone, Debug)]
@@ -15,8 +15,8 @@ pub(crate) struct Documentation {
 const INTRODUCTION: &str = "\
 # Configuration
 
-`liftbridged` starts without any configuration. What it is told comes, the stronger first, from flags, from environment
-variables, from the YAML file given with `--config`, and from the defaults below.
+`liftbridged` starts without any configuration. A flag wins over an environment variable, a variable over the YAML file of
+`--config`, and the file over the defaults below. [production.md](production.md) has a whole file for three machines.
 
 - In the file, names may be nested, dotted or a mix of both, in any case: `streams.retention.max.bytes: 1024` is the same
   as `streams: {retention.max: {bytes: 1024}}`. An unknown name stops the start, with the nearest known one.
@@ -25,16 +25,16 @@ variables, from the YAML file given with `--config`, and from the defaults below
 - Durations have units, as in `7d`, `1h30m` or `250ms`; a bare number is nanoseconds. Sizes are bytes, or have units, as in
   `64MiB` or `1GB`. Lists are YAML lists, or texts with commas.
 - Where `0` stands for no limit or for the default, `-1` does so too.
+";
 
+const FLAGS: &str = "
 ## Flags
 
 | flag | sets |
 | --- | --- |
 ";
 
-const SETTINGS: &str = "
-## Settings
-
+const TABLE_HEAD: &str = "\
 | name | kind | default | meaning |
 | --- | --- | --- | --- |
 ";
@@ -72,14 +72,19 @@ SIGTERM and SIGINT [stop the server](operations.md#stopping), and a second one s
 impl fmt::Display for Documentation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(INTRODUCTION)?;
+        let anchor = |title: &str| title.to_lowercase().replace(',', "").replace(' ', "-");
+        let links: Vec<String> = TOPICS.iter().map(|it| format!("[{}](#{})", it.title, anchor(it.title))).collect();
+        write!(f, "\n{}\n{FLAGS}", links.join(" ·\n"))?;
         for (flag, about) in &self.flags {
             writeln!(f, "| `{flag}` | {about} |")?;
         }
-        f.write_str(SETTINGS)?;
-        for key in KEYS {
-            let default = key.default.filter(|default| !default.is_empty()).map(|default| format!("`{default}`"));
-            let default = default.unwrap_or_else(|| "unset".to_owned());
-            writeln!(f, "| `{}` | {} | {default} | {} |", key.name, key.kind, meaning(key))?;
+        for topic in TOPICS {
+            write!(f, "\n## {}\n\n{TABLE_HEAD}", topic.title)?;
+            for key in topic.keys {
+                let default = key.default.filter(|default| !default.is_empty()).map(|default| format!("`{default}`"));
+                let default = default.unwrap_or_else(|| "unset".to_owned());
+                writeln!(f, "| `{}` | {:#} | {default} | {} |", key.name, key.kind, meaning(key))?;
+            }
         }
         f.write_str(CERTIFICATES)?;
         f.write_str(SIGNALS)
@@ -105,5 +110,17 @@ mod tests {
         let found = std::fs::read_to_string(&path).unwrap_or_default();
         let expected = Documentation { flags: crate::arguments::flags() }.to_string();
         assert!(found == expected, "run `liftbridged --settings >docs/configuration.md`");
+    }
+
+    #[test]
+    fn the_list_of_limits_has_the_defaults_of_its_settings() {
+        let rows = include_str!("../../../../docs/limits.md").lines().map(|row| Vec::from_iter(row.split(" | ")));
+        let mut compared = 0;
+        for row in rows.filter(|cells| cells.len() > 3 && cells[1].starts_with('`') && cells[2].starts_with('`')) {
+            let key = crate::config::keys::find(row[2].trim_matches('`'));
+            assert_eq!(key.and_then(|key| key.default), Some(row[1].trim_matches('`')), "{row:?}");
+            compared += 1;
+        }
+        assert!(compared > 10, "the table has another form");
     }
 }

@@ -31,6 +31,7 @@ pub(crate) enum Kind {
     Compression,
 }
 
+/// With `{:#}` the examples are left out.
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -40,7 +41,7 @@ impl fmt::Display for Kind {
             Self::Integer(min, max) if *max == i64::MAX => write!(f, "a whole number from {min}"),
             Self::Integer(min, max) => write!(f, "a whole number from {min} to {max}"),
             Self::Size(min, max) => {
-                f.write_str("a size such as `64MiB`, or a number of bytes")?;
+                f.write_str(if f.alternate() { "a size" } else { "a size such as `64MiB`, or a number of bytes" })?;
                 let bound = |bytes: i64| size_text(u64::try_from(bytes).unwrap_or_default());
                 match (*min, *max) {
                     (0, i64::MAX) => Ok(()),
@@ -48,8 +49,9 @@ impl fmt::Display for Kind {
                     (min, max) => write!(f, ", from `{}` to `{}`", bound(min), bound(max)),
                 }
             }
+            Self::Duration if f.alternate() => f.write_str("a duration"),
             Self::Duration => f.write_str("a duration such as `7d`, `1h30m` or `250ms`, or a number of nanoseconds"),
-            Self::Limit(kind) => write!(f, "{kind}"),
+            Self::Limit(kind) => kind.fmt(f),
             Self::List => f.write_str("a list of texts"),
             Self::OneOf(words) => write!(f, "one of `{}`", words.join("`, `")),
             Self::Sync => f.write_str("`commit`, `never` or a duration of at least 1ms"),

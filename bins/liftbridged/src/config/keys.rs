@@ -21,22 +21,28 @@ mod user_stores;
 
 use super::key::Key;
 
-/// The settings of each topic, in the order of the documentation.
-const TOPICS: &[&[Key]] = &[
-    clients::KEYS,
-    storage::KEYS,
-    logging::KEYS,
-    operations::KEYS,
-    tls::KEYS,
-    access::KEYS,
-    user_stores::KEYS,
-    streams::KEYS,
-    tiered::KEYS,
-    clustering::KEYS,
-    nats::KEYS,
-    kafka::KEYS,
-    own_streams::KEYS,
-    audit::KEYS,
+/// The settings under one heading of the documentation.
+pub(super) struct Topic {
+    pub(super) title: &'static str,
+    pub(super) keys: &'static [Key],
+}
+
+/// All topics, in the order of the documentation.
+pub(super) const TOPICS: &[Topic] = &[
+    Topic { title: "Addresses, limits and metrics", keys: clients::KEYS },
+    Topic { title: "Storage", keys: storage::KEYS },
+    Topic { title: "Logging", keys: logging::KEYS },
+    Topic { title: "Stopping, tracing and the console", keys: operations::KEYS },
+    Topic { title: "TLS", keys: tls::KEYS },
+    Topic { title: "Logins, rules and quotas", keys: access::KEYS },
+    Topic { title: "User stores", keys: user_stores::KEYS },
+    Topic { title: "Defaults of streams", keys: streams::KEYS },
+    Topic { title: "Tiered storage", keys: tiered::KEYS },
+    Topic { title: "Clustering", keys: clustering::KEYS },
+    Topic { title: "NATS", keys: nats::KEYS },
+    Topic { title: "Kafka", keys: kafka::KEYS },
+    Topic { title: "Cursors, groups and activity", keys: own_streams::KEYS },
+    Topic { title: "Audit log", keys: audit::KEYS },
 ];
 
 /// All settings, in the order of the documentation.
@@ -50,7 +56,7 @@ pub(crate) fn find(name: &str) -> Option<&'static Key> {
 const fn count() -> usize {
     let (mut count, mut topic) = (0, 0);
     while topic < TOPICS.len() {
-        count += TOPICS[topic].len();
+        count += TOPICS[topic].keys.len();
         topic += 1;
     }
     count
@@ -58,12 +64,12 @@ const fn count() -> usize {
 
 /// Joins the settings of all topics when the program is compiled.
 const fn all<const COUNT: usize>() -> [Key; COUNT] {
-    let mut keys = [TOPICS[0][0]; COUNT];
+    let mut keys = [TOPICS[0].keys[0]; COUNT];
     let (mut count, mut topic) = (0, 0);
     while topic < TOPICS.len() {
         let mut position = 0;
-        while position < TOPICS[topic].len() {
-            keys[count] = TOPICS[topic][position];
+        while position < TOPICS[topic].keys.len() {
+            keys[count] = TOPICS[topic].keys[position];
             count += 1;
             position += 1;
         }

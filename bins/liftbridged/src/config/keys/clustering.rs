@@ -33,8 +33,8 @@ pub(super) const KEYS: &[Key] = &[
         "clustering.join",
         Kind::List,
         "",
-        "Advertised addresses of members of the cluster to join; any one of them is enough. Used only by a server that \
-         has no data yet.",
+        "Advertised addresses of members of the cluster to join; any one of them is enough. A server that has joined \
+         uses them only if no member that it knows answers.",
     ),
     unset(
         "clustering.rack",

@@ -15,7 +15,7 @@ pub(super) const KEYS: &[Key] = &[
         Kind::Sync,
         "commit",
         "When appends are forced to the disk: `commit` before they count as committed, `never`, or at least every so \
-         often (`100ms`). What each survives is in docs/log-format.md.",
+         often (`100ms`). What each survives is in docs/durability.md.",
     ),
     works(
         "log.scrub.rate",

@@ -6,6 +6,7 @@
 mod arguments;
 mod contender;
 mod counters;
+mod franz;
 mod jetstream;
 mod kafka;
 mod liftbridge;
@@ -13,6 +14,7 @@ mod limits;
 mod load;
 mod markdown;
 mod proc_files;
+mod ratio;
 mod report;
 mod rounds;
 mod spread;
@@ -23,6 +25,7 @@ pub use arguments::VersusArguments;
 pub use report::Report;
 
 use crate::Failure;
+use crate::versus::arguments::Lineup;
 use crate::versus::limits::Limits;
 use crate::versus::load::Load;
 
@@ -33,8 +36,13 @@ use crate::versus::load::Load;
 pub fn measure(arguments: &VersusArguments) -> Result<Report, Failure> {
     let runtime = Runtime::new()?;
     let load = Load::random(arguments.messages, arguments.size);
-    let mut contenders = arguments.contenders(runtime.handle(), &load)?;
+    let Lineup { mut contenders, pairs } = arguments.lineup(runtime.handle(), &load)?;
     let limits = Limits::new(arguments.limits_directory.as_deref())?;
+    if arguments.warm_up_rounds > 0 {
+        eprintln!("warming up");
+        rounds::run(&mut contenders, &limits, arguments.warm_up_rounds, &arguments.server_processes)?;
+        eprintln!("measuring");
+    }
     let rounds = rounds::run(&mut contenders, &limits, arguments.rounds, &arguments.server_processes)?;
-    Ok(Report::new(&load, &rounds))
+    Ok(Report::new(&load, &rounds, &pairs))
 }

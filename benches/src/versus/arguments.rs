@@ -1,34 +1,42 @@
 //! The options of the comparison.
 
 use std::path::PathBuf;
+use std::rc::Rc;
 
 use clap::{ArgGroup, Args};
-use liftbridge_client::AckPolicy;
+use liftbridge_client::{AckPolicy, Client};
 use tokio::runtime::Handle;
 
 use crate::Failure;
 use crate::versus::contender::Contender;
+use crate::versus::franz::{Franz, Program, SHAPES, Server};
 use crate::versus::jetstream::JetStream;
 use crate::versus::kafka::{Kafka, KafkaAck};
 use crate::versus::liftbridge::{Liftbridge, Way};
 use crate::versus::load::Load;
+use crate::versus::ratio::Pair;
 
 /// Compares servers that are already running, side by side in the same rounds.
 ///
-/// Each server gets a new stream with one partition and one replica for each measurement. The stream is filled, read
+/// Each server gets a new stream with one replica for each measurement. The stream is filled, read
 /// back and deleted. Start the servers by hand, each with its data on the same disk, and stop other programs.
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("servers").required(true).multiple(true)))]
+#[command(group(ArgGroup::new("kafka_clients").multiple(true)))]
 pub struct VersusArguments {
     /// A server of the Liftbridge API.
     #[arg(long, value_name = "HOST:PORT", group = "servers")]
     liftbridge: Option<String>,
-    /// A Kafka broker. Kafka's own load generators drive it. The processor time of the client includes the start of
-    /// Java.
-    #[arg(long, value_name = "HOST:PORT", group = "servers", requires = "kafka_home")]
+    /// The listener for Kafka's clients of the same server. The client franz-go then drives it and Kafka in the same
+    /// way, and the report has their ratios. Needs Go.
+    #[arg(long, value_name = "HOST:PORT", group = "kafka_clients", requires = "liftbridge")]
+    liftbridge_kafka: Option<String>,
+    /// A Kafka broker.
+    #[arg(long, value_name = "HOST:PORT", group = "servers", requires = "kafka_clients")]
     kafka: Option<String>,
-    /// The installation of Kafka with `bin/kafka-producer-perf-test.sh`.
-    #[arg(long, value_name = "DIR")]
+    /// The installation of Kafka with `bin/kafka-producer-perf-test.sh`. Its own load generators then drive Kafka. The
+    /// processor time of these clients includes the start of Java.
+    #[arg(long, value_name = "DIR", group = "kafka_clients")]
     kafka_home: Option<PathBuf>,
     /// A NATS server with JetStream.
     #[arg(long, value_name = "HOST:PORT", group = "servers")]
@@ -39,6 +47,9 @@ pub struct VersusArguments {
     /// How often everything is measured.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(super) rounds: u32,
+    /// Rounds before these, which are not counted. Java makes Kafka's code faster while it runs.
+    #[arg(long, default_value_t = 1, value_name = "ROUNDS")]
+    pub(super) warm_up_rounds: u32,
     /// Messages in each measurement.
     #[arg(long, default_value_t = 500_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) messages: u64,
@@ -57,10 +68,16 @@ pub struct VersusArguments {
     pub json: bool,
 }
 
+/// Everything that is measured, and the rows whose ratios are reported.
+pub(super) struct Lineup {
+    pub(super) contenders: Vec<Box<dyn Contender>>,
+    pub(super) pairs: Vec<Pair>,
+}
+
 impl VersusArguments {
     /// One contender for each server and way to publish.
-    pub(super) fn contenders(&self, runtime: &Handle, load: &Load) -> Result<Vec<Box<dyn Contender>>, Failure> {
-        let mut contenders: Vec<Box<dyn Contender>> = Vec::new();
+    pub(super) fn lineup(&self, runtime: &Handle, load: &Load) -> Result<Lineup, Failure> {
+        let Lineup { mut contenders, pairs } = self.with_franz(runtime, load)?;
         if let Some(address) = &self.liftbridge {
             for way in [Way::Single, Way::Batches] {
                 for ack in [AckPolicy::Leader, AckPolicy::All] {
@@ -76,6 +93,30 @@ impl VersusArguments {
         if let Some(address) = &self.nats {
             contenders.push(Box::new(JetStream::connect(runtime, address, self.nats_synced, load)?));
         }
-        Ok(contenders)
+        Ok(Lineup { contenders, pairs })
+    }
+
+    fn with_franz(&self, runtime: &Handle, load: &Load) -> Result<Lineup, Failure> {
+        let mut lineup = Lineup { contenders: Vec::new(), pairs: Vec::new() };
+        let (Some(api), Some(address)) = (&self.liftbridge, &self.liftbridge_kafka) else { return Ok(lineup) };
+        let (program, client) = (Rc::new(Program::build()?), runtime.block_on(Client::builder([api]).connect())?);
+        for shape in SHAPES {
+            let franz = |server, address: &String| {
+                let (program, address, load) = (Rc::clone(&program), address.clone(), load.clone());
+                Box::new(Franz { program, server, address, shape, load, topic: String::new() })
+            };
+            let ours = franz(Server::Liftbridge { runtime: runtime.clone(), client: client.clone() }, address);
+            let (publishing, reading) = (ours.publishing(), ours.reading());
+            lineup.contenders.push(ours);
+            let Some(address) = &self.kafka else { continue };
+            let (kafka, flushed) = (franz(Server::Kafka, address), franz(Server::FlushedKafka, address));
+            lineup.pairs.extend([
+                Pair { ours: publishing.clone(), theirs: kafka.publishing() },
+                Pair { ours: publishing, theirs: flushed.publishing() },
+                Pair { ours: reading, theirs: kafka.reading() },
+            ]);
+            lineup.contenders.extend([kafka as Box<dyn Contender>, flushed]);
+        }
+        Ok(lineup)
     }
 }

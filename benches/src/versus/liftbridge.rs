@@ -55,13 +55,7 @@ impl Liftbridge {
 
     /// What an ack of the present stream means.
     async fn durability(&self) -> Result<Durability, Failure> {
-        let settings = match self.client.stream_settings(&self.stream).await {
-            // Other servers of this API cannot be asked for the settings of a stream. They do not sync before an ack.
-            Err(ChangeStreamError::Call(error)) if error.code == Code::Unimplemented => Vec::new(),
-            outcome => outcome?,
-        };
-        let sync = settings.iter().find(|applied| applied.setting == StreamSetting::Sync);
-        let is_synced = self.ack == AckPolicy::All && sync.is_some_and(|applied| applied.value == SYNC_BEFORE_COMMIT);
+        let is_synced = self.ack == AckPolicy::All && syncs_before_commit(&self.client, &self.stream).await?;
         Ok(if is_synced { Durability::Synced } else { Durability::Written })
     }
 
@@ -126,6 +120,16 @@ impl Contender for Liftbridge {
     fn delete(&mut self) -> Result<(), Failure> {
         Ok(self.runtime.block_on(self.client.delete_stream(&self.stream))?)
     }
+}
+
+/// Whether an ack of all replicas means that the message is on their disks.
+pub(super) async fn syncs_before_commit(client: &Client, stream: &str) -> Result<bool, Failure> {
+    let settings = match client.stream_settings(stream).await {
+        // Other servers of this API cannot be asked for the settings of a stream. They do not sync before an ack.
+        Err(ChangeStreamError::Call(error)) if error.code == Code::Unimplemented => Vec::new(),
+        outcome => outcome?,
+    };
+    Ok(settings.iter().any(|applied| applied.setting == StreamSetting::Sync && applied.value == SYNC_BEFORE_COMMIT))
 }
 
 async fn publish_single(client: Client, stream: String, ack: AckPolicy, load: Load) -> Result<(), Failure> {

@@ -10,6 +10,7 @@ use crate::versus::counters::Usage;
 use crate::versus::limits::{LimitRates, NAMES};
 use crate::versus::load::Load;
 use crate::versus::markdown::{figure, write_table};
+use crate::versus::ratio::{Pair, Ratio};
 use crate::versus::rounds::{Rounds, Sample, Series, Work};
 use crate::versus::spread::Spread;
 
@@ -23,6 +24,7 @@ pub struct Report {
     message_bytes: u32,
     rounds: usize,
     rows: Vec<Row>,
+    ratios: Vec<Ratio>,
     limits: Vec<Limit>,
 }
 
@@ -58,7 +60,7 @@ struct Limit {
 }
 
 impl Report {
-    pub(super) fn new(load: &Load, rounds: &Rounds) -> Self {
+    pub(super) fn new(load: &Load, rounds: &Rounds, pairs: &[Pair]) -> Self {
         let limit = |(index, name)| Limit {
             name,
             bytes_per_second: Spread::of(rounds.limits.iter().map(|rates| rates.all()[index])),
@@ -68,6 +70,7 @@ impl Report {
             message_bytes: load.size,
             rounds: rounds.limits.len(),
             rows: rounds.series.iter().map(|series| Row::new(load, series, &rounds.limits)).collect(),
+            ratios: pairs.iter().filter_map(|pair| Ratio::of(pair, rounds)).collect(),
             limits: NAMES.into_iter().enumerate().map(limit).collect(),
         }
     }
@@ -161,6 +164,10 @@ impl fmt::Display for Report {
         ];
         write_table(f, head, &self.rows.iter().map(Row::cells).collect::<Vec<_>>())?;
         writeln!(f)?;
+        if !self.ratios.is_empty() {
+            write_table(f, Ratio::HEAD, &self.ratios.iter().map(Ratio::cells).collect::<Vec<_>>())?;
+            writeln!(f)?;
+        }
         let cells = |limit: &Limit| {
             let megabytes = |rate: f64| figure(rate / 1e6);
             let rates = limit.bytes_per_second.map(|rates| {

@@ -1,0 +1,207 @@
+// Command franz drives any server of Kafka's protocol with franz-go, for `cargo xtask bench versus`.
+//
+// Each call does one step: create, publish, read or delete. The steps publish and read print one line with the
+// seconds, the messages and the bytes. The time begins when the clients are connected.
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	// A step that takes longer has failed.
+	stepTimeMax = 10 * time.Minute
+	// The messages are slices of random bytes, so that no server gains by compressing them.
+	poolBytes = 1 << 20
+	stepBytes = 4099
+	// Enough for the five requests of 1 MB that an idempotent producer may have in flight.
+	bufferedRecords = 50_000
+)
+
+var (
+	address    = flag.String("address", "", "HOST:PORT of the server")
+	topic      = flag.String("topic", "", "name of the topic")
+	partitions = flag.Int("partitions", 1, "partitions of the topic")
+	flushed    = flag.Bool("flushed", false, "create the topic with flush.messages=1")
+	producers  = flag.Int("producers", 1, "producers that share the messages")
+	batchBytes = flag.Int("batch-bytes", 1_000_000, "most bytes of a batch")
+	messages   = flag.Int("messages", 0, "number of messages")
+	size       = flag.Int("size", 256, "bytes of a message")
+)
+
+func main() {
+	flag.Parse()
+	steps := map[string]func(context.Context) error{"create": create, "publish": publish, "read": read, "delete": remove}
+	step, known := steps[flag.Arg(0)]
+	if !known {
+		fmt.Fprintln(os.Stderr, "usage: franz [flags] create|publish|read|delete")
+		os.Exit(2)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), stepTimeMax)
+	err := step(ctx)
+	cancel()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func connect(ctx context.Context, options ...kgo.Opt) (*kgo.Client, error) {
+	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(*address))...)
+	if err != nil {
+		return nil, err
+	}
+	return client, client.Ping(ctx)
+}
+
+func create(ctx context.Context) error {
+	client, err := connect(ctx)
+	if err != nil {
+		return err
+	}
+	wanted := kmsg.NewCreateTopicsRequestTopic()
+	wanted.Topic, wanted.NumPartitions, wanted.ReplicationFactor = *topic, int32(*partitions), 1
+	if *flushed {
+		wanted.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: kmsg.StringPtr("1")}}
+	}
+	request := kmsg.NewPtrCreateTopicsRequest()
+	request.Topics = append(request.Topics, wanted)
+	answer, err := request.RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+	if err := kerr.ErrorForCode(answer.Topics[0].ErrorCode); err != nil {
+		return err
+	}
+	// Kafka answers before it has made the partitions. That time must not count as publishing.
+	for !arePartitionsServed(ctx, client) && ctx.Err() == nil {
+		time.Sleep(100 * time.Millisecond)
+	}
+	return ctx.Err()
+}
+
+func arePartitionsServed(ctx context.Context, client *kgo.Client) bool {
+	asked := kmsg.NewListOffsetsRequestTopic()
+	asked.Topic = *topic
+	for number := range int32(*partitions) {
+		partition := kmsg.NewListOffsetsRequestTopicPartition()
+		partition.Partition, partition.Timestamp = number, -1
+		asked.Partitions = append(asked.Partitions, partition)
+	}
+	request := kmsg.NewPtrListOffsetsRequest()
+	request.Topics = append(request.Topics, asked)
+	answer, err := request.RequestWith(ctx, client)
+	if err != nil {
+		return false
+	}
+	served := 0
+	for _, found := range answer.Topics {
+		for _, partition := range found.Partitions {
+			if partition.ErrorCode == 0 {
+				served++
+			}
+		}
+	}
+	return served == *partitions
+}
+
+// The producers are idempotent and wait for all replicas, which are the defaults of franz-go.
+func publish(ctx context.Context) error {
+	pool := make([]byte, poolBytes+*size)
+	rand.Read(pool)
+	clients := make([]*kgo.Client, *producers)
+	for number := range clients {
+		client, err := connect(ctx, kgo.DefaultProduceTopic(*topic), kgo.ProducerBatchMaxBytes(int32(*batchBytes)),
+			kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(bufferedRecords))
+		if err != nil {
+			return err
+		}
+		if _, _, err := client.ProducerID(ctx); err != nil {
+			return err
+		}
+		clients[number] = client
+	}
+	failures := make([]error, len(clients))
+	var running sync.WaitGroup
+	begun := time.Now()
+	for number, client := range clients {
+		running.Go(func() { failures[number] = publishShare(ctx, client, pool, number) })
+	}
+	running.Wait()
+	if err := errors.Join(failures...); err != nil {
+		return err
+	}
+	report(begun, *messages, *messages**size)
+	return nil
+}
+
+// publishShare sends the messages of the producer with this number, and waits for their acks.
+func publishShare(ctx context.Context, client *kgo.Client, pool []byte, producer int) error {
+	var once sync.Once
+	var failure error
+	acked := func(_ *kgo.Record, err error) {
+		if err != nil {
+			once.Do(func() { failure = err })
+		}
+	}
+	for message := producer; message < *messages; message += *producers {
+		place := message * stepBytes % poolBytes
+		client.Produce(ctx, &kgo.Record{Value: pool[place : place+*size]}, acked)
+	}
+	if err := client.Flush(ctx); err != nil {
+		return err
+	}
+	return failure
+}
+
+func read(ctx context.Context) error {
+	// The client begins to fetch as soon as it knows the topic. So it gets the topic only when the time runs.
+	client, err := connect(ctx)
+	if err != nil {
+		return err
+	}
+	begun := time.Now()
+	client.AddConsumeTopics(*topic)
+	count, bytes := 0, 0
+	for count < *messages {
+		fetches := client.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			return err
+		}
+		fetches.EachRecord(func(record *kgo.Record) {
+			count++
+			bytes += len(record.Value)
+		})
+	}
+	report(begun, count, bytes)
+	return nil
+}
+
+func remove(ctx context.Context) error {
+	client, err := connect(ctx)
+	if err != nil {
+		return err
+	}
+	request := kmsg.NewPtrDeleteTopicsRequest()
+	request.TopicNames, request.Topics = []string{*topic}, []kmsg.DeleteTopicsRequestTopic{{Topic: topic}}
+	answer, err := request.RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(answer.Topics[0].ErrorCode)
+}
+
+func report(begun time.Time, count, bytes int) {
+	fmt.Println(time.Since(begun).Seconds(), count, bytes)
+}

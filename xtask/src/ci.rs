@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use crate::workspace::{Failure, build_programs, cargo, note_programs_built, run as run_command, shown};
-use crate::{all_tests, cluster_test, conformance, layers, packages, released, sim, tidy};
+use crate::{all_tests, cluster_test, conformance, layers, lint, packages, released, sim, tidy};
 
 /// The simulations that every run includes, with the number of seeds and the steps for each. The seeds are new in
 /// every run, so over time the runs cover more and more of them.
@@ -24,7 +24,7 @@ const BUILD: &[Step] = &[
     ("format", || done(run_cargo(&["fmt", "--all", "--", "--check"]))),
     ("tidy", || done(tidy::run())),
     ("layers", || done(layers::run())),
-    ("build", || done(run_cargo(&["build", "--workspace", "--bins", "--tests", "--locked"]))),
+    ("build", || done(run_cargo(&["build", "--workspace", "--bins", "--tests", "--examples", "--locked"]))),
 ];
 
 /// The checks that may be delayed. The first ones leave cargo's lock to the tests, which need it to begin.
@@ -36,6 +36,7 @@ const BACKGROUND: &[Step] = &[
     ("clippy", || {
         done(run_cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]))
     }),
+    ("lint", || done(lint::run())),
     ("docs", || {
         let mut command = cargo(["doc", "--quiet", "--workspace", "--no-deps", "--locked"]);
         // With `--examples`, cargo selects the same features as for clippy, and does not check the libraries again.
@@ -58,6 +59,7 @@ const TESTS: &[Step] = &[
 
 /// These suites run one test at a time, and have long deadlines. So two of them can share two processors.
 const CLIENT_SUITES: &[Step] = &[
+    ("conformance-readme", || done(conformance::readme::run(&conformance::readme::ReadmeArguments::default()))),
     ("conformance-http", || done(conformance::http::run(&conformance::http::HttpArguments::default()))),
     ("conformance-security", || done(conformance::security::run_in_ci())),
     ("conformance-kafka", || done(conformance::kafka::run(&conformance::kafka::KafkaArguments::default()))),

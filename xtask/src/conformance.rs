@@ -6,8 +6,9 @@
 mod founding;
 pub(crate) mod http;
 pub(crate) mod kafka;
-mod libraries;
+pub(crate) mod libraries;
 pub(crate) mod operations;
+pub(crate) mod readme;
 pub(crate) mod security;
 
 use std::io::{BufRead, BufReader, ErrorKind};
@@ -26,6 +27,8 @@ pub(crate) enum Suite {
     Kafka(kafka::KafkaArguments),
     /// Runs the tools of operators. Needs Python, Node.js, Chromium, promtool, helm, mandoc and systemd-analyze.
     Operations(operations::OperationsArguments),
+    /// Runs the commands and programs of the README in their order. Needs Python, Go, curl and kcat.
+    Readme(readme::ReadmeArguments),
 }
 
 /// The timeout between members of a consumer group and their coordinator. It is so short that the tests can lose

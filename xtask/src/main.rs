@@ -12,6 +12,7 @@ mod conformance;
 mod dist;
 mod install;
 mod layers;
+mod lint;
 mod packages;
 mod released;
 mod sim;
@@ -47,6 +48,8 @@ enum Command {
     Dist(dist::DistArguments),
     /// Checks the conventions that no lint knows: module docs, sizes, sleeps in tests, impure calls in pure crates.
     Tidy,
+    /// Runs linters and type checkers on new Python, Go, shell and JavaScript files. Needs their tools and shellcheck.
+    Lint,
     /// Measures the server, as ratios to baselines of the same run. Builds in release mode.
     Bench(bench::BenchArguments),
     /// Runs the storage and replication core under seeded faults on virtual time.
@@ -79,6 +82,7 @@ fn main() -> ExitCode {
         Command::Released(arguments) => released::run(arguments),
         Command::Dist(arguments) => dist::run(&arguments),
         Command::Tidy => tidy::run(),
+        Command::Lint => lint::run(),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Sim(arguments) => sim::run(&arguments),
         Command::ClusterTest(arguments) => cluster_test::run(&arguments),
@@ -88,6 +92,9 @@ fn main() -> ExitCode {
         }
         Command::Conformance { suite: Some(conformance::Suite::Operations(arguments)) } => {
             conformance::operations::run(&arguments)
+        }
+        Command::Conformance { suite: Some(conformance::Suite::Readme(arguments)) } => {
+            conformance::readme::run(&arguments)
         }
         Command::Console(arguments) => conformance::operations::console(&arguments),
         Command::UpgradeTest(arguments) => conformance::operations::upgrade(&arguments),

@@ -2,6 +2,7 @@
 //! `ratchet` the size limits with their exceptions.
 
 mod functions;
+mod links;
 mod mask;
 mod ratchet;
 mod rules;
@@ -35,6 +36,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         let text = fs::read_to_string(&path).map_err(failed)?;
         if path.extension().is_some_and(|extension| extension == "md") {
             findings.extend(rules::check_document(&name, &text));
+            findings.extend(links::check(&root, &name, &text));
             continue;
         }
         let source = Source::new(&name, text);
@@ -51,7 +53,7 @@ fn source_files(root: &Path) -> io::Result<Vec<PathBuf>> {
     let mut folders: Vec<PathBuf> =
         FOLDERS.iter().map(|folder| root.join(folder)).filter(|path| path.is_dir()).collect();
     folders.push(root.join("docs"));
-    files.extend(["README.md", "ARCHITECTURE.md"].map(|name| root.join(name)));
+    files.extend(["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(|name| root.join(name)));
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder)? {
             let path = entry?.path();

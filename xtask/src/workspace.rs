@@ -52,10 +52,14 @@ pub(crate) fn build_programs(names: &[&str], release: bool) -> Result<PathBuf, F
     if release || !PROGRAMS_BUILT.load(Ordering::Relaxed) {
         run(&mut build)?;
     }
+    Ok(target_directory()?.join(if release { "release" } else { "debug" }))
+}
+
+/// The directory for cargo's output.
+pub(crate) fn target_directory() -> Result<PathBuf, Failure> {
     // This program is in `<target>/debug/`, wherever the environment has put the target directory.
     let program = std::env::current_exe().map_err(|error| Failure(format!("cannot find xtask: {error}")))?;
-    let target = program.ancestors().nth(2).ok_or_else(|| Failure("xtask is in no target directory".to_owned()))?;
-    Ok(target.join(if release { "release" } else { "debug" }))
+    program.ancestors().nth(2).map(Path::to_owned).ok_or_else(|| Failure("xtask is in no target directory".to_owned()))
 }
 
 /// Runs a command and passes on its output. Returns an error if it fails.

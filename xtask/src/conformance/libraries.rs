@@ -8,7 +8,7 @@ use crate::workspace::{Failure, run as run_command};
 
 /// Installs the packages of `list` into `directory`, unless it already has them. The installer finds a copy of the
 /// list in the directory.
-pub(super) fn install(
+pub(crate) fn install(
     list: &Path,
     directory: &Path,
     installer: fn(&Path) -> Result<(), Failure>,
@@ -29,7 +29,7 @@ pub(super) fn install(
     fs::write(installed, wanted).map_err(failed)
 }
 
-pub(super) fn install_for_python(directory: &Path) -> Result<(), Failure> {
+pub(crate) fn install_for_python(directory: &Path) -> Result<(), Failure> {
     run_command(Command::new("python3").args(["-m", "venv"]).arg(directory))?;
     let mut pip = Command::new(directory.join("bin/python"));
     // The tests import a small part of the modules. Compiling all of them would take longer than the installation.
@@ -37,13 +37,13 @@ pub(super) fn install_for_python(directory: &Path) -> Result<(), Failure> {
     run_command(pip.current_dir(directory))
 }
 
-pub(super) fn install_for_node(directory: &Path) -> Result<(), Failure> {
+pub(crate) fn install_for_node(directory: &Path) -> Result<(), Failure> {
     let mut npm = Command::new("npm");
     npm.args(["install", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"]);
     run_command(npm.current_dir(directory))
 }
 
-pub(super) fn install_for_java(directory: &Path) -> Result<(), Failure> {
+pub(crate) fn install_for_java(directory: &Path) -> Result<(), Failure> {
     let mut maven = Command::new("mvn");
     maven.args(["--batch-mode", "--quiet", "dependency:copy-dependencies", "-DoutputDirectory=jars"]);
     run_command(maven.current_dir(directory))

@@ -13,13 +13,13 @@ pub(crate) struct ReleasedArguments {
 
 /// Has rustdoc describe the crates, and runs the check.
 pub(crate) fn run(arguments: ReleasedArguments) -> Result<(), Failure> {
-    let programs = build_programs(&["released", "liftbridged"], false)?;
+    let programs = build_programs(&["released", "liftbridged", "liftbridge"], false)?;
     // With `--examples`, cargo selects the same features as for clippy, and does not check the libraries again.
     let mut describe = cargo(["doc", "--quiet", "--workspace", "--no-deps", "--locked", "--lib", "--examples"]);
     // The flag has no other effect than that cargo does not take the JSON for the usual pages, or the reverse.
     describe.env("RUSTDOC", root().join("tests/released/rustdoc-json.sh")).env("RUSTDOCFLAGS", "--cfg json");
     run_command(&mut describe)?;
     let mut check = Command::new(programs.join("released"));
-    check.arg("--rustdoc").arg(programs.with_file_name("doc")).arg("--server").arg(programs.join("liftbridged"));
+    check.arg("--rustdoc").arg(programs.with_file_name("doc")).arg("--programs").arg(&programs);
     run_command(check.args(arguments.record.then_some("--record")))
 }

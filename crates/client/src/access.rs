@@ -50,14 +50,14 @@ impl Client {
 
 impl Access {
     /// Makes a call at any broker, and converts the answer with `read`.
-    async fn ask<S: Service, Q: Clone, R, T, F>(
+    async fn ask<S: Service, Q: Clone + Send + Sync, R: Send, T, F>(
         &self,
         request: Q,
-        call: impl Fn(S, Request<Q>) -> F,
-        read: impl FnOnce(R) -> Result<T, Malformed>,
+        call: impl Fn(S, Request<Q>) -> F + Send + Sync,
+        read: impl FnOnce(R) -> Result<T, Malformed> + Send,
     ) -> Result<T, CallError>
     where
-        F: Future<Output = Result<Response<R>, Status>>,
+        F: Future<Output = Result<Response<R>, Status>> + Send,
     {
         // The router repeats calls that are aborted. Here the code means an outdated version, which stays outdated.
         let once = |service, request| {
@@ -74,13 +74,13 @@ impl Access {
         read(answer).map_err(|malformed| malformed.at(&address))
     }
 
-    async fn change<S: Service, Q: Clone, F>(
+    async fn change<S: Service, Q: Clone + Send + Sync, F>(
         &self,
         request: Q,
-        call: impl Fn(S, Request<Q>) -> F,
+        call: impl Fn(S, Request<Q>) -> F + Send + Sync,
     ) -> Result<AccessChanged, CallError>
     where
-        F: Future<Output = Result<Response<wire::PolicyChanged>, Status>>,
+        F: Future<Output = Result<Response<wire::PolicyChanged>, Status>> + Send,
     {
         self.ask(request, call, |wire::PolicyChanged { version, behind }| Ok(AccessChanged { version, behind })).await
     }

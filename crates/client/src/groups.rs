@@ -127,11 +127,15 @@ impl Client {
     }
 
     /// Asks the leader of a partition of a stream that belongs to the servers.
-    pub(crate) async fn ask_keeper<Q: Clone, A, F: Future<Output = Result<tonic::Response<A>, tonic::Status>>>(
+    pub(crate) async fn ask_keeper<
+        Q: Clone + Send + Sync,
+        A: Send,
+        F: Future<Output = Result<tonic::Response<A>, tonic::Status>> + Send,
+    >(
         &self,
         (stream, partition): (&str, u32),
         request: Q,
-        call: impl Fn(AdminClient, tonic::Request<Q>) -> F,
+        call: impl Fn(AdminClient, tonic::Request<Q>) -> F + Send + Sync,
     ) -> Result<A, CursorError> {
         let partition = PartitionId::new(partition).unwrap_or_default();
         let mut tries = self.router().limits().tries(Patience::Full);

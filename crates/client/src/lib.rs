@@ -37,6 +37,9 @@
 //!   [`ClientBuilder`] sets the limits. A subscription holds up to 2 MiB that the program has not read yet. More than
 //!   1,000 such subscriptions to one server hold up the client's other calls to that server.
 
+// Programs spawn these futures, and `cargo xtask released` cannot see whether they are `Send`.
+#![warn(clippy::future_not_send)]
+
 mod access;
 mod activity;
 mod admin;

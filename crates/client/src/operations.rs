@@ -120,10 +120,10 @@ impl Client {
     }
 
     /// Calls any broker. If that one runs a release without the call, the others are asked in turn.
-    async fn call_upgraded<Q: Clone, R, F: Future<Output = Result<Response<R>, Status>>>(
+    async fn call_upgraded<Q: Clone + Send + Sync, R: Send, F: Future<Output = Result<Response<R>, Status>> + Send>(
         &self,
         request: Q,
-        call: impl Fn(OperationsClient, Request<Q>) -> F,
+        call: impl Fn(OperationsClient, Request<Q>) -> F + Send + Sync,
     ) -> Result<R, CallError> {
         let too_old = match self.router().call_any(request.clone(), &call).await {
             Err(error) if error.code == Code::Unimplemented => error,

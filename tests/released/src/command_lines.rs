@@ -4,6 +4,20 @@ use clap::{Arg, Command};
 
 use crate::facts::Facts;
 
+/// Many arguments have a parser of their own, and clap does not know their words. So each parser is tried with these.
+const SAMPLES: &str = "none leader all earliest latest new offset:5 time:1798106400 -1h \
+    2026-12-24T10:00:00+01:00 commit never producer gzip snappy lz4 zstd zstd:1 tab ; read write admin Publish open \
+    observe enforce auto on off true 0 1 -1 100000 0.5 100ms 10s 5min 1h 7d 7days 64KiB 10GiB 1MB a=b windows-1252 \
+    role:a group:a 10.0.0.0/8 debug";
+
+/// The commands that the `--help` of a program lists.
+pub(crate) fn add_listed_commands(facts: &mut Facts, program: &str, help: &str) {
+    let lines = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+    for name in lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).filter(|name| !name.is_empty()) {
+        facts.add(&format!("{program} {name}"), "command");
+    }
+}
+
 pub(crate) fn facts(programs: &[Command]) -> Facts {
     let mut facts = Facts::default();
     programs.iter().for_each(|program| add_command(&mut facts, program.get_name(), program));
@@ -50,6 +64,17 @@ fn add_argument(facts: &mut Facts, subject: &str, argument: &Arg) {
     for value in argument.get_possible_values().iter().filter(|_| takes_value) {
         value.get_name_and_aliases().for_each(|word| facts.add(subject, format!("takes `{word}`")));
     }
+    if takes_value {
+        let alone = Arg::new("value").long("value").value_parser(argument.get_value_parser().clone());
+        let mut parser = Command::new("").no_binary_name(true).arg(alone);
+        let mut accepts = |word: &str| parser.try_get_matches_from_mut([format!("--value={word}")]).is_ok();
+        let accepted: Vec<&str> = SAMPLES.split_whitespace().filter(|word| accepts(word)).collect();
+        if accepted.len() == SAMPLES.split_whitespace().count() {
+            facts.add(subject, "takes any text");
+        } else {
+            accepted.iter().for_each(|word| facts.add(subject, format!("takes `{word}`")));
+        }
+    }
 }
 
 #[cfg(test)]
@@ -74,6 +99,15 @@ mod tests {
         check("publish", vec![ack().short('k')], &["admin publish --ack"]);
         check("publish", vec![ack().value_parser(["all"])], &["admin publish --ack"]);
         check("publish", vec![ack(), Arg::new("key").long("key").required(true)], &["admin publish"]);
+    }
+
+    #[test]
+    fn a_word_that_an_own_parser_no_longer_takes_is_a_break() {
+        let facts_of = |words: &'static [&str]| {
+            let parser = |word: &str| words.contains(&word).then_some(true).ok_or("unknown");
+            facts(&[Command::new("admin").arg(Arg::new("from").long("from").value_parser(parser))])
+        };
+        assert_eq!(facts_of(&["latest"]).broken_subjects(&facts_of(&["earliest", "latest"])), ["admin --from"]);
     }
 
     #[test]

@@ -17,7 +17,7 @@ mod source_files;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use clap::{CommandFactory as _, Parser};
 
@@ -35,9 +35,9 @@ struct Arguments {
     /// The folder with rustdoc's JSON files.
     #[arg(long, value_name = "DIRECTORY")]
     rustdoc: PathBuf,
-    /// The program `liftbridged`.
-    #[arg(long, value_name = "FILE")]
-    server: PathBuf,
+    /// The folder with `liftbridged` and `liftbridge`.
+    #[arg(long, value_name = "DIRECTORY")]
+    programs: PathBuf,
     /// If nothing is broken, write the lists anew. That makes this version a release.
     #[arg(long)]
     record: bool,
@@ -81,18 +81,26 @@ fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn interfaces(root: &Path, arguments: &Arguments) -> Result<Vec<Interface>, Failure> {
-    let commands = [server_flags::Arguments::command(), liftbridge_admin::Arguments::command()];
+    let printed = |program: &str, flag: &str| -> Result<String, Failure> {
+        let output = Command::new(arguments.programs.join(program)).arg(flag).output();
+        Ok(String::from_utf8(output.map_err(|error| format!("cannot start `{program}`: {error}"))?.stdout)?)
+    };
+    let mut flags = command_lines::facts(&[server_flags::Arguments::command(), liftbridge_admin::Arguments::command()]);
+    command_lines::add_listed_commands(&mut flags, "liftbridge", &printed("liftbridge", "--help")?);
     let openapi = source_files::read(&root.join("crates/server-api/src/http/openapi.json"))?;
     let mut interfaces = vec![
         Interface { name: "protobuf", facts: protobuf::facts(&root.join("proto"))? },
-        Interface { name: "flags", facts: command_lines::facts(&commands) },
-        Interface { name: "settings", facts: settings::facts(&settings::page_of(&arguments.server)?) },
+        Interface { name: "flags", facts: flags },
+        Interface { name: "settings", facts: settings::facts(&printed("liftbridged", "--settings")?) },
         Interface { name: "metrics", facts: metrics::facts(&[root.join("crates"), root.join("bins")])? },
         Interface { name: "routes", facts: routes::facts(&serde_json::from_str(&openapi)?) },
     ];
     let crates = Crates::read(&arguments.rustdoc)?;
     for name in CRATES {
-        interfaces.push(Interface { name, facts: crates.facts(name)? });
+        let mut facts = crates.facts(name)?;
+        let manifest = root.join(format!("crates/{}/Cargo.toml", name.trim_start_matches("liftbridge_")));
+        rust_api::add_features(&mut facts, name, &source_files::read(&manifest)?);
+        interfaces.push(Interface { name, facts });
     }
     Ok(interfaces)
 }

@@ -82,6 +82,17 @@ impl Crates {
     }
 }
 
+/// Adds the features in the `Cargo.toml` of a crate, and which of them are on by default.
+pub(crate) fn add_features(facts: &mut Facts, name: &str, manifest: &str) {
+    let lines = manifest.lines().skip_while(|line| *line != "[features]").skip(1);
+    for (feature, list) in lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once(" = [")) {
+        facts.add(name, format!("feature `{feature}`"));
+        for included in list.split('"').skip(1).step_by(2).filter(|_| feature == "default") {
+            facts.add(name, format!("feature `{included}` by default"));
+        }
+    }
+}
+
 /// One text for each new type that could never get another field or variant.
 pub(crate) fn new_exhaustive_types(now: &Facts, released: &Facts) -> Vec<String> {
     let is_type = |fact: &String| fact.starts_with("struct") || fact.starts_with("enum");

@@ -1,30 +1,20 @@
-//! The facts about the server's settings: their names, their kinds, and the words that they take.
+//! The facts about the server's settings: names, kinds, bounds, defaults, and the words that they take.
 
-use std::path::Path;
-use std::process::Command;
-
-use crate::Failure;
 use crate::facts::Facts;
 
 /// The first line of each table of settings.
 const TABLE_HEAD: &str = "| name | kind | default | meaning |";
 
-/// The page that `liftbridged --settings` prints.
-pub(crate) fn page_of(server: &Path) -> Result<String, Failure> {
-    let output = Command::new(server).arg("--settings").output();
-    let output = output.map_err(|error| format!("cannot start `{}`: {error}", server.display()))?;
-    Ok(String::from_utf8(output.stdout)?)
-}
-
+/// `page` is what `liftbridged --settings` prints.
 pub(crate) fn facts(page: &str) -> Facts {
     let mut facts = Facts::default();
     let tables = page.split(TABLE_HEAD).skip(1);
     for row in tables.flat_map(|table| table.lines().skip(2).take_while(|line| line.starts_with('|'))) {
         let mut cells = row.split('|').skip(1).map(str::trim);
         let (name, kind) = (cells.next().unwrap_or_default().trim_matches('`'), cells.next().unwrap_or_default());
+        facts.add(name, format!("default {}", cells.next().unwrap_or_default()));
         if kind.starts_with("a ") {
-            let end = [" such as", " from ", ","].iter().filter_map(|details| kind.find(details)).min();
-            facts.add(name, format!("takes {}", &kind[..end.unwrap_or(kind.len())]));
+            facts.add(name, format!("takes {kind}"));
         } else {
             kind.split('`').skip(1).step_by(2).for_each(|word| facts.add(name, format!("takes `{word}`")));
         }
@@ -47,16 +37,17 @@ mod tests {
     }
 
     #[test]
-    fn another_name_another_kind_or_a_missing_word_is_a_break() {
+    fn another_name_kind_or_default_or_a_missing_word_is_a_break() {
         check("log.age", "log.max.age", &["log.age"]);
         check("a duration", "a size", &["log.age"]);
+        check("`1s`", "`2s`", &["log.age"]);
         check("`info`, `warn`", "`info`", &["log.level"]);
     }
 
     #[test]
     fn new_words_and_other_texts_are_no_break() {
         check("`info`, `warn`", "`info`, `warn`, `error`", &[]);
-        check("a duration", "a duration such as `7d`", &[]);
+        check("Age.", "The age.", &[]);
         check("--port", "--listen", &[]);
     }
 }

@@ -143,12 +143,13 @@ impl Router {
     pub(crate) async fn call_any<S, Q, R, F>(
         &self,
         request: Q,
-        call: impl Fn(S, Request<Q>) -> F,
+        call: impl Fn(S, Request<Q>) -> F + Send + Sync,
     ) -> Result<(R, Address), CallError>
     where
         S: Service,
-        Q: Clone,
-        F: Future<Output = Result<Response<R>, Status>>,
+        Q: Clone + Send + Sync,
+        R: Send,
+        F: Future<Output = Result<Response<R>, Status>> + Send,
     {
         self.call_any_unless_silent(request, call, std::convert::identity).await
     }
@@ -158,13 +159,14 @@ impl Router {
     pub(crate) async fn call_any_unless_silent<S, Q, R, F>(
         &self,
         request: Q,
-        call: impl Fn(S, Request<Q>) -> F,
-        silent: impl Fn(CallError) -> CallError,
+        call: impl Fn(S, Request<Q>) -> F + Send + Sync,
+        silent: impl Fn(CallError) -> CallError + Send + Sync,
     ) -> Result<(R, Address), CallError>
     where
         S: Service,
-        Q: Clone,
-        F: Future<Output = Result<Response<R>, Status>>,
+        Q: Clone + Send + Sync,
+        R: Send,
+        F: Future<Output = Result<Response<R>, Status>> + Send,
     {
         let mut tries = self.limits.tries(Patience::Full);
         let mut said = None;
@@ -230,7 +232,11 @@ impl Router {
 
     /// Waits until the broker at `address` owes answers, gives none, and does not respond to any other call either.
     /// `answer_count` says how many answers have come, or `None` if the caller would not turn to another broker now.
-    pub(crate) async fn until_silent(&self, address: &Address, answer_count: impl Fn() -> Option<u64>) -> CallError {
+    pub(crate) async fn until_silent(
+        &self,
+        address: &Address,
+        answer_count: impl Fn() -> Option<u64> + Send + Sync,
+    ) -> CallError {
         loop {
             let before = answer_count();
             tokio::time::sleep(CALL_PATIENCE).await;
@@ -276,12 +282,13 @@ impl Router {
         (stream, partition): (&str, PartitionId),
         patience: Patience,
         request: Q,
-        call: impl Fn(S, Request<Q>) -> F,
+        call: impl Fn(S, Request<Q>) -> F + Send + Sync,
     ) -> Result<R, CallError>
     where
         S: Service,
-        Q: Clone,
-        F: Future<Output = Result<Response<R>, Status>>,
+        Q: Clone + Send + Sync,
+        R: Send,
+        F: Future<Output = Result<Response<R>, Status>> + Send,
     {
         let mut tries = self.limits.tries(patience);
         loop {

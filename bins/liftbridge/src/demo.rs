@@ -3,10 +3,10 @@
 mod demo_server;
 
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, ExitCode, ExitStatus};
 
-use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
+use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::iterator::Signals;
 use thiserror::Error;
 
@@ -19,7 +19,7 @@ const SAMPLE_FILE: &str = "weather.csv";
 
 /// The commands that the demo shows and runs, after `liftbridge admin`.
 const STEPS: [&str; 3] = [
-    "streams create weather --partitions 3",
+    "streams create weather --partitions 2",
     "publish weather --csv --file weather.csv --key-column origin --ack all",
     "subscribe weather --limit 3 --values",
 ];
@@ -38,8 +38,8 @@ enum DemoError {
         "the demo needs port {port} for {clients}, and another program has it: stop that program, or add `--free-ports`"
     )]
     PortInUse { port: u16, clients: &'static str },
-    #[error("cannot write to `{}`: {error}; set TMPDIR to a directory that can be written", directory.display())]
-    Directory { directory: PathBuf, error: io::Error },
+    #[error("cannot write temporary files: {0}; set TMPDIR to a directory that can be written")]
+    Directory(io::Error),
     #[error(transparent)]
     CannotStart(#[from] CannotStart),
     #[error("the server has ended ({0})")]
@@ -54,13 +54,14 @@ enum DemoError {
 
 pub(crate) fn run(arguments: DemoArguments) -> ExitCode {
     let Err(error) = run_until_stopped(arguments) else { return ExitCode::SUCCESS };
-    eprintln!("error: {error}");
+    // The error may be that the output is closed.
+    let _ = writeln!(io::stderr(), "error: {error}");
     ExitCode::FAILURE
 }
 
 fn run_until_stopped(arguments: DemoArguments) -> Result<(), DemoError> {
     // From here on no signal ends this process before it has cleaned up.
-    let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP, SIGCHLD])?;
+    let mut signals = Signals::new([SIGINT, SIGQUIT, SIGTERM, SIGHUP, SIGCHLD])?;
     let outcome = DemoServer::start(arguments.free_ports).and_then(|mut server| {
         show_steps(&server)?;
         invite(&server)?;
@@ -75,8 +76,7 @@ fn run_until_stopped(arguments: DemoArguments) -> Result<(), DemoError> {
 
 fn show_steps(server: &DemoServer) -> Result<(), DemoError> {
     let directory = server.directory();
-    std::fs::write(directory.join(SAMPLE_FILE), SAMPLE)
-        .map_err(|error| DemoError::Directory { directory: directory.to_owned(), error })?;
+    std::fs::write(directory.join(SAMPLE_FILE), SAMPLE).map_err(DemoError::Directory)?;
     writeln!(io::stdout(), "Liftbridge runs in {}.", directory.display())?;
     writeln!(io::stdout(), "The sample is hourly weather at New York's three airports, from NOAA.")?;
     for step in STEPS {

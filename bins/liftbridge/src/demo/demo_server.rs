@@ -50,8 +50,7 @@ impl DemoServer {
             let port = if free_ports { 0 } else { listener.usual_port()? };
             command.env(listener.variable, format!("127.0.0.1:{port}"));
         }
-        let directory = TempDir::with_prefix("liftbridge-demo-")
-            .map_err(|error| DemoError::Directory { directory: std::env::temp_dir(), error })?;
+        let directory = TempDir::with_prefix("liftbridge-demo-").map_err(DemoError::Directory)?;
         command.args(["--embedded-nats", "--level", "warn", "--data-dir"]).arg(directory.path().join("data"));
         let process = command.stdout(Stdio::piped()).spawn().map_err(|error| CannotStart { program, error })?;
         let mut server = Self { process, directory, addresses: Addresses::default() };

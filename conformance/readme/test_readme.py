@@ -33,8 +33,8 @@ class Terminal:
 
     def run(self, line, timeout=DEADLINE):
         command = ["bash", "-o", "pipefail", "-c", line]
-        options = {"cwd": self.directory, "env": self.environment, "timeout": timeout}
-        result = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, **options)
+        options = {"cwd": self.directory, "env": self.environment, "timeout": timeout, "stdin": subprocess.DEVNULL}
+        result = subprocess.run(command, capture_output=True, text=True, check=False, **options)
         assert result.returncode == 0, f"{line}\n{result.stdout[-4000:]}{result.stderr[-4000:]}"
         return result.stdout
 
@@ -73,6 +73,8 @@ class Reader:
         return "".join(self.cargo(line) if line.startswith("cargo ") else self.terminal.run(line) for line in lines)
 
     def cargo(self, line):
+        if line in ["cargo demo", "cargo setup"]:
+            assert f"Usage: {line}" in self.terminal.run(f"{line} --help", BUILD_DEADLINE)
         if line == "cargo demo":
             demo = self.terminal.demo(line, BUILD_DEADLINE) if self.is_full else self.terminal.demo("liftbridge demo")
             self.cleanup.enter_context(demo)

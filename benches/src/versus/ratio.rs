@@ -13,7 +13,8 @@ pub(super) struct Pair {
     pub(super) theirs: String,
 }
 
-/// Our rate divided by theirs. Each round gives one value, so a slow minute of the machine affects both sides.
+/// Our median rate divided by theirs, so it follows from the two rows. The least and the greatest ratio are those of
+/// single rounds.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Ratio {
     #[serde(flatten)]
@@ -32,7 +33,9 @@ impl Ratio {
             let our = ours.iter().find(|our| our.round == their.round)?;
             Some(their.elapsed.div_duration_f64(our.elapsed))
         };
-        Some(Self { pair: pair.clone(), ratio: Spread::of(theirs.iter().filter_map(ratio_of))? })
+        let rate = |samples: &[Sample]| Spread::of(samples.iter().map(|it| it.elapsed.as_secs_f64().recip()));
+        let median = rate(ours)?.median / rate(theirs)?.median;
+        Some(Self { pair: pair.clone(), ratio: Spread { median, ..Spread::of(theirs.iter().filter_map(ratio_of))? } })
     }
 
     pub(super) fn cells(&self) -> [String; 3] {
@@ -56,10 +59,10 @@ mod tests {
     }
 
     #[test]
-    fn the_sides_are_compared_round_by_round() {
-        let rounds = Rounds { series: vec![series("a", [1, 10, 4]), series("b", [2, 30, 2])], limits: Vec::new() };
+    fn the_medians_are_compared_and_the_range_is_that_of_the_rounds() {
+        let rounds = Rounds { series: vec![series("a", [1, 10, 4]), series("b", [3, 10, 2])], limits: Vec::new() };
         let pair = |theirs: &str| Pair { ours: "a".to_owned(), theirs: theirs.to_owned() };
-        assert_eq!(Ratio::of(&pair("b"), &rounds).unwrap().cells(), ["b", "2.00", "0.50 to 3.00"]);
+        assert_eq!(Ratio::of(&pair("b"), &rounds).unwrap().cells(), ["b", "0.75", "0.50 to 3.00"]);
         assert!(Ratio::of(&pair("c"), &rounds).is_none());
     }
 }

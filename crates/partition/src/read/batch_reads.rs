@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::errors::SubscribeError;
 use crate::partition::Partition;
-use crate::read::delivery::{Hidden, READ_BYTES_MODEST};
+use crate::read::delivery::READ_BYTES_MODEST;
 use crate::read::read_budget::ReadShare;
 use crate::turn::PeerEvent;
 
@@ -59,6 +59,7 @@ impl Partition {
     /// bytes. Never waits for new ones. There are none, too, while they are on their way from the archive.
     pub async fn read_batches(self: &Arc<Self>, start: Offset, bytes_max: usize) -> Result<ReadBatches, ReadFailure> {
         let (seen, view) = self.readable()?;
+        let tombstones_from = self.tombstones_from(&view);
         let (mut end, server) = (seen.high_watermark, &self.context.server);
         let (batches, share) = if let Some(batches) = view.read_tail(start, end, bytes_max) {
             let share = server.read_budget.share(batches.iter().map(|batch| batch.bytes().len()).sum());
@@ -69,8 +70,7 @@ impl Partition {
             let bytes = if share.is_some() { bytes_max } else { READ_BYTES_MODEST };
             (self.read_either_tier(&view, start, &mut end, bytes).await?, share)
         };
-        let compared_end = self.published_state().is_compacted().then(|| view.compared_end());
-        let hidden = Hidden { view: &view, now: server.now(), compared_end };
+        let hidden = self.hidden(&view, tombstones_from);
         let visible =
             |batch: Batch| batch.part(&(Offset::ZERO..end))?.map(|part| hidden.taken_out_of(part)).transpose();
         let batches: Result<Vec<_>, _> = batches.into_iter().map(visible).filter_map(Result::transpose).collect();

@@ -33,6 +33,8 @@ pub struct Subscription {
     generation: u64,
     /// The offsets that are still to be delivered.
     range: ReadRange,
+    /// See [`Partition::tombstones_from`], at the start of the subscription.
+    tombstones_from: Offset,
     /// Whether the subscriber gets records or whole batches.
     form: Form,
     /// What was read and is not yet delivered.
@@ -110,6 +112,7 @@ impl Subscription {
         partition.published_state().count_subscription(true);
         let form = Form::Records { reverse: matches!(range, ReadRange::Reverse { .. }) };
         Self {
+            tombstones_from: partition.tombstones_from(&view),
             partition,
             view,
             generation,
@@ -283,8 +286,7 @@ impl Subscription {
         if chunk.begins_before(self.view.log_start()) {
             chunk.let_go_before(self.partition.log_start(&self.view));
         }
-        let compared_end = self.partition.published_state().is_compacted().then(|| self.view.compared_end());
-        let hidden = Hidden { view: &self.view, now: self.partition.context.server.now(), compared_end };
+        let hidden = self.partition.hidden(&self.view, self.tombstones_from);
         let delivery = deliver(chunk, &mut self.range, hidden);
         let delivery = delivery.map_err(|error| SubscriptionEnd::Storage { reason: error.to_string() })?;
         if delivery.is_empty() {

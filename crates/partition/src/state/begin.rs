@@ -40,7 +40,6 @@ impl PartitionHost {
             is_paused: spec.paused,
         };
         context.published_state.show_replicated(metadata.is_replicated());
-        context.published_state.show_compacted(metadata.settings.compact_enabled);
         context.published_state.show_archived(spec.archived);
         let core = Core { state: State::Paused, metadata, found_end: None, schedule: Schedule::default() };
         let partition = Arc::new(Partition {

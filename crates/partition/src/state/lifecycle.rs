@@ -176,7 +176,6 @@ impl Turn<'_> {
         // under the old policy: it says whether a failure loses confirmed records.
         self.sync_written();
         self.core.metadata.settings = settings;
-        self.context.published_state.show_compacted(self.core.metadata.settings.compact_enabled);
         let options = self.context.server.log_options(&self.core.metadata.settings);
         let assigned = Event::Assigned(Box::new(self.core.metadata.assignment_as_set()));
         if let State::Open(replica) = &mut self.core.state {

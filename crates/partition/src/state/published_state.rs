@@ -45,8 +45,6 @@ pub struct PublishedState {
     /// How many of them read for consumer groups.
     group_reader_count: AtomicUsize,
     is_replicated: AtomicBool,
-    /// Whether the log is compacted, so that only the newest message of each key stays.
-    is_compacted: AtomicBool,
     /// Whether other brokers keep the partition. It is checked for every message, unlike the rest of the state.
     is_released: AtomicBool,
     /// When readers first met the present damage, in milliseconds of the clock's elapsed time; `u64::MAX` = no
@@ -102,7 +100,6 @@ impl PublishedState {
             subscription_count: AtomicUsize::new(0),
             group_reader_count: AtomicUsize::new(0),
             is_replicated: AtomicBool::new(false),
-            is_compacted: AtomicBool::new(false),
             is_released: AtomicBool::new(false),
             damaged_since_ms: AtomicU64::new(u64::MAX),
             behind_since_ms: AtomicU64::new(u64::MAX),
@@ -209,16 +206,6 @@ impl PublishedState {
     /// Shows whether the partition has several replicas.
     pub(crate) fn show_replicated(&self, is_replicated: bool) {
         self.is_replicated.store(is_replicated, Ordering::Relaxed);
-    }
-
-    /// Whether the log is compacted.
-    pub(crate) fn is_compacted(&self) -> bool {
-        self.is_compacted.load(Ordering::Relaxed)
-    }
-
-    /// Shows whether the log is compacted.
-    pub(crate) fn show_compacted(&self, is_compacted: bool) {
-        self.is_compacted.store(is_compacted, Ordering::Relaxed);
     }
 
     /// Whether other brokers keep the partition.

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_commitlog::MemoryVolume;
-use liftbridge_types::{AckPolicy, Header, Offset, TIME_TO_LIVE_HEADER};
+use liftbridge_types::{AckPolicy, ArchivePointer, Header, Offset, TIME_TO_LIVE_HEADER};
 
 use crate::errors::SubscriptionEnd;
 use crate::partition::Partition;
@@ -117,6 +117,48 @@ async fn a_tombstone_is_shown_until_what_it_replaced_is_gone() {
     assert_eq!(seen(&partition).await, [0, 1, 2, 3], "a subscriber that reads 0 has to read 2");
     node.advance(Duration::from_secs(600));
     settle_to_seen(&partition, &[1, 3], 2).await;
+}
+
+#[tokio::test]
+async fn a_tombstone_stays_in_a_log_that_is_not_compacted() {
+    let node = Node::in_memory();
+    let partition = node.open_with(0, |_| {});
+    publish_keys(&partition, "a").await;
+    publish_tombstone(&partition, "a").await;
+    publish_keys(&partition, "b").await;
+    node.advance(Duration::from_secs(600));
+    partition.settle().await;
+    assert_eq!(seen(&partition).await, [0, 1, 2]);
+}
+
+#[tokio::test]
+async fn a_subscription_that_has_read_a_value_gets_its_tombstone_after_compaction() {
+    let node = Node::in_memory();
+    let partition = node.open_with(0, compacted);
+    publish_keys(&partition, "a").await;
+    let mut slow = partition.read(StartPosition::Earliest, StopPosition::Offset(2)).await;
+    assert_eq!(slow.next().await.unwrap().len(), 1);
+    publish_tombstone(&partition, "a").await;
+    publish_keys(&partition, "b").await;
+    node.advance(Duration::from_secs(600));
+    settle_to_seen(&partition, &[2], 1).await;
+    assert_eq!(drain(slow).await.0, [1, 2]);
+}
+
+#[tokio::test]
+async fn a_tombstone_is_shown_while_the_archive_stands_in_for_damaged_files() {
+    let node = Node::in_memory();
+    let partition = node.open_with(0, compacted);
+    publish_keys(&partition, "a").await;
+    publish_tombstone(&partition, "a").await;
+    publish_keys(&partition, "b").await;
+    let pointer = ArchivePointer { end: Offset::new(1), ..ArchivePointer::default() };
+    partition.published_state().show_archived(Some(Arc::new(pointer)));
+    node.advance(Duration::from_secs(600));
+    settle_to_seen(&partition, &[2], 1).await;
+    partition.published_state().add_damage(Offset::ZERO..Offset::new(1));
+    let batches = partition.read_batches(Offset::new(1), 1).await.unwrap().batches;
+    assert_eq!(batches[0].header().record_count, 1);
 }
 
 /// Waits until readers get only these offsets. Until then they must also get `tombstone`. Only a read that overlaps

@@ -31,6 +31,24 @@ def test_grpc_and_http_readers_see_kafka_records_and_the_reverse(server):
     assert "by kafka" in httpx.get(f"{server.url}/v1/streams/mixed/messages", params={"from": "earliest"}).text
 
 
+def test_a_copy_of_a_record_keeps_its_null_its_time_and_its_headers(server):
+    records = [{"value": "alive", "headers": [("subject", "s")]}, {"value": ""}, {"value": None}]
+    produce(server, "t", [{"key": "k", "timestamp": 1000 + number} | it for number, it in enumerate(records)])
+    server.create("by-export")
+    server.admin("log", "export", server.partition_directory("t"), "--publish", "by-export")
+    server.create("by-http")
+    lines = httpx.get(f"{server.url}/v1/streams/t/messages", headers={"Accept": "application/x-ndjson"}).content
+    httpx.post(f"{server.url}/v1/streams/by-http/publish/json?as=messages&ack=all", content=lines).raise_for_status()
+
+    def headers(message):
+        return [header for header in message.headers() or [] if header[0] != "X-Liftbridge-Format"]
+
+    def consumed(topic):
+        return [(it.key(), it.value(), it.timestamp(), headers(it)) for it in read(server, topic)]
+
+    assert consumed("by-export") == consumed("by-http") == consumed("t")
+
+
 def test_a_topic_takes_nats_messages_only_if_it_asks_for_them(start_server):
     server = start_server({"nats.embedded": "true", "nats.listen": "127.0.0.1:0"})
     Admin(server).create("quiet")

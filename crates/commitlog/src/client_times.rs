@@ -1,5 +1,5 @@
-//! Finds records by the times that Kafka's consumers see: the producer's time for a Kafka record, and the append time
-//! for one of ours.
+//! Finds records by the times that Kafka's consumers see: the producer's time for a Kafka record and for a copy of
+//! one, and the append time for all others.
 //!
 //! Producers' times need not rise, so the index of a segment cannot find them. The first lookup reads the log and notes
 //! the latest time of each stretch. Later lookups read only the stretches that can hold the answer.
@@ -142,7 +142,11 @@ impl Batch {
         match self.header() {
             header if header.record_count == 0 => NO_TIME,
             header if header.is_kafka => self.kafka_section().map_or(NO_TIME, |section| section.head().max_time),
-            header => kafka_time(header.append_time),
+            _ => {
+                let mut latest = NO_TIME;
+                visit_times(self, |_, time| latest = latest.max(time));
+                latest
+            }
         }
     }
 
@@ -162,7 +166,9 @@ impl Batch {
 fn visit_times(batch: &Batch, mut visit: impl FnMut(Offset, i64)) {
     let header = batch.header();
     if !header.is_kafka {
-        let _ = batch.visit_keys(|offset, _| visit(offset, kafka_time(header.append_time)));
+        let Ok(open) = batch.open() else { return };
+        let append_time = kafka_time(header.append_time);
+        open.records().for_each(|record| visit(record.offset, record.producer_time().unwrap_or(append_time)));
     } else if let Ok(records) = batch.kafka_records() {
         let _ = records.visit(|_, record| {
             visit(header.base_offset.plus(record.offset_delta.into()), record.time);

@@ -7,7 +7,7 @@ use liftbridge_types::{
     Codec, Header, LeaderEpoch, Offset, REPLY_HEADER, SUBJECT_HEADER, TIME_TO_LIVE_HEADER, Timestamp,
 };
 
-use super::{BATCH_BYTES_MAX, Batch, BatchError, BatchHeader, HEADER_BYTES};
+use super::{BATCH_BYTES_MAX, Batch, BatchError, BatchHeader, HEADER_BYTES, RecordView};
 use crate::kafka::{
     KafkaBatch, KafkaBatchError, KafkaHead, KafkaProducer, KafkaRecord, KafkaRecords, KafkaWriter, NO_TIME,
 };
@@ -17,8 +17,17 @@ use crate::record::encode_record;
 pub const KAFKA_TIME_HEADER: &str = "Kafka-Timestamp";
 /// The header by which other readers tell Kafka's null value from an empty one.
 pub const KAFKA_NULL_HEADER: &str = "Kafka-Null";
-/// Headers that have a meaning in our encoding. In a Kafka record they have none, so they get a prefix.
-const MEANINGFUL_HEADERS: [&[u8]; 3] = [SUBJECT_HEADER, REPLY_HEADER, TIME_TO_LIVE_HEADER.as_bytes()];
+/// Headers that have a meaning in our encoding. In a Kafka record they have none, so they get [`PREFIX`].
+const MEANINGFUL_HEADERS: [&[u8]; 5] = [
+    SUBJECT_HEADER,
+    REPLY_HEADER,
+    TIME_TO_LIVE_HEADER.as_bytes(),
+    KAFKA_TIME_HEADER.as_bytes(),
+    KAFKA_NULL_HEADER.as_bytes(),
+];
+const PREFIX: &str = "Kafka-";
+/// The value of [`KAFKA_NULL_HEADER`].
+const NULL_MARK: &str = "true";
 /// The size at which our records are split into several Kafka batches. Our batches can be larger than clients accept.
 const CONVERTED_BYTES_TARGET: usize = 1000 * 1000;
 /// What a record of a Kafka batch takes in our encoding besides its payload. An estimate.
@@ -49,7 +58,8 @@ impl From<KafkaBatchError> for BatchError {
 
 impl Batch {
     /// The batch as Kafka's consumers get it. A Kafka section is not touched. Our own records are converted, into
-    /// several batches if they are large.
+    /// several batches if they are large. A copy of a Kafka record gets its null value, its time and the names of its
+    /// headers back.
     ///
     /// # Errors
     /// When a record is malformed although the checksums match.
@@ -58,29 +68,38 @@ impl Batch {
             return Ok(vec![self.kafka_section()?]);
         }
         let (mut batches, mut writer, mut base) = (Vec::new(), KafkaWriter::default(), self.header.base_offset);
-        let mut finish = |writer: &mut KafkaWriter, base: &mut Offset, end: Offset| {
+        let mut finish = |writer: &mut KafkaWriter, base: &mut Offset, end: Offset, has_append_time: bool| {
             while *base < end {
                 // A batch of ours can cover more offsets than Kafka's field holds.
                 let last_offset_delta = u32::try_from(end.since(*base) - 1).unwrap_or(u32::MAX).min(i32::MAX as u32);
-                let head = KafkaHead { has_append_time: true, last_offset_delta, ..KafkaHead::default() };
+                let head = KafkaHead { has_append_time, last_offset_delta, ..KafkaHead::default() };
                 batches.push(writer.finish(kafka_offset(*base), kafka_epoch(self.header.leader_epoch), head));
                 *base = base.plus(u64::from(last_offset_delta) + 1);
             }
         };
-        // Every record gets the time of the batch, as in a Kafka topic with `LogAppendTime`.
-        let time = kafka_time(self.header.append_time);
+        // A record without a producer's time gets that of the batch, as in a Kafka topic with `LogAppendTime`.
+        let (append_time, mut has_append_time) = (kafka_time(self.header.append_time), true);
         for record in &self.open()? {
-            let is_full = writer.record_count() > 0 && writer.bytes() + record.payload_bytes() > CONVERTED_BYTES_TARGET;
-            if is_full || record.offset.since(base) > i32::MAX as u64 {
-                finish(&mut writer, &mut base, record.offset);
+            let own_time = record.producer_time();
+            // Kafka has one kind of time for a whole batch.
+            let is_other_kind = own_time.is_none() != has_append_time;
+            let is_full = writer.bytes() + record.payload_bytes() > CONVERTED_BYTES_TARGET;
+            if (writer.record_count() > 0 && (is_full || is_other_kind)) || record.offset.since(base) > i32::MAX as u64
+            {
+                finish(&mut writer, &mut base, record.offset, has_append_time);
             }
-            let has_time_to_live = || record.headers().any(|(name, _)| name == TIME_TO_LIVE_HEADER.as_bytes());
-            let is_tombstone = record.key().is_some() && record.value().is_empty() && has_time_to_live();
-            let delta = u32::try_from(record.offset.since(base)).unwrap_or_default();
-            let headers = record.headers().map(|(name, value)| (name, Some(value)));
-            writer.push((delta, time), (record.key(), (!is_tombstone).then(|| record.value())), headers);
+            has_append_time = own_time.is_none();
+            let (delta, is_null) = (u32::try_from(record.offset.since(base)).unwrap_or_default(), record.is_null());
+            let is_turned_back = |name: &[u8]| {
+                (is_null && name == KAFKA_NULL_HEADER.as_bytes())
+                    || (own_time.is_some() && name == KAFKA_TIME_HEADER.as_bytes())
+            };
+            let headers = record.headers().filter(|(name, _)| !is_turned_back(name));
+            let headers = headers.map(|(name, value)| (original_name(name), Some(value)));
+            let value = (!is_null).then(|| record.value());
+            writer.push((delta, own_time.unwrap_or(append_time)), (record.key(), value), headers);
         }
-        finish(&mut writer, &mut base, self.header.end_offset());
+        finish(&mut writer, &mut base, self.header.end_offset(), has_append_time);
         Ok(batches)
     }
 
@@ -149,7 +168,7 @@ impl Batch {
                 (record.time != NO_TIME).then(|| Header { name: KAFKA_TIME_HEADER.into(), value: time.1.clone() }),
             );
             headers.extend(
-                record.value.is_none().then(|| Header { name: KAFKA_NULL_HEADER.into(), value: "true".into() }),
+                record.value.is_none().then(|| Header { name: KAFKA_NULL_HEADER.into(), value: NULL_MARK.into() }),
             );
             let (delta, value) = (record.offset_delta, record.value.unwrap_or_default());
             encode_record(&mut plain, usize::MAX, delta, delta.into(), record.key, value, &headers)
@@ -195,8 +214,36 @@ impl Batch {
     }
 }
 
+impl RecordView<'_> {
+    /// The time that Kafka's consumers see if the record is a copy of a Kafka record. See [`KAFKA_TIME_HEADER`].
+    pub(crate) fn producer_time(&self) -> Option<i64> {
+        let (_, text) = self.headers().filter(|(name, _)| *name == KAFKA_TIME_HEADER.as_bytes()).last()?;
+        str::from_utf8(text).ok()?.parse().ok().filter(|time| *time >= 0)
+    }
+
+    /// Whether Kafka's consumers get a null value: for one of our tombstones, and for a copy of a null.
+    fn is_null(&self) -> bool {
+        let says_so = |(name, value): (&[u8], &[u8])| {
+            (name == TIME_TO_LIVE_HEADER.as_bytes() && self.key().is_some())
+                || (name == KAFKA_NULL_HEADER.as_bytes() && value == NULL_MARK.as_bytes())
+        };
+        self.value().is_empty() && self.headers().any(says_so)
+    }
+}
+
+/// Whether a Kafka header gets [`PREFIX`]. A name that looks like the result gets it too, so the way back is clear.
+fn needs_prefix(name: &[u8]) -> bool {
+    let mut shorter = std::iter::successors(Some(name), |name| name.strip_prefix(PREFIX.as_bytes()));
+    shorter.any(|name| MEANINGFUL_HEADERS.contains(&name))
+}
+
+/// The name of a header before [`converted_header`].
+fn original_name(name: &[u8]) -> &[u8] {
+    name.strip_prefix(PREFIX.as_bytes()).filter(|rest| needs_prefix(rest)).unwrap_or(name)
+}
+
 fn converted_header((name, value): (&[u8], Option<&[u8]>)) -> Header {
-    let prefix = if MEANINGFUL_HEADERS.contains(&name) { "Kafka-" } else { "" };
+    let prefix = if needs_prefix(name) { PREFIX } else { "" };
     // The Liftbridge API has only names that are UTF-8.
     let name = [prefix, &String::from_utf8_lossy(name)].concat();
     Header { name: name.into(), value: Bytes::copy_from_slice(value.unwrap_or_default()) }

@@ -117,6 +117,70 @@ fn our_records_become_batches_of_a_megabyte_and_tombstones_become_null() {
     assert_eq!(nulls, [false, true, false]);
 }
 
+/// Everything that a consumer sees of each record, as text.
+fn as_consumed(batch: &Batch) -> Vec<String> {
+    let mut seen = Vec::new();
+    for batch in batch.to_kafka().unwrap() {
+        let batch = KafkaBatch::take_from(&mut wire(&batch)).unwrap();
+        let note = |_, record: KafkaRecord<'_>| {
+            let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+            let names = Vec::from_iter(record.headers().map(|(name, _)| text(name)));
+            let kind = if batch.head().has_append_time { "appended" } else { "created" };
+            seen.push(format!("{kind} {} {:?} {names:?}", record.time, record.value.map(text)));
+            Ok(())
+        };
+        batch.records(usize::MAX).unwrap().visit(note).unwrap();
+    }
+    seen
+}
+
+fn sealed(mut builder: BatchBuilder) -> Batch {
+    let time = Timestamp::from_nanos(5_000_000);
+    let (_, bytes) = builder.seal(Offset::new(10), LeaderEpoch::new(4), time, Default::default());
+    Batch::parse(&Bytes::copy_from_slice(bytes)).unwrap()
+}
+
+#[test]
+fn consumers_get_a_copy_of_a_record_as_they_get_the_original() {
+    let mut writer = KafkaWriter::default();
+    let names = ["subject", "Kafka-subject", "Liftbridge-TTL", "Kafka-Null", "Kafka-Timestamp", "Kafka-other"];
+    let headers = names.iter().map(|name| (name.as_bytes(), Some(&b"true"[..])));
+    writer.push((0, 3000), (Some(b"empty"), Some(b"")), headers.clone());
+    writer.push((1, 1000), (Some(b"gone"), None), headers);
+    writer.push((2, 7000), (None, None), [].into_iter());
+    let original = stored(&writer.finish(0, -1, KafkaHead { last_offset_delta: 2, ..KafkaHead::default() }), &rules());
+    let mut builder = BatchBuilder::new();
+    for record in original.records().map(Result::unwrap) {
+        builder.push(record.key.as_deref(), &record.value, &record.headers).unwrap();
+    }
+    let copy = sealed(builder);
+    assert_eq!(as_consumed(&copy), as_consumed(&original));
+    assert_eq!(copy.latest_client_time(), 7000);
+    assert_eq!(copy.find_client_time(3001, &(Offset::ZERO..Offset::MAX)).unwrap().offset, Offset::new(12));
+}
+
+#[test]
+fn only_headers_that_a_copy_can_have_are_turned_back() {
+    let mut builder = BatchBuilder::new();
+    for (value, name, content) in [
+        ("", "Kafka-Null", "false"),
+        ("", "Kafka-Timestamp", "9"),
+        ("changed", "Kafka-Null", "true"),
+        ("", "Kafka-Timestamp", "-7"),
+        ("", "Kafka-Timestamp", "noon"),
+    ] {
+        builder.push(Some(b"k"), value.as_bytes(), &[Header { name: name.into(), value: content.into() }]).unwrap();
+    }
+    let expected = [
+        r#"appended 5 Some("") ["Kafka-Null"]"#,
+        r#"created 9 Some("") []"#,
+        r#"appended 5 Some("changed") ["Kafka-Null"]"#,
+        r#"appended 5 Some("") ["Kafka-Timestamp"]"#,
+        r#"appended 5 Some("") ["Kafka-Timestamp"]"#,
+    ];
+    assert_eq!(as_consumed(&sealed(builder)), expected);
+}
+
 #[test]
 fn the_rules_of_a_topic_refuse_a_batch_and_name_the_record() {
     let refusal = |batch: &KafkaBatch, rules| EncodedBatch::of_kafka(batch, &rules).unwrap_err();

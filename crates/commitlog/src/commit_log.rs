@@ -226,10 +226,8 @@ impl CommitLog {
             lock,
         };
         log.set_aside.trim(log.log_start());
-        if log.options.compaction.is_some() {
-            // Readers need this value from the beginning.
-            log.compacted_end();
-        }
+        // Readers need this even if compaction was switched off since.
+        log.compacted_end();
         let mut report = recovered.report;
         let known = look_again(&log.noted_damage, &log.view());
         report.damaged.extend(known.ranges().iter().filter(|range| !report.knows(range)).cloned().collect::<Vec<_>>());

@@ -49,7 +49,7 @@ impl LogView {
         self.shared.log_end()
     }
 
-    /// In a compacted log: records from this offset on may have replaced older ones that still exist.
+    /// Records from this offset on may have replaced older ones that this log still has. 0 if it was never compacted.
     pub fn compared_end(&self) -> Offset {
         self.shared.compared_end()
     }

@@ -45,6 +45,11 @@ pub(crate) fn goes_back(newest: Timestamp, now: Timestamp) -> bool {
     now >= RIGHT_TIME_MIN && is_ahead(newest, now)
 }
 
+/// Earlier times come from a clock that was not set, unless this clock is not set either.
+fn right_time_min(now: Timestamp) -> Timestamp {
+    if now >= RIGHT_TIME_MIN { RIGHT_TIME_MIN } else { Timestamp::MIN }
+}
+
 /// The time of the next record, in a log with this newest time.
 pub(crate) fn next_time(newest: Option<Timestamp>, now: Timestamp) -> Timestamp {
     let newest = newest.filter(|newest| !goes_back(*newest, now));
@@ -77,7 +82,7 @@ impl StoredTimes {
 /// The latest times at which the records of each segment can have been stored, by the rules above. `None` for a
 /// segment without records.
 pub(crate) fn stored_times(segments: &[Arc<Segment>], now: Timestamp) -> Vec<Option<StoredTimes>> {
-    let mut right_from = if now >= RIGHT_TIME_MIN { RIGHT_TIME_MIN } else { Timestamp::MIN };
+    let mut right_from = right_time_min(now);
     let own_times = segments.iter().map(|segment| {
         let (first, newest) = segment.times()?;
         let own = StoredTimes { first, newest, right_from };
@@ -151,7 +156,9 @@ impl LogView {
         let segments = self.shared.segments();
         let index = segment_for(&segments, record.offset);
         let times = index.and_then(|index| stored_times(&segments, now).get(index).copied().flatten());
-        let stored = times.map_or(now, |times| times.of(record.time));
+        // A record from an archive can be older than all files, and the files can be empty.
+        let stored = times.unwrap_or(StoredTimes { first: now, newest: now, right_from: right_time_min(now) });
+        let stored = stored.of(record.time);
         record.is_expired(record.time.plus(now.since(stored)))
     }
 }

@@ -51,6 +51,25 @@ fn an_expired_record_stays_whole_while_the_record_that_it_replaced_cannot_be_rem
     assert_eq!(log.view().compared_end(), Offset::ZERO, "another life of the log knows that, too");
 }
 
+#[test]
+fn a_log_knows_what_was_compared_after_compaction_is_switched_off() {
+    let volume = FaultyVolume::new(1);
+    let mut log = filled(&volume, one_by_one(), "a a b");
+    compact_at(&mut log, Timestamp::EPOCH, 3).unwrap();
+    drop(log);
+    let (log, _) = open(&volume, LogOptions { compaction: None, ..one_by_one() });
+    assert_eq!(log.view().compared_end(), Offset::new(2));
+}
+
+#[test]
+fn a_record_from_an_archive_expires_although_the_files_are_empty() {
+    let (log, _) = open(&FaultyVolume::new(1), one_by_one());
+    let headers = vec![Header { name: TIME_TO_LIVE_HEADER.into(), value: "60".into() }];
+    let record = crate::Record { offset: Offset::ZERO, time: Timestamp::EPOCH, key: None, value: "v".into(), headers };
+    let has_expired = |seconds| log.view().has_expired(&record, Timestamp::EPOCH.plus(Duration::from_secs(seconds)));
+    assert_eq!([59, 60].map(has_expired), [false, true]);
+}
+
 /// The offsets of all records with the lengths of their values, including expired records.
 fn value_lengths(log: &CommitLog) -> Vec<(u64, usize)> {
     let mut reader = log.view().reader(Offset::ZERO);

@@ -113,6 +113,8 @@ enum Copied {
     Dense,
     /// Compaction or damage has removed some.
     Sparse,
+    /// Retention has removed the next messages. The next job begins after the gap.
+    Overtaken,
     /// It ended early, and cannot go on in this round.
     Interrupted,
 }
@@ -256,6 +258,7 @@ impl Round<'_> {
         for _ in 0..CATCH_UPS_MAX {
             let end = if job.is_compacted { log.committed().end } else { before.end };
             match self.copy(job, log, &mut extension, end, u64::MAX).await? {
+                Copied::Overtaken => return Ok((before, true)),
                 Copied::Interrupted => break,
                 // A message after `end` may have replaced one that was missing here.
                 Copied::Sparse if job.is_compacted => {}
@@ -293,7 +296,9 @@ impl Round<'_> {
                     self.note(job, &reason);
                     return Ok(Copied::Interrupted);
                 }
-                // Retention has overtaken the upload. The next round continues after the gap.
+                // A backup must not end here: it would lack all the messages that retention has left.
+                _ if log.committed().start > next => return Ok(Copied::Overtaken),
+                // The stream was deleted.
                 LogRead::Batches(_) | LogRead::DamagedUntil(_) => return Ok(Copied::Interrupted),
             };
             for batch in batches {

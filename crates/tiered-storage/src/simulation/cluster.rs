@@ -13,7 +13,8 @@ use liftbridge_metadata_raft::{
     ReplicaCount, TrimPartition,
 };
 use liftbridge_types::{
-    ArchiveWriter, BrokerId, BrokerIncarnation, Offset, PartitionId, SettingOverrides, StreamName, Subject, Timestamp,
+    ArchiveWriter, BrokerId, BrokerIncarnation, ObjectId, Offset, PartitionId, SettingOverrides, StreamName, Subject,
+    Timestamp,
 };
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -140,31 +141,34 @@ impl Cluster {
     async fn round(self: &Arc<Self>, server: usize, uploads: &mut Uploads) -> Result<(), ArchiveError> {
         let mut round = uploads.begin(self);
         for number in 0..PARTITIONS {
-            let (partition, agreed) = self.world.lock().partition(number);
-            if agreed.leader != Some(id_of(server)) {
+            if self.world.lock().partition(number).1.leader != Some(id_of(server)) {
                 continue;
             }
             let (log, damaged) = (Log { cluster: self, server, partition: number }, BTreeSet::new());
-            let definition = self.world.lock().state.streams().get(partition.stream.as_str()).unwrap().definition();
-            let job = Job {
-                definition,
-                partition,
-                leader_epoch: agreed.leader_epoch,
-                version: agreed.archive.version,
-                pointer: agreed.archive.pointer.clone(),
-                trimmed_to: agreed.trimmed_to,
-                goal: log.committed().end,
-                log: Some(&log),
-                retention: RetentionLimits { messages: self.kept_messages, ..RetentionLimits::default() },
-                is_compacted: false,
-                is_encrypted: false,
-                rewraps: false,
-                damaged: &damaged,
-                now: Timestamp::from_nanos(1),
-            };
-            round.add(&job).await?;
+            round.add(&self.job(number, &log, &damaged)).await?;
         }
         round.commit(None).await
+    }
+
+    fn job<'a>(&self, number: usize, log: &'a dyn LeaderLog, damaged: &'a BTreeSet<ObjectId>) -> Job<'a> {
+        let (partition, agreed) = self.world.lock().partition(number);
+        let definition = self.world.lock().state.streams().get(partition.stream.as_str()).unwrap().definition();
+        Job {
+            definition,
+            partition,
+            leader_epoch: agreed.leader_epoch,
+            version: agreed.archive.version,
+            pointer: agreed.archive.pointer.clone(),
+            trimmed_to: agreed.trimmed_to,
+            goal: log.committed().end,
+            log: Some(log),
+            retention: RetentionLimits { messages: self.kept_messages, ..RetentionLimits::default() },
+            is_compacted: false,
+            is_encrypted: false,
+            rewraps: false,
+            damaged,
+            now: Timestamp::from_nanos(1),
+        }
     }
 
     pub(super) fn catalogue(&self) -> Catalogue {
@@ -290,5 +294,42 @@ impl LeaderLog for Log<'_> {
                 (offsets.start.max(self.committed().start).get()..offsets.end.get()).take(5).map(batch).collect(),
             )
         })
+    }
+}
+
+/// A log from which retention removes the messages before offset 4, just before each read.
+struct Shrinking<'a>(Log<'a>);
+
+impl LeaderLog for Shrinking<'_> {
+    fn committed(&self) -> Range<Offset> {
+        self.0.committed()
+    }
+
+    fn segments(&self) -> Vec<SegmentSummary> {
+        self.0.segments()
+    }
+
+    fn read(&self, offsets: Range<Offset>) -> BoxFuture<'_, LogRead> {
+        self.0.cluster.world.lock().local_starts[self.0.server][self.0.partition] = 4;
+        self.0.read(offsets)
+    }
+}
+
+#[tokio::test]
+async fn an_upload_that_retention_overtakes_is_not_complete() {
+    for is_compacted in [false, true] {
+        let bucket = Arc::new(Bucket::new(0));
+        let (archives, cluster) = (super::archives(&bucket, 0), Arc::new(Cluster::new(Arc::clone(&bucket), None)));
+        let folder = archives.folder(archives.own_id()).unwrap();
+        folder.write_marker().await.unwrap();
+        let packer = Packer::new(&archives, folder, ArchiveWriter::default(), 0);
+        let mut uploads = Uploads::new(archives, cluster.register(0), packer);
+        cluster.publish(0, 10);
+        let (log, damaged) = (Shrinking(Log { cluster: &cluster, server: 0, partition: 0 }), BTreeSet::new());
+        let job = Job { is_compacted, ..cluster.job(0, &log, &damaged) };
+        for has_more in [true, false] {
+            let mut round = uploads.begin(&cluster);
+            assert_eq!((round.add(&job).await.unwrap(), round.trouble), (has_more, None));
+        }
     }
 }

@@ -48,7 +48,7 @@ class Seen:
 class Partition:
     # The index is the offset.
     log: list[Stored] = field(default_factory=list)
-    # The bounds of the log's start. Truncation raises both, and retention only the second.
+    # The bounds of the log's start. Retention raises the second. A start that a reader has seen raises the first.
     start_min: int = 0
     start_max: int = 0
 
@@ -101,6 +101,19 @@ class Stream:
             yield f"{seen} was stored as {message}"
         if not message.is_tombstone and stored.expires(stored.acknowledged) < began:
             yield f"{seen} has expired"
+
+    def first_offsets_from(self, number, time, start):
+        """The right answers to a search by Kafka's time, up to the first message that cannot be gone. -1 is none."""
+        partition = self.partitions[number]
+        newest = partition.newest_offsets()
+        for offset in range(partition.start_min, len(partition.log)):
+            message = partition.log[offset].message
+            if message.created is None or message.created >= time:
+                yield offset
+                may_go = message.time_to_live or (message.key is not None and newest[message.key] > offset)
+                if offset >= start and not (self.was_compacted and may_go):
+                    return
+        yield -1
 
     def returned_keys(self, number, seen):
         """The deleted keys for which a reader ends up with a value."""

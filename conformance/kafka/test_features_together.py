@@ -22,6 +22,8 @@ QUICK = ["--segment-max-bytes", "1KiB", "--local-retention", "1ms", "--cleaner-i
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 PARTITIONS_MAX = 3
 SHORT_LIFE = 0.3
+# Half of the producers' times are later, and so are all times of appends.
+SOUGHT = 10**12 // 2
 
 
 def seen_in(lines):
@@ -63,7 +65,8 @@ def by_kafka(server, stream):
             if it.error() and it.error().code() != KafkaError._PARTITION_EOF:
                 raise KafkaException(it.error())
             if it.error():
-                assert it.offset() == len(stream.partitions[it.partition()].log)
+                end, expected = it.offset(), len(stream.partitions[it.partition()].log)
+                assert end == expected, f"the end of partition {it.partition()} of `{stream.name}`"
                 unfinished.discard(it.partition())
                 continue
             key, value = (None if field is None else field.decode() for field in (it.key(), it.value()))
@@ -72,10 +75,12 @@ def by_kafka(server, stream):
     return partitions
 
 
-def log_starts(server, stream):
+def offsets_by_time(server, stream):
+    """For each partition: the first offset from the time `SOUGHT` on, and the start of the log after that."""
     with closing(consumer(server)) as reader:
-        numbers = range(len(stream.partitions))
-        return [reader.get_watermark_offsets(TopicPartition(stream.name, it), DEADLINE)[0] for it in numbers]
+        partitions = [TopicPartition(stream.name, number, SOUGHT) for number in range(len(stream.partitions))]
+        found = {it.partition: it.offset for it in reader.offsets_for_times(partitions, DEADLINE)}
+        return [(found[it.partition], reader.get_watermark_offsets(it, DEADLINE)[0]) for it in partitions]
 
 
 DOORS = [by_grpc_batches, by_grpc_backwards, by_http, by_kafka]
@@ -87,7 +92,7 @@ def check(server, stream):
     for door in DOORS:
         began = time.time()
         reads.append((door, began, door(server, stream), time.time()))
-    starts = log_starts(server, stream)
+    found, starts = zip(*offsets_by_time(server, stream))
     stream.allow_retention(time.time())
     for door, began, partitions, ended in reads:
         for number, start in enumerate(starts):
@@ -98,6 +103,10 @@ def check(server, stream):
             if door is by_kafka and stream.returned_keys(number, seen):
                 seen = door(server, stream).get(number, [])
             assert not stream.returned_keys(number, seen), f"{where}: a deleted key is back"
+    for number, start in enumerate(starts):
+        right = list(stream.first_offsets_from(number, SOUGHT, start))
+        assert found[number] in right, f"the search by time in partition {number} of `{stream.name}`"
+        stream.partitions[number].start_min = start
 
 
 class World:
@@ -262,6 +271,7 @@ def run_seed(world, seed, round_count):
         check(world.server, world.streams[-1])
     for stream in world.streams[:-1]:
         check(world.server, stream)
+    world.server.admin("archive", "verify", "--read")
 
 
 @pytest.fixture

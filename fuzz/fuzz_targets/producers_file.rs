@@ -22,7 +22,12 @@ fuzz_target!(|data: &[u8]| {
     assert_eq!(again.encode_before(END, usize::MAX), written);
     for producer in state.table.summaries().collect::<Vec<_>>() {
         for run in &producer.runs {
-            let claim = Claim { count: 2, stamp: Some(Stamp::new(producer.id, run.epoch, run.last())), ids: &[] };
+            let claim = Claim {
+                count: 2,
+                stamp: Some(Stamp::new(producer.id, run.epoch, run.last())),
+                is_kafka: false,
+                ids: &[],
+            };
             state.judge(&claim, producer.last_time, HOUR);
         }
         state.expire(producer.last_time, Lifetimes { producers: HOUR, ids: HOUR });

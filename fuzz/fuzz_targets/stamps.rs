@@ -23,7 +23,11 @@ fuzz_target!(|data: &[u8]| {
         let Ok(stamp) = Stamp::from_wire(numbers, after, flags & 16 != 0) else { continue };
         let count = u32::from(count % 4) + 1;
         let stamps = (0..count).map(|index| stamp.plus(index));
-        match state.judge(&Claim { count, stamp: Some(stamp), ids: &[] }, Timestamp::EPOCH, Duration::ZERO) {
+        match state.judge(
+            &Claim { count, stamp: Some(stamp), is_kafka: false, ids: &[] },
+            Timestamp::EPOCH,
+            Duration::ZERO,
+        ) {
             Verdict::Store => {
                 let start = Offset::new(log.len() as u64);
                 let batch = StoredBatch {
@@ -31,6 +35,7 @@ fuzz_target!(|data: &[u8]| {
                     time: Timestamp::EPOCH,
                     committed: Offset::ZERO,
                     stamp: Some((stamp.producer, stamp.epoch, stamp.sequence)),
+                    is_kafka: false,
                     ids: &[],
                 };
                 state.apply(&batch, LIFETIMES);

@@ -15,6 +15,16 @@ pub(crate) fn topic_name(name: &str) -> Result<StreamName, Failure> {
     })
 }
 
+/// Refuses the names of Kafka's own topics. A monitor would read such a topic, and find no groups and no error.
+pub(crate) fn check_not_reserved(name: &str) -> Result<(), Failure> {
+    if !["__consumer_offsets", "__share_group_state", "__transaction_state"].contains(&name) {
+        return Ok(());
+    }
+    let text =
+        format!("`{name}` is a topic of Kafka's brokers, and does not exist here: ask for the offsets of groups");
+    Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, text))
+}
+
 /// Makes topic ids of stream ids. The upper half stands for the cluster, so that a client notices another cluster at
 /// the same address.
 #[derive(Clone, Copy, Debug)]

@@ -44,6 +44,8 @@ pub struct StoredBatch<'a> {
     pub committed: Offset,
     /// Its producer, and the sequence of its first record.
     pub stamp: Option<(ProducerId, ProducerEpoch, Sequence)>,
+    /// Whether a producer of Kafka has encoded it. See [`Claim::is_kafka`].
+    pub is_kafka: bool,
     /// The ids of its records, each with its position in the batch, ascending.
     pub ids: &'a [(u32, IdHash)],
 }
@@ -64,6 +66,9 @@ pub struct Claim<'a> {
     pub count: u32,
     /// The stamp of the first one. The others have the next sequences.
     pub stamp: Option<Stamp>,
+    /// Whether they are a batch from a producer of Kafka. Such a producer repeats only whole batches. If it gives up
+    /// on a batch, it may use those sequences for other messages.
+    pub is_kafka: bool,
     /// Their ids, each with the position of its message, ascending.
     pub ids: &'a [(u32, IdHash)],
 }
@@ -130,7 +135,7 @@ impl Producers {
     /// Decides about messages that would be stored at `now`. Ids count for `window`.
     pub fn judge(&mut self, claim: &Claim<'_>, now: Timestamp, window: Duration) -> Verdict {
         let Some(stamp) = claim.stamp else { return self.judge_ids(claim, now, window) };
-        let by_stamp = self.table.judge(stamp, claim.count);
+        let by_stamp = self.table.judge(stamp, claim);
         let is_behind = |last: Sequence| !stamp.sequence.is_after(last);
         match by_stamp {
             Verdict::Store => {

@@ -356,7 +356,9 @@ impl StreamSettings {
             duplicate_window: overrides.duplicate_window.unwrap_or(self.duplicate_window),
             tiered: overrides.tiered.unwrap_or(self.tiered),
             local_retention: age(overrides.local_retention, self.local_retention).map(|d| d.max(Self::INTERVAL_MIN)),
-            local_retention_bytes: self.local_retention_bytes,
+            local_retention_bytes: configs
+                .get::<i64>(TopicConfigs::LOCAL_RETENTION_BYTES)
+                .map_or(self.local_retention_bytes, |bytes| u64::try_from(bytes).ok()),
             topic_configs: configs.clone(),
         }
     }

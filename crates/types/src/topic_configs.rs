@@ -22,6 +22,9 @@ impl TopicConfigs {
     /// The part of a log that must be new before it is compacted again.
     pub const DIRTY_RATIO_MIN: &str = "min.cleanable.dirty.ratio";
 
+    /// The most archived bytes of a partition on a local disk. A negative number = no limit.
+    pub const LOCAL_RETENTION_BYTES: &str = "local.retention.bytes";
+
     /// The value of a config, if it is set and has this type.
     pub fn get<T: FromStr>(&self, name: &str) -> Option<T> {
         self.0.get(name)?.parse().ok()
@@ -49,7 +52,12 @@ impl TopicConfigs {
 
     /// Whether the stream takes only copies of Kafka's batches, each at the offset that it has in its source.
     pub fn is_mirror(&self) -> bool {
-        self.get(Self::MIRROR).unwrap_or(false)
+        self.get(Self::MIRROR).unwrap_or(false) || self.has_inflow()
+    }
+
+    /// Whether only the servers write to the stream, because it is mounted, or being restored or imported.
+    pub fn has_inflow(&self) -> bool {
+        self.0.get(Self::INFLOW).is_some_and(|inflow| !inflow.is_empty())
     }
 
     pub(crate) fn duration(&self, name: &str) -> Option<Duration> {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::{EncodedBatch, EncodedBatchError};
 use liftbridge_partition::{BatchOrder, Handover, Publish, PublishBatch, PublishError, PublishOutcome};
-use liftbridge_types::{AckPolicy, Header, Message, Offset, Stamp, StreamId, StreamSettings};
+use liftbridge_types::{AckPolicy, Header, Message, Offset, Stamp, StreamSettings};
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
@@ -67,11 +67,6 @@ impl BatchPublisher {
     /// The settings of the stream.
     pub fn settings(&self) -> &StreamSettings {
         &self.target.stream.settings
-    }
-
-    /// The id of the stream.
-    pub fn stream_id(&self) -> StreamId {
-        self.target.stream.id
     }
 
     /// The first offset that the partition keeps on this server.

@@ -141,7 +141,10 @@ pub(super) async fn alter(
         let apply = |own: &mut OwnConfigs| {
             configs.iter().try_for_each(|it| match it.config_operation {
                 SET => own.set(&it.name, it.value.as_deref()),
-                DELETE => own.delete(&it.name),
+                DELETE => {
+                    own.delete(&it.name);
+                    Ok(())
+                }
                 APPEND | SUBTRACT => own.change_list(&it.name, it.value.as_deref(), it.config_operation == APPEND),
                 other => Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("there is no operation {other}"))),
             })

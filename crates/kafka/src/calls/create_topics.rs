@@ -19,7 +19,7 @@ use super::replicas::assign;
 use crate::failure::Failure;
 use crate::session::Client;
 use crate::topic_configs::{self, OwnConfigs};
-use crate::topics::topic_name;
+use crate::topics::{check_not_reserved, topic_name};
 
 /// Leaves a number to the server.
 const DEFAULT: i32 = -1;
@@ -79,6 +79,7 @@ async fn create(
     let configs = topic.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref()));
     let (subject, overrides) = OwnConfigs::of_new_topic(configs)?;
     let name = topic_name(&topic.name)?;
+    check_not_reserved(&topic.name)?;
     // A topic that does not listen has a subject all the same, which readers of its messages see.
     let subject = subject
         .or_else(|| Subject::new(&topic.name).or_else(|_| Subject::new("_")).ok())

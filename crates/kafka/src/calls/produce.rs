@@ -4,24 +4,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_auth::Kind;
-use liftbridge_broker::{AppendBatches, BatchPublisher, PublishError, PublishOutcome};
-use liftbridge_commitlog::kafka::{KafkaBatch, KafkaBatchError, NO_TIME};
+use liftbridge_broker::{AppendBatches, PublishError, PublishOutcome};
+use liftbridge_commitlog::kafka::{KafkaBatch, KafkaBatchError, KafkaProducer, NO_TIME};
 use liftbridge_commitlog::{EncodedBatch, KafkaRules, kafka_offset, kafka_time};
 use liftbridge_kafka_codec::messages::init_producer_id;
 use liftbridge_kafka_codec::messages::produce::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, Request, Response, TopicProduceResponse,
 };
 use liftbridge_kafka_codec::{COPY_EPOCH, ErrorCode, RequestHeader};
-use liftbridge_types::{AckPolicy, Codec, Offset};
+use liftbridge_types::{AckPolicy, Codec, MESSAGE_BYTES_LIMIT, Offset, Stamp};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::Reply;
-use super::sequences::Stored;
+use super::sequences::{Place, Stored};
 use crate::failure::Failure;
 use crate::session::{Client, Closing};
 use crate::topic_configs::ProduceRules;
-use crate::topics::topic_name;
+use crate::topics::{check_not_reserved, topic_name};
 
 /// Older producers cannot know whether their consumers read Zstandard.
 const ZSTD_VERSION: i16 = 7;
@@ -55,8 +55,12 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
         for partition in topic.partition_data {
             let records = partition.records.into_bytes();
             bytes += records.len();
-            let handing = hand_over(client, (&topic.name, partition.index), records, (request.acks, header.version));
+            let place = Place { topic: &topic.name, partition: partition.index };
+            let handing = hand_over(client, place, records.clone(), (request.acks, header.version));
             let handed = timeout_at(end, handing).await.unwrap_or_else(|_| Err(ErrorCode::REQUEST_TIMED_OUT.into()));
+            if handed.is_err() {
+                note_refused(client, place, records);
+            }
             refused_count += usize::from(handed.is_err());
             let shortened =
                 |failure: Failure| if refused_count > EXPLAINED_MAX { failure.code.into() } else { failure };
@@ -94,7 +98,7 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
 
 async fn hand_over(
     client: &mut Client,
-    (topic, partition): (&str, i32),
+    place @ Place { topic, partition }: Place<'_>,
     records: Bytes,
     (acks, version): (i16, i16),
 ) -> Result<Handed, Failure> {
@@ -102,6 +106,7 @@ async fn hand_over(
         return Err(ErrorCode::INVALID_REQUIRED_ACKS.into());
     }
     topic_name(topic)?;
+    check_not_reserved(topic)?;
     let ack_policy = if acks == -1 { AckPolicy::All } else { AckPolicy::Leader };
     let admitted = client.pass.admit(AppendBatches { stream: topic.to_owned(), partition, ack_policy });
     let admitted = admitted.map_err(|refusal| Failure::refused(Kind::Stream, &refusal))?;
@@ -119,7 +124,7 @@ async fn hand_over(
         log_start: publisher.log_start(),
     };
     for (batch, expected_offset) in batches {
-        let stamp = stamp_of(client, (&publisher, partition), &batch, &mut handed)?;
+        let stamp = stamp_of(client, place, &batch, &mut handed)?;
         handed.outcomes.push(publisher.publish(batch, expected_offset, stamp).await?.outcome);
     }
     Ok(handed)
@@ -127,15 +132,25 @@ async fn hand_over(
 
 fn stamp_of(
     client: &mut Client,
-    (publisher, partition): (&BatchPublisher, i32),
+    place: Place<'_>,
     batch: &EncodedBatch,
     handed: &mut Handed,
-) -> Result<Option<liftbridge_types::Stamp>, Failure> {
+) -> Result<Option<Stamp>, Failure> {
     let Some(producer) = batch.producer() else { return Ok(None) };
     let first = producer.to_stamp(None, false).map_err(|error| Failure::new(ErrorCode::INVALID_RECORD, error))?;
-    let (stamp, stored) = client.sequences.stamp((publisher.stream_id(), partition), first, batch.offset_count());
+    let (stamp, stored) = client.sequences.stamp(place, first, batch.offset_count());
     handed.stored = Some(stored);
     Ok(Some(stamp))
+}
+
+/// The next batch of the producer may be on its way already. It must not be stored before this one.
+fn note_refused(client: &mut Client, place: Place<'_>, mut records: Bytes) {
+    let Ok(batch) = KafkaBatch::take_from(&mut records) else { return };
+    let Some(KafkaProducer { id, epoch, base_sequence }) = batch.head().producer else { return };
+    let numbers = (id.cast_unsigned(), i32::from(epoch).cast_unsigned(), base_sequence.cast_unsigned());
+    if let Ok(first) = Stamp::from_wire(numbers, None, false) {
+        client.sequences.refused(place, first, batch.head().record_count);
+    }
 }
 
 /// The batches, each with the offset that it must get. A producer sends exactly one, and the bridge sends several.
@@ -160,8 +175,8 @@ fn checked_batches(
                 needs_keys: false,
                 times: i64::MIN..=i64::MAX,
                 append_time: None,
+                message_bytes_max: MESSAGE_BYTES_LIMIT,
                 is_copy,
-                ..rules.records
             };
             (EncodedBatch::of_kafka(&batch, &as_it_is)?, Some(Offset::new(batch.base_offset.cast_unsigned())))
         } else if batch.wire_bytes() > rules.batch_bytes_max {
@@ -177,17 +192,26 @@ fn checked_batches(
                 "a request must have exactly one batch for each partition",
             ));
         } else {
-            let refused = |error: KafkaBatchError| {
-                let records = error.record_index().map(|_| rules.records.offences(&batch, RECORD_ERRORS_MAX));
-                Failure { records: records.unwrap_or_default(), ..error.into() }
-            };
-            (EncodedBatch::of_kafka(&batch, &rules.records).map_err(refused)?, None)
+            (of_producer(&batch, rules)?, None)
         };
         batches.push(checked);
         if records.is_empty() {
             return Ok(batches);
         }
     }
+}
+
+fn of_producer(batch: &KafkaBatch, topic: &ProduceRules) -> Result<EncodedBatch, Failure> {
+    let rules = topic.records_with(batch.head().codec);
+    EncodedBatch::of_kafka(batch, &rules).map_err(|error| match error {
+        KafkaBatchError::TooLarge { limit, .. } if Some(limit) == topic.decompressed_bytes_max => {
+            Failure::new(ErrorCode::INVALID_RECORD, format!("{error}: see `max.decompressed.message.bytes`"))
+        }
+        _ => {
+            let records = error.record_index().map(|_| rules.offences(batch, RECORD_ERRORS_MAX));
+            Failure { records: records.unwrap_or_default(), ..error.into() }
+        }
+    })
 }
 
 async fn acknowledged(handed: Result<Handed, Failure>, end: Instant) -> Result<PartitionProduceResponse, Failure> {

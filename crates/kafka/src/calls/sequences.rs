@@ -6,19 +6,29 @@
 //! connection must follow that one in the log, unless the earlier one is known to be stored.
 
 use std::collections::HashMap;
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use liftbridge_types::{Stamp, StreamId};
+use liftbridge_types::Stamp;
 
 /// How many partitions a connection remembers without looking for entries that it no longer needs.
 const REMEMBERED_MIN: usize = 1024;
+/// From this number of partitions on, refused batches are not noted. They can name any topic.
+const REFUSED_MAX: usize = 16 * 1024;
+
+/// A partition as a request names it. It need not exist.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct Place<'a> {
+    pub(super) topic: &'a str,
+    pub(super) partition: i32,
+}
 
 /// The last batch of one connection for each partition.
 #[derive(Debug, Default)]
 pub(crate) struct Sequences {
-    /// The stamp that continues the batch, and whether the batch is stored.
-    last: HashMap<(StreamId, i32), (Stamp, Stored)>,
+    /// By the hash of its place: the stamp that continues the batch, and whether the batch is stored.
+    last: HashMap<u64, (Stamp, Stored)>,
     tidied_count: usize,
 }
 
@@ -38,15 +48,23 @@ impl Stored {
 
 impl Sequences {
     /// The stamp for the partition to judge, for a batch of `count` records that begins with `first`.
-    pub(super) fn stamp(&mut self, partition: (StreamId, i32), first: Stamp, count: u32) -> (Stamp, Stored) {
+    pub(super) fn stamp(&mut self, place: Place<'_>, first: Stamp, count: u32) -> (Stamp, Stored) {
         if self.last.len() >= REMEMBERED_MIN + 2 * self.tidied_count {
             self.last.retain(|_, (_, stored)| !stored.is_confirmed());
             self.tidied_count = self.last.len();
         }
         let stored = Stored::default();
-        let before = self.last.insert(partition, (first.plus(count), stored.clone()));
+        let key = self.last.hasher().hash_one(place);
+        let before = self.last.insert(key, (first.plus(count), stored.clone()));
         let must_follow = before.is_some_and(|(next, stored)| next == first && !stored.is_confirmed());
         (Stamp { after: first.after.filter(|_| must_follow), ..first }, stored)
+    }
+
+    /// Notes a batch that was refused before it reached its partition.
+    pub(super) fn refused(&mut self, place: Place<'_>, first: Stamp, count: u32) {
+        if self.last.len() < REFUSED_MAX {
+            self.stamp(place, first, count);
+        }
     }
 }
 
@@ -61,7 +79,7 @@ mod tests {
         let mut sequences = Sequences::default();
         let mut send = |sequence| {
             let first = Stamp::new(Default::default(), Default::default(), Sequence::wrapping(sequence));
-            let (stamp, stored) = sequences.stamp((StreamId::new(1), 0), first, 10);
+            let (stamp, stored) = sequences.stamp(Place { topic: "orders", partition: 0 }, first, 10);
             (stamp.after.map(Sequence::get), stored)
         };
         assert_eq!(send(40).0, None, "the partition may have forgotten the producer");
@@ -70,5 +88,13 @@ mod tests {
         assert_eq!(after, None, "the producer begins again with its oldest batch");
         stored.confirm();
         assert_eq!(send(50).0, None);
+    }
+
+    #[test]
+    fn a_batch_must_follow_one_that_was_refused() {
+        let (mut sequences, place) = (Sequences::default(), Place { topic: "orders", partition: 0 });
+        let first = Stamp::new(Default::default(), Default::default(), Sequence::ZERO);
+        sequences.refused(place, first, 2);
+        assert_eq!(sequences.stamp(place, first.plus(2), 1).0.after.map(Sequence::get), Some(1));
     }
 }

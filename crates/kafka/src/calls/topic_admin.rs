@@ -80,7 +80,7 @@ async fn trim(
     asked: &DeleteRecordsPartition,
 ) -> Result<Offset, Failure> {
     let admitted = client.ask(Action::TrimPartition, topic)?;
-    if is_only_compacted(&broker.kafka().stream_defaults().with_overrides(&client.topic(topic)?.overrides)) {
+    if is_only_compacted(&client.topic(topic)?.overrides, broker.kafka().stream_defaults()) {
         return Err(ErrorCode::POLICY_VIOLATION.into());
     }
     let status = broker.kafka().led(&admitted, topic, asked.partition_index)?.status();

@@ -5,11 +5,12 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use liftbridge_kafka_codec::ErrorCode;
-use liftbridge_types::{SettingOverrides, StreamSetting, StreamSettings, Subject, TopicConfigs};
+use liftbridge_types::{SettingOverrides, StreamCompression, StreamSetting, StreamSettings, Subject, TopicConfigs};
 
 use super::table::{
-    CLEANUP_POLICY, COMPRESSION_TYPE, CONFIGS, Config, MIN_IN_SYNC, RETENTION_BYTES, RETENTION_MS, SEGMENT_BYTES,
-    SEGMENT_MS, Values, cleanup_policy, compression_type, millis,
+    CLEANUP_POLICY, COMPRESSION_TYPE, CONFIGS, Config, LOCAL_RETENTION_MS, MIN_IN_SYNC, REMOTE_COPY_DISABLE,
+    REMOTE_STORAGE, RETENTION_BYTES, RETENTION_MS, SEGMENT_BYTES, SEGMENT_MS, Values, cleanup_policy, compression_type,
+    has_retention, millis,
 };
 use crate::failure::Failure;
 
@@ -17,6 +18,9 @@ use crate::failure::Failure;
 const SUBJECT_CONFIG: &str = "liftbridge.subject";
 /// The configs that are stored only as settings.
 const SETTINGS_ONLY: [&str; 4] = [COMPRESSION_TYPE, MIN_IN_SYNC, SEGMENT_BYTES, SEGMENT_MS];
+
+/// Stands for an empty `cleanup.policy`, because an empty value removes a stored config.
+const NO_POLICY: &str = "none";
 
 /// Checked values, by the names in the table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,18 +43,22 @@ impl OwnConfigs {
         let stored =
             overrides.topic_configs.iter().filter_map(|(name, value)| Some((find(name).ok()?.name, value.to_owned())));
         let mut own = Self(stored.collect());
-        let policy = match cleanup_policy(&defaults.with_overrides(overrides)) {
-            "compact" if own.get(CLEANUP_POLICY) == Some("compact,delete") => "compact,delete",
-            policy => policy,
+        let settings = defaults.with_overrides(overrides);
+        let policy = match (cleanup_policy(&settings), own.get(CLEANUP_POLICY)) {
+            ("compact", Some("compact,delete")) => "compact,delete",
+            ("delete", Some(NO_POLICY)) if !has_retention(&settings) => NO_POLICY,
+            (policy, _) => policy,
         };
+        // A stored config that still means the setting keeps its spelling.
+        let as_stored = own.overrides();
         let unlimited = |is_unlimited: bool, value: String| if is_unlimited { "-1".to_owned() } else { value };
         let mut put = |name, value: Option<String>| match value {
             Some(value) => own.0.insert(name, value),
             None => own.0.remove(name),
         };
         put(CLEANUP_POLICY, overrides.compact_enabled.map(|_| policy.to_owned()));
-        // While only compaction applies, the settings have no limits, and the stored configs wait for another policy.
-        if policy != "compact" {
+        // Without `delete` the settings have no limits, and the stored configs wait for another policy.
+        if policy.contains("delete") {
             put(RETENTION_MS, overrides.retention_max_age.map(|age| unlimited(age.is_zero(), millis(age))));
             put(RETENTION_BYTES, overrides.retention_max_bytes.map(|bytes| unlimited(bytes == 0, bytes.to_string())));
         }
@@ -58,6 +66,13 @@ impl OwnConfigs {
         put(SEGMENT_MS, overrides.segment_max_age.filter(|age| !age.is_zero()).map(millis));
         put(MIN_IN_SYNC, overrides.min_isr.map(|count| count.to_string()));
         put(COMPRESSION_TYPE, overrides.compression.map(|compression| compression_type(compression).to_owned()));
+        if as_stored.local_retention != overrides.local_retention {
+            put(LOCAL_RETENTION_MS, overrides.local_retention.map(|age| unlimited(age.is_zero(), millis(age))));
+        }
+        if as_stored.tiered != overrides.tiered {
+            put(REMOTE_STORAGE, overrides.tiered.map(|tiered| tiered.to_string()));
+            put(REMOTE_COPY_DISABLE, None);
+        }
         own
     }
 
@@ -87,6 +102,11 @@ impl OwnConfigs {
         self.0.get(name).map(String::as_str)
     }
 
+    /// The value as Kafka writes it.
+    pub(super) fn shown(&self, name: &str) -> Option<&str> {
+        self.get(name).map(|value| if name == CLEANUP_POLICY && value == NO_POLICY { "" } else { value })
+    }
+
     fn number<T: FromStr>(&self, name: &str) -> Option<T> {
         self.get(name)?.parse().ok()
     }
@@ -98,14 +118,15 @@ impl OwnConfigs {
             .values
             .check(value)
             .map_err(|valid| invalid(format!("Invalid value for `{name}`: it must be {valid}")))?;
-        self.0.insert(config.name, checked);
+        let is_no_policy = name == CLEANUP_POLICY && checked.is_empty();
+        self.0.insert(config.name, if is_no_policy { NO_POLICY.to_owned() } else { checked });
         self.0.retain(|_, value| !value.is_empty());
         Ok(())
     }
 
-    pub(crate) fn delete(&mut self, name: &str) -> Result<(), Failure> {
-        self.0.remove(find(name)?.name);
-        Ok(())
+    /// The name need not be known. MirrorMaker deletes each config of a newer Kafka that is at its default.
+    pub(crate) fn delete(&mut self, name: &str) {
+        self.0.remove(name);
     }
 
     /// Removes all configs. A mirror stays one: a tool that replaces all configs does not know that one.
@@ -115,7 +136,7 @@ impl OwnConfigs {
 
     /// Adds items to a list, or takes them out of it.
     pub(crate) fn change_list(&mut self, name: &str, items: Option<&str>, adds: bool) -> Result<(), Failure> {
-        let present = match (find(name)?.values, self.get(name)) {
+        let present = match (find(name)?.values, self.shown(name)) {
             (Values::SomeOf(_) | Values::Throttled, Some(present)) => present,
             (Values::SomeOf(_), None) => "delete",
             (Values::Throttled, None) => "",
@@ -130,9 +151,10 @@ impl OwnConfigs {
     fn overrides(&self) -> SettingOverrides {
         let policy = self.get(CLEANUP_POLICY);
         // In Kafka, `compact` alone turns retention off. Connect would lose its state after a week.
-        let no_limit = (policy == Some("compact")).then_some(0);
+        let no_limit = policy.filter(|policy| !policy.contains("delete")).map(|_| 0);
         // Here 0 means no limit. In Kafka that is -1, and 0 keeps nothing.
-        let limit = |name| no_limit.or(self.number::<i64>(name).map(|it| u64::try_from(it).map_or(0, |it| it.max(1))));
+        let as_limit = |number: i64| u64::try_from(number).map_or(0, |it| it.max(1));
+        let limit = |name| no_limit.or(self.number(name).map(as_limit));
         let stored = self.0.iter().filter(|(name, _)| !SETTINGS_ONLY.contains(name));
         SettingOverrides {
             compact_enabled: policy.map(|policy| policy.contains("compact")),
@@ -142,12 +164,25 @@ impl OwnConfigs {
             segment_max_bytes: self.number(SEGMENT_BYTES),
             segment_max_age: self.number(SEGMENT_MS).map(Duration::from_millis),
             min_isr: self.number(MIN_IN_SYNC),
-            compression: self
-                .get(COMPRESSION_TYPE)
-                .and_then(|codec| codec.replace("uncompressed", "none").parse().ok()),
+            compression: self.compression(),
+            // Without uploads, the archive stays readable and the disks keep the rest.
+            tiered: self
+                .number(REMOTE_COPY_DISABLE)
+                .filter(|it| *it)
+                .map(|_: bool| false)
+                .or(self.number(REMOTE_STORAGE)),
+            // Both -1 and -2 keep a message on the disks for as long as the log has it.
+            local_retention: self.number(LOCAL_RETENTION_MS).map(as_limit).map(Duration::from_millis),
             topic_configs: stored.map(|(name, value)| ((*name).to_owned(), value.clone())).collect(),
             ..SettingOverrides::default()
         }
+    }
+
+    /// A level that the codec does not have here is left out.
+    fn compression(&self) -> Option<StreamCompression> {
+        let codec = self.get(COMPRESSION_TYPE)?.replace("uncompressed", "none");
+        let with_level = self.get(&format!("compression.{codec}.level")).map(|level| format!("{codec}:{level}"));
+        with_level.and_then(|text| text.parse().ok()).or_else(|| codec.parse().ok())
     }
 
     /// The settings to change and to remove. All others stay as they are, whatever listener has set them.
@@ -171,6 +206,8 @@ impl OwnConfigs {
             segment_max_age: SegmentMaxAge,
             min_isr: MinIsr,
             compression: Compression,
+            tiered: Tiered,
+            local_retention: LocalRetention,
         }
         for Config { name, .. } in CONFIGS {
             let value: Option<String> = after.topic_configs.get(name);

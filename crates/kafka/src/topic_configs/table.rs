@@ -6,11 +6,15 @@ use liftbridge_types::{Codec, StreamCompression, StreamSettings, TopicConfigs, m
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 pub(super) const COMPRESSION_TYPE: &str = "compression.type";
+pub(super) const DECOMPRESSED_BYTES_MAX: &str = "max.decompressed.message.bytes";
+pub(super) const LOCAL_RETENTION_MS: &str = "local.retention.ms";
 pub(super) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 pub(super) const AFTER_MAX: &str = "message.timestamp.after.max.ms";
 pub(super) const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
 pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 pub(super) const MIN_IN_SYNC: &str = "min.insync.replicas";
+pub(super) const REMOTE_COPY_DISABLE: &str = "remote.log.copy.disable";
+pub(super) const REMOTE_STORAGE: &str = "remote.storage.enable";
 pub(super) const RETENTION_BYTES: &str = "retention.bytes";
 pub(super) const RETENTION_MS: &str = "retention.ms";
 pub(super) const SEGMENT_BYTES: &str = "segment.bytes";
@@ -38,6 +42,10 @@ pub(crate) enum ValueType {
 pub(super) enum Values {
     /// From this number up to the largest of 32 bits.
     Int(i64),
+    /// A number of 32 bits from the first to the second.
+    Between(i64, i64),
+    /// The same, or -1.
+    OrDefault(i64, i64),
     /// From this number up to the largest of 64 bits.
     Long(i64),
     Ratio,
@@ -54,7 +62,7 @@ pub(super) enum Values {
 impl Values {
     pub(super) fn value_type(self) -> ValueType {
         match self {
-            Self::Int(_) => ValueType::Int,
+            Self::Int(_) | Self::Between(..) | Self::OrDefault(..) => ValueType::Int,
             Self::Long(_) => ValueType::Long,
             Self::Ratio => ValueType::Double,
             Self::Flag | Self::Off => ValueType::Boolean,
@@ -76,6 +84,8 @@ impl Values {
         };
         match self {
             Self::Int(least) => number(least, i32::MAX.into()),
+            Self::OrDefault(..) if value == "-1" => Ok(value.to_owned()),
+            Self::Between(least, most) | Self::OrDefault(least, most) => number(least, most),
             Self::Long(least) => number(least, i64::MAX),
             Self::Ratio => value
                 .parse::<f64>()
@@ -87,7 +97,7 @@ impl Values {
             Self::Off => one_of(&["false"]),
             Self::OneOf(words) => one_of(words),
             Self::SomeOf(words) => {
-                let given = || value.split(',').map(str::trim);
+                let given = || value.split(',').map(str::trim).filter(|_| !value.is_empty());
                 let chosen = Vec::from_iter(words.iter().copied().filter(|word| given().any(|it| it == *word)));
                 given()
                     .all(|it| words.contains(&it))
@@ -138,6 +148,13 @@ pub(super) const CONFIGS: &[Config] = &[
     shared(RETENTION_MS, "log.retention.ms", Values::Long(-1)),
     shared(SEGMENT_BYTES, "log.segment.bytes", Values::Int(14)),
     shared(SEGMENT_MS, "log.roll.ms", Values::Long(1)),
+    config("compression.gzip.level", Values::OrDefault(1, 9), "-1"),
+    config("compression.zstd.level", Values::Between(-131_072, 22), "3"),
+    config(DECOMPRESSED_BYTES_MAX, Values::Between(1, 2_147_483_639), "2147483639"),
+    config(TopicConfigs::LOCAL_RETENTION_BYTES, Values::Long(-2), ""),
+    config(LOCAL_RETENTION_MS, Values::Long(-2), ""),
+    config(REMOTE_COPY_DISABLE, Values::Flag, "false"),
+    config(REMOTE_STORAGE, Values::Flag, ""),
     config(BEFORE_MAX, Values::Long(0), FOR_EVER),
     config(TIMESTAMP_TYPE, Values::OneOf(&["CreateTime", LOG_APPEND_TIME]), "CreateTime"),
     config(TopicConfigs::DIRTY_RATIO_MIN, Values::Ratio, "0.5"),
@@ -146,6 +163,8 @@ pub(super) const CONFIGS: &[Config] = &[
     // The newest tombstone of a key is never removed, which keeps the promise of every value.
     config("delete.retention.ms", Values::Long(0), "86400000"),
     // These are only stored and shown. Many tools set them, and they tune parts that are different here.
+    config("compression.lz4.level", Values::Between(1, 17), "9"),
+    config("errors.deadletterqueue.group.enable", Values::Flag, "false"),
     config("file.delete.delay.ms", Values::Long(0), "60000"),
     config("flush.messages", Values::Long(1), FOR_EVER),
     config("flush.ms", Values::Long(0), FOR_EVER),
@@ -153,7 +172,9 @@ pub(super) const CONFIGS: &[Config] = &[
     config("index.interval.bytes", Values::Int(0), "4096"),
     config("leader.replication.throttled.replicas", Values::Throttled, ""),
     config("preallocate", Values::Flag, "false"),
-    config("remote.storage.enable", Values::Flag, "false"),
+    config("remote.copy.lag.bytes", Values::Long(-1), "-1"),
+    config("remote.copy.lag.ms", Values::Long(-1), "0"),
+    config("remote.log.delete.on.disable", Values::Flag, "false"),
     config("segment.index.bytes", Values::Int(4), "10485760"),
     config("segment.jitter.ms", Values::Long(0), "0"),
 ];
@@ -166,6 +187,12 @@ impl Config {
             COMPRESSION_TYPE => compression_type(defaults.compression).to_owned(),
             TopicConfigs::COMPACTION_LAG_MAX => defaults.compact_lag_max.map_or(FOR_EVER.to_owned(), millis),
             TopicConfigs::COMPACTION_LAG_MIN => millis(defaults.compact_lag_min),
+            REMOTE_STORAGE => defaults.tiered.to_string(),
+            // -2 means as long as the log keeps a message.
+            LOCAL_RETENTION_MS => defaults.local_retention.filter(|_| defaults.tiered).map_or("-2".to_owned(), millis),
+            TopicConfigs::LOCAL_RETENTION_BYTES => {
+                defaults.local_retention_bytes.map_or("-2".to_owned(), |it| it.to_string())
+            }
             MAX_MESSAGE_BYTES => BATCH_BYTES_DEFAULT.to_string(),
             AFTER_MAX => AFTER_MAX_DEFAULT.to_string(),
             MIN_IN_SYNC => minimum_in_sync(replicas, defaults.min_isr).min(replicas).to_string(),
@@ -182,11 +209,13 @@ pub(super) fn millis(time: Duration) -> String {
     time.as_millis().min(i64::MAX as u128).to_string()
 }
 
-pub(super) fn cleanup_policy(settings: &StreamSettings) -> &'static str {
+pub(super) fn has_retention(settings: &StreamSettings) -> bool {
     let StreamSettings { retention_max_age, retention_max_bytes, retention_max_messages, .. } = settings;
-    let has_retention =
-        retention_max_age.is_some() || retention_max_bytes.is_some() || retention_max_messages.is_some();
-    match (settings.compact_enabled, has_retention) {
+    retention_max_age.is_some() || retention_max_bytes.is_some() || retention_max_messages.is_some()
+}
+
+pub(super) fn cleanup_policy(settings: &StreamSettings) -> &'static str {
+    match (settings.compact_enabled, has_retention(settings)) {
         (true, false) => "compact",
         (true, true) => "compact,delete",
         (false, _) => "delete",

@@ -28,7 +28,7 @@ fn settings(overrides: &SettingOverrides) -> StreamSettings {
 #[test]
 fn compact_alone_turns_retention_off_and_remembers_it_for_later() {
     let compacted = created(&[("cleanup.policy", "compact"), ("retention.ms", "5000")]);
-    assert!(is_only_compacted(&settings(&compacted)));
+    assert!(is_only_compacted(&compacted, &StreamSettings::default()));
     assert_eq!(shown(&compacted, "retention.ms").0.as_deref(), Some("5000"));
     let both = altered(&compacted, |own| own.change_list("cleanup.policy", Some("delete"), true).unwrap());
     assert_eq!(
@@ -86,8 +86,63 @@ fn a_mirror_takes_only_copies_until_it_is_ended() {
     };
     let mirror = created(&[(liftbridge_types::TopicConfigs::MIRROR, "true")]);
     assert_eq!(takes(&mirror), [false, true]);
-    assert_eq!(
-        takes(&altered(&mirror, |own| own.delete(liftbridge_types::TopicConfigs::MIRROR).unwrap())),
-        [true, false]
-    );
+    assert_eq!(takes(&altered(&mirror, |own| own.delete(liftbridge_types::TopicConfigs::MIRROR))), [true, false]);
+}
+
+#[test]
+fn a_mount_takes_no_copies_and_stays_closed_without_the_config_of_a_mirror() {
+    let mut mount = created(&[(liftbridge_types::TopicConfigs::MIRROR, "true")]);
+    mount.topic_configs.set(liftbridge_types::TopicConfigs::INFLOW, "mount");
+    for overrides in [altered(&mount, |own| own.delete(liftbridge_types::TopicConfigs::MIRROR)), mount] {
+        let rules = ProduceRules::of(&settings(&overrides), 0, 1);
+        assert!(rules.refusal(false).is_some() && rules.refusal(true).is_some());
+        assert!(settings(&overrides).topic_configs.is_mirror(), "the other doors refuse too");
+    }
+}
+
+#[test]
+fn the_policy_that_was_set_decides_whether_records_can_be_deleted() {
+    let both = created(&[("cleanup.policy", "compact,delete"), ("retention.ms", "-1")]);
+    assert!(!is_only_compacted(&both, &StreamSettings::default()));
+}
+
+#[test]
+fn an_empty_policy_keeps_everything() {
+    let kept = created(&[("cleanup.policy", ""), ("retention.ms", "5000")]);
+    assert_eq!((settings(&kept).compact_enabled, settings(&kept).retention_max_age), (false, None));
+    assert_eq!(shown(&kept, "cleanup.policy").0.as_deref(), Some(""));
+    let deleted = altered(&kept, |own| own.change_list("cleanup.policy", Some("delete"), true).unwrap());
+    assert_eq!(settings(&deleted).retention_max_age, Some(Duration::from_secs(5)));
+}
+
+#[test]
+fn the_configs_of_tiered_storage_are_the_settings_of_the_stream() {
+    let tiered =
+        created(&[("remote.storage.enable", "true"), ("local.retention.ms", "5000"), ("local.retention.bytes", "70")]);
+    let StreamSettings { tiered: is_tiered, local_retention, local_retention_bytes, .. } = settings(&tiered);
+    assert_eq!((is_tiered, local_retention, local_retention_bytes), (true, Some(Duration::from_secs(5)), Some(70)));
+    let stopped = altered(&tiered, |own| own.set("remote.log.copy.disable", Some("true")).unwrap());
+    assert_eq!((stopped.tiered, shown(&stopped, "remote.storage.enable").0.as_deref()), (Some(false), Some("true")));
+    assert_eq!(altered(&stopped, |own| own.delete("remote.log.copy.disable")), tiered);
+    let by_another_listener = SettingOverrides { tiered: Some(false), ..tiered };
+    assert_eq!(shown(&by_another_listener, "remote.storage.enable").0.as_deref(), Some("false"));
+    assert_eq!(created(&[("local.retention.ms", "-2")]).local_retention, Some(Duration::ZERO));
+}
+
+#[test]
+fn a_level_belongs_to_the_codec_of_the_topic() {
+    let zstd =
+        created(&[("compression.type", "zstd"), ("compression.zstd.level", "5"), ("compression.gzip.level", "2")]);
+    assert_eq!(zstd.compression, "zstd:5".parse().ok());
+}
+
+#[test]
+fn the_size_of_a_record_is_limited_by_its_topic() {
+    let limit =
+        |configs, codec| ProduceRules::of(&settings(&created(configs)), 0, 1000).records_with(codec).message_bytes_max;
+    assert_eq!(limit(&[], Codec::None), 1000);
+    assert_eq!(limit(&[("max.message.bytes", "5000")], Codec::None), 5000);
+    assert_eq!(limit(&[("max.message.bytes", "2147483647")], Codec::None), MESSAGE_BYTES_LIMIT);
+    assert_eq!(limit(&[], Codec::Zstd), EXPANDED_BYTES_MAX);
+    assert_eq!(limit(&[("max.decompressed.message.bytes", "70")], Codec::Zstd), 70);
 }

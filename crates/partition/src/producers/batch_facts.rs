@@ -30,6 +30,7 @@ pub(crate) fn stored_batch<'a>(header: &BatchHeader, ids: &'a [(u32, IdHash)]) -
         time: header.append_time,
         committed: header.high_watermark.unwrap_or_default(),
         stamp: header.producer.and_then(numbers),
+        is_kafka: header.is_kafka,
         ids,
     }
 }

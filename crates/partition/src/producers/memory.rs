@@ -210,7 +210,7 @@ mod tests {
         let stamp = (!is_id).then(|| (ProducerId::wrapping(number), ProducerEpoch::default(), Sequence::ZERO));
         let ids = Vec::from_iter(is_id.then(|| (0, IdHash::of(&number.to_le_bytes()))));
         let offsets = Offset::new(number)..Offset::new(number + 1);
-        let batch = StoredBatch { offsets, time, committed: Offset::new(number), stamp, ids: &ids };
+        let batch = StoredBatch { offsets, time, committed: Offset::new(number), stamp, is_kafka: false, ids: &ids };
         held.with(|state| state.apply(&batch, LIFETIMES));
         memory.make_room(time);
     }
@@ -246,7 +246,7 @@ mod tests {
             let stamp =
                 (ProducerId::wrapping(number % count), ProducerEpoch::default(), Sequence::wrapping(number / count));
             let (offsets, committed) = (Offset::new(number)..Offset::new(number + 1), Offset::new(number));
-            let batch = StoredBatch { offsets, time: now, committed, stamp: Some(stamp), ids: &[] };
+            let batch = StoredBatch { offsets, time: now, committed, stamp: Some(stamp), is_kafka: false, ids: &[] };
             held.with(|state| state.apply(&batch, LIFETIMES));
             memory.make_room(now);
             assert_eq!(held.with(|state| state.table.len()) as u64, count);

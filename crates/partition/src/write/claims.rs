@@ -16,6 +16,8 @@ pub(crate) struct Claims {
     pub(crate) refuses_duplicate: bool,
     /// Whether the messages must not be judged one by one.
     pub(crate) is_atomic: bool,
+    /// Whether the messages are a batch from a producer of Kafka.
+    pub(crate) is_kafka: bool,
 }
 
 impl Claims {
@@ -49,7 +51,7 @@ impl Claims {
 
     /// The form that the rule judges.
     pub(crate) fn of(&self, count: u32) -> Claim<'_> {
-        Claim { count, stamp: self.stamp, ids: &self.ids }
+        Claim { count, stamp: self.stamp, is_kafka: self.is_kafka, ids: &self.ids }
     }
 }
 
@@ -71,6 +73,7 @@ impl BatchClaims {
     pub(crate) fn add(&mut self, count: u32, next: &Claims) {
         if count == 0 {
             self.claims.stamp = next.stamp;
+            self.claims.is_kafka = next.is_kafka;
         }
         self.claims.ids.extend(next.ids.iter().map(|(position, id)| (count + position, *id)));
         self.known_ids.extend(next.ids.iter().map(|(_, id)| *id));

@@ -243,7 +243,8 @@ impl<'a> Cycle<'a> {
             Ok(appended) => {
                 let (offsets, time, committed) = (appended.offsets.clone(), appended.time, open.log.high_watermark());
                 let stamp = claims.stamp.map(|first| (first.producer, first.epoch, first.sequence));
-                let stored = StoredBatch { offsets, time, committed, stamp, ids: &claims.ids };
+                let stored =
+                    StoredBatch { offsets, time, committed, stamp, is_kafka: claims.is_kafka, ids: &claims.ids };
                 open.producers.on_appended(&stored, HEADER_BYTES + self.batch_payload_bytes);
                 open.on_appended();
                 let context = &open.context;

@@ -123,10 +123,11 @@ impl Terms<'_> {
         // The leader sets this flag, if it compares the ids.
         batch.announce_message_ids(false);
         let ids = if self.compares_ids && batch.has_message_ids() { hashed_ids(&batch.open()) } else { Vec::new() };
+        let is_kafka = batch.is_verbatim();
         Some(Proposal {
             payload_bytes: batch.payload_bytes(),
             records: Records::Encoded(batch, order),
-            claims: Claims { stamp, ids, refuses_duplicate: false, is_atomic: true },
+            claims: Claims { stamp, ids, refuses_duplicate: false, is_atomic: true, is_kafka },
             ack_policy,
             expected_offset: expected_offset.map_or(-1, |offset| i64::try_from(offset.get()).unwrap_or(i64::MAX)),
             reply,
@@ -233,7 +234,12 @@ impl GatheredProposal {
         let refuses_duplicate = refuses_duplicate(first.message.header_pairs());
         Self {
             records,
-            claims: Claims { stamp: first.stamp, ids: Vec::new(), refuses_duplicate, is_atomic: first.rest.is_some() },
+            claims: Claims {
+                stamp: first.stamp,
+                refuses_duplicate,
+                is_atomic: first.rest.is_some(),
+                ..Claims::default()
+            },
             payload_bytes: 0,
             ack_policy: first.ack_policy,
             expected_offset: first.expected_offset,

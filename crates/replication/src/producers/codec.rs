@@ -23,7 +23,7 @@ use liftbridge_types::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use crate::producers::Producers;
 use crate::producers::message_ids::{IdHash, StoredId};
-use crate::producers::runs::Run;
+use crate::producers::runs::{Origin, Run};
 
 /// Stored on disk: never reuse a number.
 const VERSION: u8 = 1;
@@ -71,7 +71,7 @@ impl Producers {
                 let run = cursor.run().filter(|run| previous_end <= run.offset && run.end() <= end)?;
                 previous_end = run.end();
                 starts.push((run.offset, run.end()));
-                state.table.add(id, run, last_time);
+                state.table.add(id, run, last_time, Origin::EncodedState);
             }
         }
         starts.sort_unstable();

@@ -4,13 +4,16 @@
 //! must not pass for a duplicate.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use liftbridge_types::{Offset, ProducerEpoch, Sequence};
 
 use crate::producers::Verdict;
 
-/// How many committed runs are kept at least. The Rust client has up to 64 batches without an answer, Kafka's have 5.
+/// How many committed runs are kept at least. The Rust client has up to 64 batches without an answer.
 const RUNS_KEPT: usize = 64;
+/// The same for Kafka's producers, which have up to 5.
+const KAFKA_RUNS_KEPT: usize = 8;
 /// How many committed messages are kept at least. It is the default window of the Rust client.
 const MESSAGES_KEPT: u64 = 4096;
 /// Batches join a run only up to this length. Compaction keeps the headers of all batches in the runs.
@@ -51,6 +54,17 @@ impl Run {
     }
 }
 
+/// Where a new run comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// It may join the run before it.
+    Batch,
+    /// It stays a run of its own, so that the borders of the batch are known.
+    KafkaBatch,
+    /// It stays as it was when the state was encoded.
+    EncodedState,
+}
+
 /// The runs of one producer, by ascending offset.
 #[derive(Debug)]
 pub(super) struct Runs {
@@ -78,9 +92,9 @@ impl Runs {
     }
 
     /// Adds messages behind all others.
-    pub(super) fn push(&mut self, run: Run) {
+    pub(super) fn push(&mut self, run: Run, origin: Origin) {
         self.message_count += u64::from(run.count);
-        match self.runs.back_mut() {
+        match self.runs.back_mut().filter(|_| origin == Origin::Batch) {
             Some(last) if last.is_continued_by(&run) && last.count.saturating_add(run.count) <= JOINED_MESSAGES_MAX => {
                 last.count += run.count;
             }
@@ -89,8 +103,11 @@ impl Runs {
     }
 
     /// Drops the runs that no client repeats any more.
-    pub(super) fn prune(&mut self, committed: Offset) {
-        self.keep(committed, RUNS_KEPT, MESSAGES_KEPT);
+    pub(super) fn prune(&mut self, committed: Offset, origin: Origin) {
+        match origin {
+            Origin::KafkaBatch => self.keep(committed, KAFKA_RUNS_KEPT, 0),
+            Origin::Batch | Origin::EncodedState => self.keep(committed, RUNS_KEPT, MESSAGES_KEPT),
+        }
     }
 
     /// Keeps only `count` committed runs, and frees the memory of the others.
@@ -151,6 +168,13 @@ impl Runs {
             later_count += u64::from(run.count);
         }
         Verdict::Forgotten { last }
+    }
+
+    /// Whether one batch of Kafka has exactly these offsets. A very large batch has several runs, and all but its last
+    /// one are full.
+    pub(super) fn has_batch(&self, offsets: Range<Offset>) -> bool {
+        let mut runs = self.runs.iter().skip_while(|run| run.offset != offsets.start);
+        runs.find(|run| run.count < u16::MAX || run.end() >= offsets.end).is_some_and(|run| run.end() == offsets.end)
     }
 
     /// The number of messages from the run at `index` up to the next gap in sequences or offsets.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use liftbridge_types::{Offset, ProducerEpoch, ProducerId, Sequence, Stamp, Timestamp};
 
-use crate::producers::runs::{Run, Runs};
-use crate::producers::{StoredBatch, Verdict};
+use crate::producers::runs::{Origin, Run, Runs};
+use crate::producers::{Claim, StoredBatch, Verdict};
 
 /// The memory of a producer without its runs: its entries in two trees whose nodes are half full, and an allocation.
 const PRODUCER_BYTES: usize = 176;
@@ -109,21 +109,22 @@ impl ProducerTable {
         let Some((id, epoch, mut first)) = batch.stamp else { return };
         self.passed_over.remove(&id);
         let mut offset = batch.offsets.start;
+        let origin = if batch.is_kafka { Origin::KafkaBatch } else { Origin::Batch };
         while let Some(run) = (Run { offset, first, count: u16::MAX, epoch }).before(batch.offsets.end) {
-            self.add(id, run, batch.time);
+            self.add(id, run, batch.time, origin);
             (offset, first) = (run.end(), run.last().plus(1));
         }
     }
 
     /// Adds a run. Its offsets lie behind all others of its producer, and belong to no other producer.
-    pub(super) fn add(&mut self, id: ProducerId, run: Run, time: Timestamp) {
+    pub(super) fn add(&mut self, id: ProducerId, run: Run, time: Timestamp, origin: Origin) {
         let producer = self.producers.entry(id).or_insert_with(|| Producer { runs: Runs::new(), last_time: time });
         if let Some(newest) = producer.runs.newest() {
             self.by_last_use.remove(&newest.end());
             self.run_capacity -= producer.runs.capacity();
         }
-        producer.runs.push(run);
-        producer.runs.prune(self.committed);
+        producer.runs.push(run, origin);
+        producer.runs.prune(self.committed, origin);
         producer.last_time = time;
         self.run_capacity += producer.runs.capacity();
         self.by_last_use.insert(run.end(), id);
@@ -166,8 +167,8 @@ impl ProducerTable {
         self.passed_over.insert(stamp.producer, (stamp.epoch, stamp.sequence));
     }
 
-    /// Decides about `count` messages by their stamps alone.
-    pub(super) fn judge(&self, stamp: Stamp, count: u32) -> Verdict {
+    /// Decides about the messages by their stamps alone.
+    pub(super) fn judge(&self, stamp: Stamp, &Claim { count, is_kafka, .. }: &Claim<'_>) -> Verdict {
         let passed_over = self.passed_over.get(&stamp.producer).filter(|(epoch, _)| *epoch == stamp.epoch);
         let follows_passed_over = passed_over.is_some_and(|(_, passed)| stamp.after == Some(*passed));
         let known = self.producers.get(&stamp.producer).and_then(|it| Some((&it.runs, it.runs.newest()?)));
@@ -183,10 +184,17 @@ impl ProducerTable {
             return Verdict::Fenced;
         }
         if stamp.epoch == newest.epoch && !stamp.sequence.is_after(last) {
-            return runs.judge_repeated(newest, stamp.sequence, count);
+            return match runs.judge_repeated(newest, stamp.sequence, count) {
+                Verdict::RepeatsStamp(offset) if is_kafka && !runs.has_batch(offset..offset.plus(count.into())) => {
+                    Verdict::OutOfSequence { last }
+                }
+                verdict => verdict,
+            };
         }
         let follows = match stamp.after {
             Some(after) => follows_passed_over || (after == last && stamp.sequence.is_after(last)),
+            // Kafka's door does not say which message a batch follows. A new epoch begins with sequence 0.
+            None if is_kafka && stamp.epoch > newest.epoch => stamp.sequence == Sequence::ZERO,
             // A request names no message before sequence 0, also when the sequences begin again.
             None => stamp.epoch > newest.epoch || stamp.sequence == last.plus(1),
         };

@@ -12,6 +12,8 @@ struct Log {
     state: Producers,
     end: Offset,
     now: Timestamp,
+    /// Whether the next batches are those of a Kafka producer.
+    is_kafka: bool,
 }
 
 fn stamp(producer: u64, epoch: u32, sequence: u32) -> Stamp {
@@ -28,17 +30,19 @@ fn last(sequence: u32) -> Sequence {
 
 impl Log {
     fn new() -> Self {
-        Self { state: Producers::new(7), end: Offset::ZERO, now: Timestamp::EPOCH }
+        Self { state: Producers::new(7), end: Offset::ZERO, now: Timestamp::EPOCH, is_kafka: false }
     }
 
     fn offer(&mut self, stamp: Option<Stamp>, count: u32, ids: &[&str]) -> Verdict {
         let ids: Vec<_> = (0..).zip(ids.iter().map(|id| IdHash::of(id.as_bytes()))).collect();
-        let verdict = self.state.judge(&Claim { count, stamp, ids: &ids }, self.now, LIFETIMES.ids);
+        let is_kafka = self.is_kafka;
+        let verdict = self.state.judge(&Claim { count, stamp, is_kafka, ids: &ids }, self.now, LIFETIMES.ids);
         if verdict == Verdict::Store {
             let (committed, offsets) = (self.end, self.end..self.end.plus(count.into()));
             let stamp = stamp.map(|stamp| (stamp.producer, stamp.epoch, stamp.sequence));
             self.end = offsets.end;
-            self.state.apply(&StoredBatch { offsets, time: self.now, committed, stamp, ids: &ids }, LIFETIMES);
+            self.state
+                .apply(&StoredBatch { offsets, time: self.now, committed, stamp, is_kafka, ids: &ids }, LIFETIMES);
             self.now = self.now.plus(Duration::from_nanos(count.into()));
         }
         verdict
@@ -61,6 +65,34 @@ impl Log {
         log.stamped(stamp(1, 0, 5), 3);
         log
     }
+}
+
+#[test]
+fn only_a_whole_batch_of_kafka_is_a_repetition() {
+    let mut log = Log { is_kafka: true, ..Log::new() };
+    for (first, count) in [(0, 3), (3, 2), (5, 70_000)] {
+        assert_eq!(log.stamped(stamp(1, 0, first), count), Verdict::Store);
+    }
+    for is_restarted in [false, true] {
+        if is_restarted {
+            log.state = Producers::decode(&log.state.encode_before(log.end, usize::MAX), log.end, 7).unwrap();
+        }
+        for (first, count) in [(0, 3), (3, 2), (5, 70_000)] {
+            assert_eq!(log.stamped(stamp(1, 0, first), count), Verdict::RepeatsStamp(Offset::new(first.into())));
+        }
+        for (first, count) in [(0, 1), (1, 2), (0, 5), (2, 2), (5, 1)] {
+            let verdict = log.stamped(stamp(1, 0, first), count);
+            assert_eq!(verdict, Verdict::OutOfSequence { last: last(70_004) }, "{count} from {first}");
+        }
+    }
+}
+
+#[test]
+fn a_new_epoch_of_kafka_begins_with_sequence_zero() {
+    let mut log = Log { is_kafka: true, ..Log::new() };
+    log.stamped(stamp(1, 0, 0), 3);
+    assert_eq!(log.stamped(Stamp { after: None, ..stamp(1, 1, 3) }, 1), Verdict::OutOfSequence { last: last(2) });
+    assert_eq!(log.stamped(stamp(1, 1, 0), 1), Verdict::Store);
 }
 
 #[test]

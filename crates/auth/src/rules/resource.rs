@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use liftbridge_types::KAFKA_GROUPS;
+
 /// A kind of resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
@@ -65,9 +67,10 @@ impl<'a> Resource<'a> {
         }
     }
 
-    /// Whether only a rule with its full name reaches it. This keeps `*` away from the servers' own streams.
+    /// Whether only a rule with its full name reaches it. This keeps `*` away from the servers' own streams. Users
+    /// have streams that begin with `__` too, such as Debezium's heartbeats.
     pub(super) fn is_hidden(self) -> bool {
-        self.kind == Kind::Stream && self.name.starts_with("__")
+        self.kind == Kind::Stream && matches!(self.name, "__activity" | "__audit" | "__cursors" | KAFKA_GROUPS)
     }
 }
 

@@ -92,7 +92,7 @@ fn a_rule_that_could_never_match_is_refused_with_the_reason() {
 
 fn any_rule() -> impl Strategy<Value = Rule> {
     let text = "(allow|deny) (ada|user:everybody|everybody|role:writers) (read|write|all|Publish|Subscribe|read,manage) \
-                (stream:(__)?[ab]{0,3}\\*?|group:[ab]{1,2}\\*?|subject:([ab*]\\.){0,2}([ab*>]|a\\*)|cluster)";
+                (stream:(__audit|(__)?[ab]{0,3})\\*?|group:[ab]{1,2}\\*?|subject:([ab*]\\.){0,2}([ab*>]|a\\*)|cluster)";
     proptest::string::string_regex(text).unwrap().prop_filter_map("no rule", |text| text.parse().ok())
 }
 
@@ -100,7 +100,7 @@ proptest! {
     #[test]
     fn masks_decide_like_a_loop_over_all_rules(
         rules in prop::collection::vec(any_rule(), 0..20),
-        resource in "stream:(__)?[ab]{1,3}|group:[ab]{1,3}|subject:([ab*]\\.){0,2}([ab*>]|ab)|cluster",
+        resource in "stream:(__audit|(__)?[ab]{1,3})|group:[ab]{1,3}|subject:([ab*]\\.){0,2}([ab*>]|ab)|cluster",
     ) {
         let resource = Resource::parse(&resource).unwrap();
         let rights = policy(rules.clone()).rights_of(&Identity::new(Source::Agreed, "ada"));
@@ -118,5 +118,14 @@ proptest! {
     #[test]
     fn a_rule_is_read_as_it_is_written(rule in any_rule()) {
         prop_assert_eq!(rule.to_string().parse(), Ok(rule));
+    }
+}
+
+#[test]
+fn a_prefix_reaches_every_stream_but_those_of_the_servers() {
+    let rule: Rule = "allow ada all stream:__*".parse().unwrap();
+    assert!(rule.reaches(Resource::stream("__debezium-heartbeat.cdc")));
+    for name in ["__activity", "__audit", "__cursors", "__kafka_groups"] {
+        assert!(!rule.reaches(Resource::stream(name)), "{name}");
     }
 }

@@ -1,5 +1,7 @@
 //! Between Kafka's ACLs and our rules. One ACL is one rule.
 
+use std::ops::RangeInclusive;
+
 use liftbridge_auth::{Action, ActionSet, Kind, Named, Resource, Rule, Scope, Target};
 use liftbridge_gate::Need;
 use liftbridge_kafka_codec::ErrorCode;
@@ -11,7 +13,14 @@ use crate::session::Client;
 
 /// In a filter, this matches every value of a field.
 const ANY: i8 = 1;
-const KINDS: [(i8, Kind); 3] = [(2, Kind::Stream), (3, Kind::Group), (4, Kind::Cluster)];
+const KINDS: [(i8, Kind); 3] = [(2, Kind::Stream), (3, Kind::Group), (CLUSTER, Kind::Cluster)];
+const CLUSTER: i8 = 4;
+/// From topics to users, and from `All` to `TwoPhaseCommit`.
+const RESOURCE_TYPES: RangeInclusive<i8> = 2..=7;
+const ALL_OPERATIONS: RangeInclusive<i8> = ALL..=15;
+/// An ACL that decides nothing here, such as `IdempotentWrite`, must still be listed and deleted: tools such as
+/// Terraform read it back. So it is kept as a rule about a group with this name, followed by `TYPE/OPERATION/NAME`.
+const KEPT: &str = "__kafka-acl/";
 // The types of patterns. A filter with `MATCH` finds the ACLs that apply to a name.
 const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
@@ -19,6 +28,7 @@ const PREFIXED: i8 = 4;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 const ALL: i8 = 2;
+const CREATE: i8 = 5;
 const CLUSTER_NAME: &str = "kafka-cluster";
 const WILDCARD: &str = "*";
 
@@ -64,8 +74,12 @@ pub(super) fn authorized_operations(client: &Client, resource: Resource<'_>, is_
 
 pub(super) fn rule_of(acl: &AclCreation) -> Result<Rule, Failure> {
     let invalid = |text: &dyn std::fmt::Display| Failure::new(ErrorCode::INVALID_REQUEST, text);
-    let kind = KINDS.iter().find(|(number, _)| *number == acl.resource_type).map(|(_, kind)| *kind);
-    let kind = kind.ok_or_else(|| invalid(&"only topics, groups and the cluster have ACLs"))?;
+    if !RESOURCE_TYPES.contains(&acl.resource_type) || !ALL_OPERATIONS.contains(&acl.operation) {
+        return Err(invalid(&"an ACL needs one type of resource and one operation"));
+    }
+    if acl.resource_name.is_empty() || (acl.resource_type == CLUSTER && acl.resource_name != CLUSTER_NAME) {
+        return Err(invalid(&"a resource needs a name, and that of the cluster is `kafka-cluster`"));
+    }
     if acl.host != WILDCARD {
         return Err(invalid(&"ACLs cannot depend on the client's host: use `*`"));
     }
@@ -86,12 +100,39 @@ pub(super) fn rule_of(acl: &AclCreation) -> Result<Rule, Failure> {
         ALLOW | DENY => acl.permission_type == DENY,
         _ => return Err(invalid(&"an ACL allows or denies")),
     };
-    let actions =
-        operations(kind, denies).find(|(operation, _)| *operation == acl.operation).map(|(_, actions)| actions);
-    let unknown = "no rule means this operation on this resource. To create topics, allow `Create` on topics; idempotence needs no ACL";
-    Rule { target, scope: Scope::new(kind, named), denies, actions: actions.ok_or_else(|| invalid(&unknown))? }
-        .checked()
-        .map_err(|error| invalid(&error))
+    let (scope, actions) = meaning(acl, &named, denies).unwrap_or_else(|| {
+        let group = |name| format!("{KEPT}{}/{}/{name}", acl.resource_type, acl.operation).into();
+        let named = match named {
+            Named::Name(name) => Named::Name(group(name)),
+            Named::Prefix(prefix) => Named::Prefix(group(prefix)),
+        };
+        (Scope::Group(named), Action::DescribeConsumerGroups.into())
+    });
+    Rule { target, scope, denies, actions }.checked().map_err(|error| invalid(&error))
+}
+
+/// The resources and the actions of an ACL. `None` if it decides nothing here.
+fn meaning(acl: &AclCreation, named: &Named, denies: bool) -> Option<(Scope, ActionSet)> {
+    if (acl.resource_type, acl.operation) == (CLUSTER, CREATE) {
+        return Some((Scope::Stream(Named::Prefix("".into())), Action::CreateStream.into()));
+    }
+    let (_, kind) = KINDS.into_iter().find(|(number, _)| *number == acl.resource_type)?;
+    let (_, actions) = operations(kind, denies).find(|(operation, _)| *operation == acl.operation)?;
+    Some((Scope::new(kind, named.clone()), actions))
+}
+
+/// The ACL that is kept in this one about a group. See [`KEPT`].
+fn kept_in(acl: &AclCreation) -> Option<AclCreation> {
+    let (resource_type, rest) = acl.resource_name.strip_prefix(KEPT)?.split_once('/')?;
+    let (operation, name) = rest.split_once('/')?;
+    let (pattern, name) = if name.is_empty() { (LITERAL, WILDCARD) } else { (acl.resource_pattern_type, name) };
+    Some(AclCreation {
+        resource_type: resource_type.parse().ok()?,
+        resource_name: name.to_owned(),
+        resource_pattern_type: pattern,
+        operation: operation.parse().ok()?,
+        ..acl.clone()
+    })
 }
 
 /// The ACLs that show a rule, and whether each of them means the whole rule.
@@ -121,11 +162,18 @@ pub(super) fn acls_of(rule: &Rule) -> (Vec<AclCreation>, bool) {
         operation,
         permission_type: if rule.denies { DENY } else { ALLOW },
     };
-    let whole = Vec::from_iter(
+    if let Some(kept) = kept_in(&acl(ALL)).filter(|kept| rule_of(kept).is_ok_and(|its| its == *rule)) {
+        return (vec![kept], true);
+    }
+    let mut whole = Vec::from_iter(
         operations(kind, rule.denies)
             .filter(|(_, actions)| *actions == rule.actions)
             .map(|(operation, _)| acl(operation)),
     );
+    let on_cluster = AclCreation { resource_type: CLUSTER, resource_name: CLUSTER_NAME.to_owned(), ..acl(CREATE) };
+    if kind == Kind::Stream && rule_of(&on_cluster).is_ok_and(|its| its == *rule) {
+        whole.push(on_cluster);
+    }
     if !whole.is_empty() {
         return (whole, true);
     }
@@ -155,19 +203,28 @@ mod tests {
 
     #[test]
     fn every_acl_is_shown_as_it_was_created() {
-        for (operation, kind, ..) in OPERATIONS {
-            for permission_type in [ALLOW, DENY] {
+        let types = RESOURCE_TYPES.flat_map(|resource_type| ALL_OPERATIONS.map(move |it| (resource_type, it)));
+        for (resource_type, operation) in types {
+            let names: &[_] = match resource_type {
+                CLUSTER => &[(LITERAL, CLUSTER_NAME)],
+                _ => &[(LITERAL, "orders"), (PREFIXED, "orders"), (LITERAL, WILDCARD)],
+            };
+            for (permission_type, (pattern, name)) in names.iter().flat_map(|name| [(ALLOW, name), (DENY, name)]) {
                 let acl = AclCreation {
-                    resource_type: KINDS.iter().find(|(_, known)| known == kind).unwrap().0,
-                    resource_name: if *kind == Kind::Cluster { CLUSTER_NAME } else { "orders" }.to_owned(),
-                    resource_pattern_type: LITERAL,
+                    resource_type,
+                    resource_name: (*name).to_owned(),
+                    resource_pattern_type: *pattern,
                     principal: "User:ada".to_owned(),
                     host: WILDCARD.to_owned(),
-                    operation: *operation,
+                    operation,
                     permission_type,
                 };
-                let (shown, is_whole) = acls_of(&rule_of(&acl).unwrap());
+                let rule = rule_of(&acl).unwrap();
+                let (shown, is_whole) = acls_of(&rule);
                 assert!(is_whole && shown.contains(&acl), "{acl:?}");
+                if (resource_type, operation, permission_type) == (CLUSTER, CREATE, ALLOW) {
+                    assert_eq!(rule, "allow ada CreateStream stream:*".parse().unwrap());
+                }
             }
         }
     }

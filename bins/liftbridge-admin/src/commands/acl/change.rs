@@ -17,7 +17,7 @@ pub(crate) struct RuleArguments {
     /// Actions to deny.
     #[arg(long, value_name = "ACTIONS", value_delimiter = ',')]
     deny: Vec<String>,
-    /// A stream, or a prefix such as 'orders-*'. Only a full name reaches a stream that begins with `__`.
+    /// A stream, or a prefix such as 'orders-*'. Only a full name reaches the servers' own streams.
     #[arg(long, value_name = "NAME")]
     stream: Vec<String>,
     /// A consumer group, or a prefix.

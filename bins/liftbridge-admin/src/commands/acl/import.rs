@@ -26,7 +26,7 @@ const NOTES: [&str; 5] = [
     "Go did not check consumer groups. Consumers now need `acl add USER --allow read --group GROUP`.",
     "Go did not check the subjects of new streams. Creators now need `acl add USER --allow AttachSubject --subject SUBJECT`.",
     "`FetchMetadata` needs no rule: every client with a name may connect, and sees the streams on which it has a right. `Subscribe` and `Publish` include `FetchPartitionMetadata`.",
-    "A prefix does not reach streams that begin with `__`. Their readers need rules with the full name.",
+    "A prefix does not reach the servers' own streams, such as `__activity`. Their readers need rules with the full name.",
     "A server with a policy file ignores these rules. Set `acl mode enforce` before you remove its `tls.client.authz` settings, or it is open to all.",
 ];
 

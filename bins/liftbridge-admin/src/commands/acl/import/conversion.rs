@@ -86,7 +86,7 @@ impl Conversion {
         }
     }
 
-    /// `keyMatch` reaches streams that begin with `__`, and a prefix does not. So a denial must name those that a rule
+    /// `keyMatch` reaches the servers' own streams, and a prefix does not. So a denial must name those that a rule
     /// allows.
     fn deny_internal_streams(&mut self) {
         let internal = self.rules.iter().filter_map(|rule| match &rule.scope {

@@ -41,7 +41,16 @@ impl NewPasswordArguments {
                 text
             }
         };
-        Password::new(&text).map_err(Failure::usage)
+        let password = Password::new(&text).map_err(Failure::usage)?;
+        if password.prepared().is_some() {
+            // The command goes on if standard error is closed.
+            let _ = writeln!(
+                io::stderr(),
+                "warning: the password has characters that SASLprep changes. It counts as it is typed, as in Kafka, so \
+                 clients that apply SASLprep cannot use it for SCRAM"
+            );
+        }
+        Ok(password)
     }
 }
 

@@ -31,10 +31,13 @@ impl Password {
         &self.0
     }
 
-    /// The text after SASLprep (RFC 4013). A text that SASLprep refuses stays as it is, as in PostgreSQL.
-    pub(super) fn prepared(&self) -> Zeroizing<String> {
-        let prepared = stringprep::saslprep(&self.0).ok().filter(|prepared| !prepared.is_empty());
-        prepared.map_or_else(|| self.0.clone(), |prepared| Zeroizing::new(prepared.into_owned()))
+    /// The password after SASLprep (RFC 4013), if that changes it and does not refuse it.
+    ///
+    /// New verifiers are those of the password as it is typed, because Kafka and most of its clients take it so.
+    /// PostgreSQL and earlier releases made them of this form. A client tries it after a refusal.
+    pub fn prepared(&self) -> Option<Self> {
+        let prepared = Zeroizing::new(stringprep::saslprep(&self.0).ok()?.into_owned());
+        (!prepared.is_empty() && prepared != self.0).then_some(Self(prepared))
     }
 }
 

@@ -103,16 +103,20 @@ impl Verifier {
         let iterations = iterations.clamp(*ITERATIONS.start(), *ITERATIONS.end());
         let mut salted = Zeroizing::new(vec![0; hash.length()]);
         let rounds = NonZero::new(iterations).expect("the range begins above zero");
-        pbkdf2::derive(hash.algorithms().1, rounds, salt, password.prepared().as_bytes(), &mut salted);
+        pbkdf2::derive(hash.algorithms().1, rounds, salt, password.expose().as_bytes(), &mut salted);
         let client_key = Zeroizing::new(hash.hmac(&salted, b"Client Key"));
         let (stored_key, server_key) = (hash.digest(&client_key), hash.hmac(&salted, b"Server Key"));
         (Self { hash, iterations, salt: salt.to_vec(), stored_key, server_key }, client_key)
     }
 
-    /// Whether this is the verifier of the password. This takes milliseconds.
+    /// Whether this is the verifier of the password, or of its [prepared](Password::prepared) form. This takes
+    /// milliseconds.
     pub fn accepts(&self, password: &Password) -> bool {
-        let (derived, _) = Self::derive(self.hash, password, &self.salt, self.iterations);
-        is_same_secret(&derived.stored_key, &self.stored_key)
+        let is_of = |password: &Password| {
+            let (derived, _) = Self::derive(self.hash, password, &self.salt, self.iterations);
+            is_same_secret(&derived.stored_key, &self.stored_key)
+        };
+        is_of(password) || password.prepared().is_some_and(|prepared| is_of(&prepared))
     }
 
     /// The text form. It lets its reader guess the password offline, so it must not reach a log.
@@ -223,14 +227,28 @@ mod tests {
 
     #[test]
     fn verifiers_accept_only_their_password_also_after_their_text_form() {
-        let made = Verifiers::new(&Password::new("I\u{ad}X").unwrap(), &[7; SALT_BYTES], 4096);
+        let made = Verifiers::new(&Password::new("IX").unwrap(), &[7; SALT_BYTES], 4096);
         let read: Verifiers = made.expose().parse().unwrap();
         assert_eq!(read, made);
         for verifier in ScramHash::ALL.map(|hash| read.get(hash).unwrap()) {
-            assert!(verifier.accepts(&Password::new("\u{2168}").unwrap()), "SASLprep gives `IX` for both");
+            assert!(verifier.accepts(&Password::new("\u{2168}").unwrap()), "SASLprep gives `IX`");
             assert!(!verifier.accepts(&Password::new("ix").unwrap()));
         }
         assert_eq!(format!("{read:?}"), "Verifiers([SCRAM-SHA-256$***, SCRAM-SHA-512$***])");
+    }
+
+    #[test]
+    fn a_verifier_is_that_of_the_typed_bytes_as_in_kafka() {
+        for text in ["80m\u{b2}", "a\u{a0}b", "\u{ff21}", "e\u{301}", "I\u{ad}X"] {
+            let password = Password::new(text).unwrap();
+            for verifier in Verifiers::new(&password, &[7; SALT_BYTES], 4096).0 {
+                let Verifier { hash, salt, stored_key, .. } = &verifier;
+                let mut salted = vec![0; hash.length()];
+                pbkdf2::derive(hash.algorithms().1, NonZero::new(4096).unwrap(), salt, text.as_bytes(), &mut salted);
+                assert_eq!(hash.digest(&hash.hmac(&salted, b"Client Key")), *stored_key, "{text}");
+                assert!(verifier.accepts(&password));
+            }
+        }
     }
 
     #[test]

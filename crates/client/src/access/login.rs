@@ -95,6 +95,14 @@ impl Access {
     /// # Errors
     /// `Unauthenticated` when the name or the password is wrong, or the user's store has no verifiers, like LDAP.
     pub async fn login(&self, user: &str, password: &Password) -> Result<Token, CallError> {
+        let outcome = self.login_with(user, password).await;
+        match other_form(password, outcome.as_ref().err()) {
+            Some(prepared) => self.login_with(user, &prepared).await,
+            None => outcome,
+        }
+    }
+
+    async fn login_with(&self, user: &str, password: &Password) -> Result<Token, CallError> {
         let call = |LoginClient(mut auth), request: Request<()>| async move {
             let (exchange, requests) = Exchange::begin(user);
             let mut answers = auth.authenticate(request.map(|()| requests)).await?.into_inner();
@@ -113,6 +121,14 @@ impl Access {
     /// # Errors
     /// `Unauthenticated` when the name or the old password is wrong.
     pub async fn change_password(&self, user: &str, old: &Password, new: &Password) -> Result<(), CallError> {
+        let outcome = self.change_password_with(user, old, new).await;
+        match other_form(old, outcome.as_ref().err()) {
+            Some(prepared) => self.change_password_with(user, &prepared, new).await,
+            None => outcome,
+        }
+    }
+
+    async fn change_password_with(&self, user: &str, old: &Password, new: &Password) -> Result<(), CallError> {
         let iterations = match self.who_am_i().await {
             Err(error) if error.is_denied() => ITERATIONS_DEFAULT,
             caller => caller?.scram_iterations,
@@ -131,6 +147,11 @@ impl Access {
         };
         self.ask((), call, Ok).await
     }
+}
+
+/// The form of a password to try after an error. A challenge does not tell which form its verifier was made of.
+fn other_form(password: &Password, error: Option<&CallError>) -> Option<Password> {
+    error.filter(|error| error.code == tonic::Code::Unauthenticated).and_then(|_| password.prepared())
 }
 
 /// The client's side of one login.

@@ -49,6 +49,16 @@ async fn only_a_server_that_knows_the_old_password_gets_the_new_verifiers() {
 }
 
 #[tokio::test]
+async fn a_password_logs_in_whether_or_not_its_verifier_was_made_after_saslprep() {
+    for stored in ["80m\u{b2}", "80m2"] {
+        let broker = broker_with_password(stored).await;
+        let access = broker.client().await.access();
+        access.login("ada", &password("80m\u{b2}")).await.unwrap();
+        access.change_password("ada", &password("80m\u{b2}"), &password("new")).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn an_aborted_call_is_not_repeated() {
     let broker = MockBroker::start().await;
     let access = broker.client().await.access();

@@ -1,6 +1,7 @@
 """The bridge between Apache Kafka and Liftbridge."""
 
 import subprocess
+import time
 
 import pytest
 from confluent_kafka import Producer, TopicPartition
@@ -94,6 +95,72 @@ def test_only_committed_transactions_are_copied(kafka, server, bridge, topic, op
     succeed(bridge(kafka, server, "--once", *options))
     assert values(server, topic) == [b"1", b"2", b"3"]
     assert options or contents(server, topic) == contents(kafka, topic)
+
+
+def test_finish_leaves_no_record_behind_an_open_transaction(kafka, server, bridge, topic, cleanup, tmp_path):
+    Admin(kafka).create(topic)
+    producer, finish = Producer(config(kafka, transactional_id=topic)), bridge(kafka, server, "--finish")
+    producer.init_transactions(DEADLINE)
+    producer.begin_transaction()
+    producer.produce(topic, "aborted")
+    producer.flush(DEADLINE)
+    produce(kafka, topic, ["1", "2"])
+    assert "a transaction is open" in fail([*finish, "--transaction-wait", "0s"])
+    assert Admin(server).configs(topic)["liftbridge.mirror"] == "true"
+
+    waiting = background(cleanup, finish, tmp_path / "bridge.log", "waiting up to")
+    producer.abort_transaction(DEADLINE)
+    assert (waiting.wait(DEADLINE), values(server, topic)) == (0, [b"1", b"2"])
+    succeed(finish)
+    # The copy is now longer than its source, and still lacks a record of it.
+    produce(server, topic, numbered(range(5)))
+    produce(kafka, topic, ["late"])
+    assert "that the copy lacks" in fail(finish)
+
+
+def test_offsets_of_groups_are_copied_while_a_broker_of_the_source_is_dead(cluster, server, bridge, topic, cleanup, tmp_path):
+    admin = Admin(cluster)
+    admin.create(topic)
+    produce(cluster, topic, numbered(range(9)))
+    commit(cluster, topic, topic, 3)
+    background(cleanup, bridge(cluster, server), tmp_path / "bridge.log", "copying")
+    wait_until(lambda: committed(server, topic, topic) == 3, "the first offset")
+    known = admin.list_topics(timeout=DEADLINE)
+    coordinator = admin.describe_consumer_groups([topic])[topic].result(DEADLINE).coordinator
+    used = {str(it.port) for it in (coordinator, known.brokers[known.topics[topic].partitions[0].leader])}
+    dead = next(it for it in cluster.servers if it.address.split(":")[1] not in used)
+    dead.kill()
+    wait_until(lambda: "trying again" in (tmp_path / "bridge.log").read_text(), "the bridge's notice")
+    commit(next(it for it in cluster.servers if it is not dead), topic, topic, 7)
+    wait_until(lambda: committed(server, topic, topic) == 7, "the second offset")
+
+
+@pytest.mark.parametrize("way", ["mirror", "append", "into-kafka"])
+def test_a_moved_topic_keeps_its_times_and_treats_new_ones_as_before(kafka, server, bridge, topic, way):
+    source, target = (server, kafka) if way == "into-kafka" else (kafka, server)
+    limits = {"message.timestamp.before.max.ms": "1", "message.timestamp.after.max.ms": str(2**63 - 1)}
+    configs = limits | {"message.timestamp.type": "LogAppendTime"}
+    Admin(source).create(topic, configs=configs)
+    produce(source, topic, [{"value": "v", "timestamp": int(time.time() + 7200) * 1000}])
+    output = succeed(bridge(source, target, "--finish", *(["--append"] if way == "append" else [])))
+    assert read(target, topic)[0].timestamp()[1] == read(source, topic)[0].timestamp()[1]
+    if way == "append":
+        assert "`message.timestamp.type=LogAppendTime`, which --append does not copy" in output
+    else:
+        wait_until(lambda: configs.items() <= Admin(target).configs(topic).items(), "the configs")
+
+
+def test_a_topic_without_a_cleanup_policy_is_mirrored(kafka, server, bridge, topic):
+    Admin(kafka).create(topic, configs={"cleanup.policy": ""})
+    produce(kafka, topic, ["kept"])
+    succeed(bridge(kafka, server, "--once"))
+    assert (values(server, topic), Admin(server).configs(topic)["cleanup.policy"]) == ([b"kept"], "")
+
+
+def test_the_remedy_for_a_record_without_a_key_is_named(kafka, server, bridge, topic):
+    server.admin("streams", "create", topic, "--compact-enabled", "true")
+    server.admin("publish", topic, "no key")
+    assert "`cleanup.policy=delete`" in fail(bridge(server, kafka, "--once"))
 
 
 def test_the_gaps_of_a_compacted_topic_stay(kafka, server, bridge, topic):

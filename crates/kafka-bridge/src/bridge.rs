@@ -1,6 +1,9 @@
 //! Runs a bridge: finds the topics, starts the copying of each partition, and copies configs and the offsets of groups.
 
+mod finish;
+
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use liftbridge_kafka_codec::ErrorCode;
@@ -14,7 +17,7 @@ use crate::group_offsets::{Offset, copy_group, list_groups};
 use crate::lease::{GROUP_PREFIX, Lease, checkpoints, group_name};
 use crate::options::{BridgeOptions, Event, Until, matches};
 use crate::topics;
-use crate::trouble::Trouble;
+use crate::trouble::{Postponed, Trouble};
 
 /// The most partitions of one process. Each has a fetch in memory, and up to three connections.
 const PARTITIONS_MAX: usize = 1000;
@@ -24,6 +27,13 @@ const PARTITIONS_MAX: usize = 1000;
 struct Topic {
     route: Arc<Route>,
     partitions: Vec<Arc<Copying>>,
+}
+
+impl Topic {
+    /// The offset of the source before which a partition is copied.
+    fn reached(&self, partition: i32) -> Option<i64> {
+        self.partitions.get(usize::try_from(partition).ok()?)?.progress.lock().next
+    }
 }
 
 struct Bridge {
@@ -49,19 +59,15 @@ pub async fn run(
     shared.persist(|| bridge.follow_topics(true), || None).await?;
     tokio::select! {
         copied = bridge.until_copied() => copied?,
-        Err(trouble) = bridge.keep_following() => return Err(trouble),
+        Err(trouble) = bridge.repeat(|| bridge.follow_topics(false)) => return Err(trouble),
+        Err(trouble) = bridge.repeat(|| bridge.copy_groups()) => return Err(trouble),
     }
     for group in shared.persist(|| bridge.copy_groups(), || None).await? {
-        (shared.tell)(Event::Warning(format!(
-            "the group `{group}` has members in the target, so its offsets there were not changed"
-        )));
+        shared.warn(format!("the group `{group}` has members in the target, so its offsets there were not changed"));
     }
     let topics = bridge.topics.lock().clone();
-    for Topic { route, .. } in topics.values().filter(|_| shared.options.until == Until::Finished) {
-        shared.persist(|| route.lease.end(&shared.target), || None).await?;
-        if route.is_mirror {
-            shared.persist(|| topics::end_mirror(&shared.target, &route.target), || None).await?;
-        }
+    if shared.options.until == Until::Finished {
+        finish::finish(&shared, &topics).await?;
     }
     Ok(topics.values().flat_map(|topic| &topic.partitions).map(|it| it.progress.lock().copied_count).sum())
 }
@@ -81,14 +87,17 @@ impl Bridge {
         }
     }
 
-    async fn keep_following(&self) -> Result<std::convert::Infallible, Trouble> {
+    /// Runs a step after each interval, if the bridge does not end by itself.
+    async fn repeat<T, F: Future<Output = Result<T, Trouble>>>(
+        &self,
+        step: impl Fn() -> F,
+    ) -> Result<Infallible, Trouble> {
         if self.shared.options.until != Until::Stopped {
             return std::future::pending().await;
         }
         loop {
             tokio::time::sleep(self.shared.options.interval).await;
-            self.shared.persist(|| self.follow_topics(false), || None).await?;
-            self.shared.persist(|| self.copy_groups(), || None).await?;
+            self.shared.persist(&step, || None).await?;
         }
     }
 
@@ -101,18 +110,22 @@ impl Bridge {
             return Err(Trouble::lasting(format!("the source has no topic `{missing}` that this client may see")));
         }
         let named = all.topics.iter().filter_map(|topic| Some((topic.name.as_deref()?, topic)));
-        let wanted = Vec::from_iter(
-            named.filter(|(name, topic)| topic.error_code == ErrorCode::NONE && matches(&options.topics, name)),
-        );
+        let wanted = Vec::from_iter(named.filter(|(name, _)| matches(&options.topics, name)));
         if wanted.iter().map(|(_, topic)| topic.partitions.len()).sum::<usize>() > PARTITIONS_MAX {
             return Err(Trouble::lasting(format!(
                 "one bridge copies {PARTITIONS_MAX} partitions: run several, with different --topics"
             )));
         }
+        let mut postponed = Postponed::default();
         for (name, topic) in wanted {
-            self.follow_topic(name, topic, all.cluster_id.as_deref().unwrap_or_default()).await?;
+            // A bridge that goes on finds such a topic later. One that ends must not leave it out.
+            if topic.error_code == ErrorCode::NONE {
+                postponed.take(self.follow_topic(name, topic, all.cluster_id.as_deref().unwrap_or_default()).await)?;
+            } else if options.until != Until::Stopped {
+                postponed.take(Trouble::check(&format!("find the topic `{name}`"), topic.error_code, None))?;
+            }
         }
-        Ok(())
+        postponed.check()
     }
 
     async fn follow_topic(
@@ -173,13 +186,8 @@ impl Bridge {
             )));
         }
         if Trouble::only(found.topics)?.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-            topics::create(
-                target,
-                (&copy, of_source.partitions.len()),
-                &topics::configs(source, name).await?,
-                !options.appends,
-            )
-            .await?;
+            let configs = topics::configs(source, name).await?;
+            topics::create(target, (&copy, of_source.partitions.len()), &configs, !options.appends).await?;
         }
         let (of_target, configs) = (target.topic(&copy).await?, topics::configs(target, &copy).await?);
         let is_mirror = topics::is_mirror(&configs);
@@ -193,11 +201,18 @@ impl Bridge {
             if as_mirror.iter().any(|(_, checkpoint)| checkpoint.topic_id == of_source.topic_id) {
                 let text =
                     format!("`{copy}` is no mirror any more: to add later records, use --append --skip-existing");
-                return if options.until == Until::Finished { Ok(None) } else { Err(Trouble::lasting(text)) };
+                if options.until != Until::Finished {
+                    return Err(Trouble::lasting(text));
+                }
+                return finish::check_finished(&self.shared, name, &copy, &as_mirror).await.map(|()| None);
             }
             if !options.appends {
                 self.check_empty(&copy, &of_target).await?;
             }
+        }
+        if !is_mirror && topics::stamps_records(&configs) {
+            self.shared
+                .warn(format!("`{copy}` has `message.timestamp.type=LogAppendTime`, so copied records get new times"));
         }
         let batch_bytes_max =
             configs.get("max.message.bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or(usize::MAX);
@@ -207,6 +222,7 @@ impl Bridge {
             topic_id: of_source.topic_id,
             target: copy,
             is_mirror,
+            was_finished: stored.iter().any(|(_, checkpoint)| checkpoint.is_finished),
             batch_bytes_max,
             lease,
         }))
@@ -219,7 +235,9 @@ impl Bridge {
         of_target: &MetadataResponseTopic,
         target_cluster: &str,
     ) -> Result<(), Trouble> {
-        let (source, groups) = (&self.shared.source, list_groups(&self.shared.source).await?);
+        let (source, mut postponed) = (&self.shared.source, Postponed::default());
+        let groups = list_groups(source, &mut postponed).await?;
+        postponed.check()?;
         for group in [None, Some(target_cluster)]
             .map(|cluster| group_name(name, cluster))
             .iter()
@@ -262,14 +280,15 @@ impl Bridge {
         if options.groups.is_empty() {
             return Ok(in_use);
         }
-        for group in list_groups(source).await? {
+        let mut postponed = Postponed::default();
+        for group in list_groups(source, &mut postponed).await? {
             if matches(&options.groups, &group)
                 && !group.starts_with(GROUP_PREFIX)
-                && !copy_group((source, target), &group, translate).await?
+                && postponed.take(copy_group((source, target), &group, translate).await)? == Some(false)
             {
                 in_use.push(group);
             }
         }
-        Ok(in_use)
+        postponed.check().map(|()| in_use)
     }
 }

@@ -32,7 +32,8 @@ pub(crate) struct Checkpoint {
     pub(crate) next: i64,
     /// The id of the source topic. Another topic of the same name has other records at the same offsets.
     pub(crate) topic_id: Uuid,
-    /// The newest run. The offsets of groups within it can be translated after a restart.
+    /// The newest run. The offsets of groups within it can be translated after a restart. A finished mirror
+    /// has all its offsets here, because the end of its log moves on with its new producers.
     pub(crate) run: Option<Run>,
     pub(crate) sending: Option<Sending>,
     /// Whether `--finish` has ended the bridge. The position stays, so that the command can be repeated.

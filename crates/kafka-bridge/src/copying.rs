@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use liftbridge_kafka_codec::{ErrorCode, Uuid};
+use liftbridge_types::duration_text;
 use parking_lot::Mutex;
 
 use crate::checkpoint::Checkpoint;
@@ -37,6 +38,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    pub(crate) fn warn(&self, text: String) {
+        (self.tell)(Event::Warning(text));
+    }
+
     /// Repeats a step for as long as its troubles may pass. `advance` tells how far it has come.
     pub(crate) async fn persist<T, F: Future<Output = Result<T, Trouble>>>(
         &self,
@@ -59,7 +64,7 @@ impl Shared {
             }
             // A new topic or a new leader causes trouble for a moment.
             if failing > 10 * PAUSES.0 && told.as_ref() != Some(&trouble) {
-                (self.tell)(Event::Warning(format!("{trouble}; trying again")));
+                self.warn(format!("{trouble}; trying again"));
                 told = Some(trouble);
             }
             tokio::time::sleep(pause).await;
@@ -75,6 +80,8 @@ pub(crate) struct Route {
     pub(crate) topic_id: Uuid,
     pub(crate) target: String,
     pub(crate) is_mirror: bool,
+    /// Whether an earlier run has ended with `--finish`.
+    pub(crate) was_finished: bool,
     /// The most bytes of a batch that the target takes.
     pub(crate) batch_bytes_max: usize,
     pub(crate) lease: Lease,
@@ -130,7 +137,7 @@ impl Copying {
         route.check_source(source.topic_id)?;
         let target = Log::find(&shared.target, &route.target, *partition).await?;
         if shared.options.until != Until::Stopped && self.goal.lock().is_none() {
-            let end = source.stable_end().await?;
+            let end = self.find_goal(&source).await?;
             *self.goal.lock() = Some(end);
         }
         let (held, stored) = route.lease.take(&shared.target, *partition).await?;
@@ -150,6 +157,22 @@ impl Copying {
             Attempt { copying: self, source, target, held, stored: stored.clone(), stored_at: Instant::now() };
         attempt.store(stored).await?;
         if route.is_mirror { attempt.mirror().await } else { attempt.append().await }
+    }
+
+    /// An open transaction hides the later records of all producers. Only another run could copy those.
+    async fn find_goal(&self, source: &Log<'_>) -> Result<i64, Trouble> {
+        let end = source.end().await?;
+        if self.shared.options.until == Until::Finished {
+            return Ok(end);
+        }
+        let stable_end = source.stable_end().await?;
+        if stable_end < end {
+            self.shared.warn(format!(
+                "{}/{}: a transaction is open in the source, so this run ends before the offset {stable_end}",
+                self.route.source, self.partition
+            ));
+        }
+        Ok(stable_end)
     }
 
     /// Where a partition without a checkpoint begins. A mirror with records has only lost its checkpoint.
@@ -182,11 +205,38 @@ impl Attempt<'_> {
         self.copying.progress.lock().copied_count += u64::from(record_count);
     }
 
+    /// Tells when `--finish` begins to wait for an open transaction at `next`, and bounds that wait.
+    async fn watch_transaction(&self, next: i64, fetched: &Fetched) -> Result<(), Trouble> {
+        let Copying { shared, route, partition, progress, .. } = self.copying;
+        if shared.options.until != Until::Finished || fetched.end > next || self.source.stable_end().await? > next {
+            progress.lock().held_up_since = None;
+            return Ok(());
+        }
+        let (open, since) =
+            (format!("a transaction is open in the source at the offset {next}"), progress.lock().held_up_since);
+        let wait = duration_text(shared.options.transaction_wait);
+        match since {
+            None => {
+                progress.lock().held_up_since = Some(Instant::now());
+                shared.warn(format!("{}/{partition}: {open}; waiting up to {wait} for its end", route.source));
+            }
+            Some(since) if since.elapsed() >= shared.options.transaction_wait => {
+                return Err(Trouble::lasting(format!(
+                    "{open} after {wait}, so the copy is not finished: run --finish again after the producer's \
+                     `transaction.timeout.ms`, or raise --transaction-wait"
+                )));
+            }
+            Some(_) => {}
+        }
+        Ok(())
+    }
+
     /// The next committed records of the source.
     async fn fetch(&self, next: i64) -> Result<Fetched, Trouble> {
         let trouble = match self.source.fetch(next).await {
             Err(trouble) if trouble.code == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => trouble,
-            outcome => return outcome,
+            Ok(fetched) => return self.watch_transaction(next, &fetched).await.map(|()| fetched),
+            Err(trouble) => return Err(trouble),
         };
         let Copying { shared, route, partition, .. } = self.copying;
         let start = self.source.start().await?;
@@ -198,7 +248,7 @@ impl Attempt<'_> {
         if !shared.options.skips_lost {
             return Err(Trouble::lasting(format!("{lost}: to go on without them, use --skip-lost")));
         }
-        (shared.tell)(Event::Warning(format!("{}/{partition}: {lost}", route.source)));
+        shared.warn(format!("{}/{partition}: {lost}", route.source));
         Ok(Fetched { batches: Vec::new(), end: start })
     }
 }

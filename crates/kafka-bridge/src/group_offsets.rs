@@ -8,7 +8,7 @@ use liftbridge_kafka_codec::messages::{list_groups, offset_fetch};
 use liftbridge_types::HostPort;
 
 use crate::client::Cluster;
-use crate::trouble::Trouble;
+use crate::trouble::{Postponed, Trouble};
 
 /// The offset of a group in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,13 +27,17 @@ pub(crate) struct Membership {
     pub(crate) generation: i32,
 }
 
-/// The ids of all groups that the client may see.
-pub(crate) async fn list_groups(cluster: &Cluster) -> Result<BTreeSet<String>, Trouble> {
+/// The ids of the groups that the client may see, from the brokers that answer.
+pub(crate) async fn list_groups(cluster: &Cluster, postponed: &mut Postponed) -> Result<BTreeSet<String>, Trouble> {
+    // An earlier list of brokers may have one that has left the cluster since.
+    cluster.metadata(Some(&[])).await?;
     let mut groups = BTreeSet::new();
     for broker in cluster.brokers() {
-        let listed = cluster.call(&broker, &list_groups::Request::default()).await?;
-        Trouble::check("list the groups", listed.error_code, None)?;
-        groups.extend(listed.groups.into_iter().map(|group| group.group_id));
+        let listed = cluster
+            .call(&broker, &list_groups::Request::default())
+            .await
+            .and_then(|listed| Trouble::check("list the groups", listed.error_code, None).map(|()| listed.groups));
+        groups.extend(postponed.take(listed)?.into_iter().flatten().map(|group| group.group_id));
     }
     Ok(groups)
 }

@@ -14,6 +14,7 @@ use tokio::sync::Mutex;
 use crate::checkpoint::Checkpoint;
 use crate::client::Cluster;
 use crate::group_offsets::{Membership, Offset, commit_offsets, fetch_offsets};
+use crate::progress::Run;
 use crate::trouble::Trouble;
 
 /// The beginning of the names of the bridge's own groups.
@@ -103,10 +104,13 @@ impl Lease {
     }
 
     /// Marks the checkpoints as finished and leaves the group. The target removes the group after its retention.
-    pub(crate) async fn end(&self, target: &Cluster) -> Result<(), Trouble> {
+    /// `mirror_end` has the offset at which a partition ends, if it is a mirror.
+    pub(crate) async fn end(&self, target: &Cluster, mirror_end: impl Fn(i32) -> Option<i64>) -> Result<(), Trouble> {
         for (partition, checkpoint) in checkpoints(target, &self.group, &self.topic).await? {
             let (held, _) = self.take(target, partition).await?;
-            held.store(target, &Checkpoint { is_finished: true, ..checkpoint }).await?;
+            let whole = |end| Run { source: checkpoint.next..end, target: checkpoint.next..end };
+            let run = mirror_end(partition).map(whole).or(checkpoint.run);
+            held.store(target, &Checkpoint { is_finished: true, run, ..checkpoint }).await?;
         }
         let members = vec![MemberIdentity { group_instance_id: Some(NAME.to_owned()), ..Default::default() }];
         let leave = leave_group::Request { group_id: self.group.clone(), members, ..Default::default() };

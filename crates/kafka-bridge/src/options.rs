@@ -7,9 +7,9 @@ use std::time::Duration;
 pub enum Until {
     /// Never.
     Stopped,
-    /// When it has copied everything that the source had at its start.
+    /// When it has copied everything that a consumer could read in the source at its start.
     CaughtUp,
-    /// The same, and then it makes mirrors writable.
+    /// When the source has nothing more, also behind open transactions. Then it makes mirrors writable.
     Finished,
 }
 
@@ -30,6 +30,8 @@ pub struct BridgeOptions {
     pub skips_lost: bool,
     /// How often topics, partitions, configs and the offsets of groups are compared.
     pub interval: Duration,
+    /// How long [`Until::Finished`] waits for an open transaction in the source.
+    pub transaction_wait: Duration,
     /// When it ends.
     pub until: Until,
 }

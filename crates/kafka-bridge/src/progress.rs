@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::time::Instant;
 
 /// How many runs a partition remembers.
 const RUNS_MAX: usize = 10_000;
@@ -28,6 +29,8 @@ pub(crate) struct Progress {
     pub(crate) copied_count: u64,
     /// Where the partition in the target began when the position was read.
     pub(crate) target_start: Option<i64>,
+    /// Since when an open transaction in the source holds the partition up.
+    pub(crate) held_up_since: Option<Instant>,
     /// Ascending. A mirror has none.
     runs: VecDeque<Run>,
 }

@@ -59,6 +59,12 @@ impl Trouble {
         Self { text: format!("{what}: {}", self.text), ..self }
     }
 
+    /// The same trouble, with what the operator can do.
+    #[must_use]
+    pub(crate) fn with_remedy(self, remedy: &str) -> Self {
+        Self { text: format!("{}: {remedy}", self.text), ..self }
+    }
+
     /// The outcome of the step `doing`, by a broker's code and its text.
     pub(crate) fn check(doing: &str, code: ErrorCode, text: Option<&str>) -> Result<(), Self> {
         code.check().map_err(|code| {
@@ -74,5 +80,27 @@ impl Trouble {
     /// The only element of a list in a response.
     pub(crate) fn only<T>(elements: impl IntoIterator<Item = T>) -> Result<T, Self> {
         elements.into_iter().next().ok_or_else(|| Self::passing("a broker has left a part of the request unanswered"))
+    }
+}
+
+/// The first passing trouble of steps that do not depend on each other. So a broker that is away holds up only its own
+/// topics and groups.
+#[derive(Debug, Default)]
+pub(crate) struct Postponed(Option<Trouble>);
+
+impl Postponed {
+    /// The result of a step, or `None` after a passing trouble. A lasting one is returned at once.
+    pub(crate) fn take<T>(&mut self, outcome: Result<T, Trouble>) -> Result<Option<T>, Trouble> {
+        match outcome {
+            Err(trouble) if trouble.is_passing => {
+                self.0.get_or_insert(trouble);
+                Ok(None)
+            }
+            outcome => outcome.map(Some),
+        }
+    }
+
+    pub(crate) fn check(self) -> Result<(), Trouble> {
+        self.0.map_or(Ok(()), Err)
     }
 }

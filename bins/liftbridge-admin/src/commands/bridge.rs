@@ -56,9 +56,12 @@ pub(crate) struct BridgeArguments {
     /// End when everything is copied that the source has now. Another run goes on from there.
     #[arg(long)]
     once: bool,
-    /// Like --once, then make the mirrors writable. Stop the source's producers first.
+    /// Copy the rest, then make the mirrors writable. Stop the source's producers first.
     #[arg(long, conflicts_with = "once")]
     finish: bool,
+    /// How long --finish waits for an open transaction in the source. Kafka aborts one after 60s by default.
+    #[arg(long, value_name = "DURATION", default_value = "90s", value_parser = values::duration)]
+    transaction_wait: Duration,
 }
 
 #[derive(Debug, Serialize)]
@@ -79,6 +82,7 @@ pub(crate) async fn run(arguments: BridgeArguments, output: &mut Output) -> Resu
         skips_existing: arguments.skip_existing,
         skips_lost: arguments.skip_lost,
         interval: arguments.interval.max(INTERVAL_MIN),
+        transaction_wait: arguments.transaction_wait,
         until: match (arguments.finish, arguments.once) {
             (true, _) => Until::Finished,
             (false, true) => Until::CaughtUp,

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use liftbridge_kafka_codec::Call;
 use liftbridge_kafka_codec::messages::find_coordinator;
 use liftbridge_kafka_codec::messages::metadata::{self, MetadataRequestTopic, MetadataResponseTopic};
+use liftbridge_kafka_codec::{Call, ErrorCode};
 use liftbridge_types::HostPort;
 use parking_lot::Mutex;
 
@@ -20,6 +21,8 @@ const IDLE_TIME_MAX: Duration = Duration::from_mins(5);
 /// A cluster. Requests that run at the same time use different connections.
 pub struct Cluster {
     settings: ClientSettings,
+    /// Takes the place of `settings` once the cluster has accepted only the password after SASLprep.
+    prepared: OnceLock<ClientSettings>,
     brokers: Mutex<BTreeMap<i32, HostPort>>,
     idle: Mutex<HashMap<String, Vec<(Connection, Instant)>>>,
 }
@@ -37,7 +40,18 @@ fn address(host: &str, port: i32) -> HostPort {
 impl Cluster {
     /// It connects when it is first used.
     pub fn new(settings: ClientSettings) -> Self {
-        Self { settings, brokers: Mutex::default(), idle: Mutex::default() }
+        Self { settings, prepared: OnceLock::new(), brokers: Mutex::default(), idle: Mutex::default() }
+    }
+
+    async fn connect(&self, broker: &HostPort) -> Result<Connection, Trouble> {
+        let settings = self.prepared.get().unwrap_or(&self.settings);
+        let opened = Connection::open(broker, settings).await;
+        let is_refused =
+            opened.as_ref().is_err_and(|trouble| trouble.code == Some(ErrorCode::SASL_AUTHENTICATION_FAILED));
+        let Some(prepared) = settings.prepared().filter(|_| is_refused) else { return opened };
+        let connection = Connection::open(broker, &prepared).await?;
+        self.prepared.get_or_init(|| prepared);
+        Ok(connection)
     }
 
     /// Sends a request to the broker at this address.
@@ -53,7 +67,7 @@ impl Cluster {
         let calling = async {
             let mut connection = match kept {
                 Some((connection, _)) => connection,
-                None => Connection::open(broker, &self.settings).await?,
+                None => Box::pin(self.connect(broker)).await?,
             };
             let response = connection.call(request).await?;
             self.idle.lock().entry(name.clone()).or_default().push((connection, Instant::now()));

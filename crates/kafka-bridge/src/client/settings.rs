@@ -38,6 +38,12 @@ fn invalid(text: impl ToString) -> InvalidSettings {
 }
 
 impl ClientSettings {
+    /// The same with the password after SASLprep, if SCRAM would then send another proof.
+    pub(super) fn prepared(&self) -> Option<Self> {
+        let sasl = self.sasl.as_ref().filter(|sasl| sasl.scram.is_some())?;
+        Some(Self { sasl: Some(Sasl { password: sasl.password.prepared()?, ..sasl.clone() }), ..self.clone() })
+    }
+
     /// `addresses` are `HOST:PORT`. `properties` has lines of `NAME=VALUE`, and may be empty.
     ///
     /// # Errors

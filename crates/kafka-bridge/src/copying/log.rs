@@ -5,7 +5,7 @@ use liftbridge_kafka_codec::messages::delete_records::{self, DeleteRecordsPartit
 use liftbridge_kafka_codec::messages::fetch::{self, FetchPartition, FetchTopic};
 use liftbridge_kafka_codec::messages::list_offsets::{self, ListOffsetsPartition, ListOffsetsTopic};
 use liftbridge_kafka_codec::messages::produce::{self, PartitionProduceData, TopicProduceData};
-use liftbridge_kafka_codec::{Records, Uuid};
+use liftbridge_kafka_codec::{ErrorCode, Records, Uuid};
 use liftbridge_types::HostPort;
 
 use super::committed::{Fetched, committed};
@@ -88,6 +88,25 @@ impl<'a> Log<'a> {
             .map_err(|error| Trouble::lasting(format!("cannot read from the offset {next} on: {error}")))
     }
 
+    /// The first offset from `next` on that has a committed record, or may get one from an open transaction.
+    pub(crate) async fn first_record_from(&self, next: i64) -> Result<Option<i64>, Trouble> {
+        let (mut next, end) = (next.max(self.start().await?), self.end().await?);
+        while next < end {
+            if self.stable_end().await? <= next {
+                return Ok(Some(next));
+            }
+            let fetched = self.fetch(next).await?;
+            if let Some(batch) = fetched.batches.first() {
+                return Ok(Some(batch.base_offset));
+            }
+            if fetched.end == next {
+                return Err(Trouble::passing(format!("the source sends nothing from the offset {next} on")));
+            }
+            next = fetched.end;
+        }
+        Ok(None)
+    }
+
     /// Returns the offset of the first batch, once all are committed.
     pub(super) async fn produce(&self, batches: Vec<KafkaBatch>) -> Result<i64, Trouble> {
         let partition_data = vec![PartitionProduceData { index: self.partition, records: Records::Batches(batches) }];
@@ -98,6 +117,7 @@ impl<'a> Log<'a> {
         )?;
         Trouble::check(&format!("write to `{}`", self.topic), stored.error_code, stored.error_message.as_deref())
             .map(|()| stored.base_offset)
+            .map_err(with_remedy)
     }
 
     /// Makes the partition begin at `offset`, if the topic and the rights of the bridge allow that.
@@ -106,4 +126,21 @@ impl<'a> Log<'a> {
         let topics = vec![DeleteRecordsTopic { name: self.topic.to_owned(), partitions }];
         self.cluster.call(&self.leader, &delete_records::Request { topics, timeout_ms: TIMEOUT_MS }).await.map(drop)
     }
+}
+
+/// A source can hold records that its configs refuse today, and so do the configs of its copy.
+fn with_remedy(trouble: Trouble) -> Trouble {
+    let remedy = match trouble.code {
+        Some(ErrorCode::INVALID_RECORD | ErrorCode::CORRUPT_MESSAGE) => {
+            "a compacted topic takes no record without a key; set `cleanup.policy=delete` and `retention.ms=-1` on the \
+             copy, and run the bridge again"
+        }
+        Some(ErrorCode::INVALID_TIMESTAMP) => {
+            "raise `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms` of the copy, and run the \
+             bridge again"
+        }
+        Some(ErrorCode::MESSAGE_TOO_LARGE) => "raise `max.message.bytes` of the copy, and run the bridge again",
+        _ => return trouble,
+    };
+    trouble.with_remedy(remedy)
 }

@@ -33,7 +33,7 @@ def test_python_influxdb_client(server):
     record = influxdb_client.Point.from_dict(point | {"time": TIME}, field_types={"unsigned": "uint"})
     options = {"token": "any", "org": "any", "enable_gzip": True, "timeout": DEADLINE * 1000}
     with influxdb_client.InfluxDBClient(server.url, **options) as client:
-        assert client.ping()
+        assert client.ping() and (client.health().status, client.ready().status) == ("pass", "ready")
         client.write_api(SYNCHRONOUS).write("weather", record=record)
     assert_stored(server, point)
 

@@ -42,6 +42,8 @@ ALL_VALUES = {
     "volumes": [{"name": "tls", "secret": {"secretName": "tls"}}],
     "volumeMounts": [{"name": "tls", "mountPath": "/etc/liftbridge/tls"}],
     "podAnnotations": {"team": "storage"},
+    "podLabels": {"team": "storage"},
+    "serviceAccount": {"name": "archive"},
     "nodeSelector": {"disk": "fast"},
     "tolerations": [{"operator": "Exists"}],
     "affinity": {"podAntiAffinity": {}},
@@ -137,6 +139,7 @@ def test_the_chart_passes_lint_and_has_the_version_of_the_server(programs):
         ("storage.class=fast", "class"),
         ("config.clustering.join=elsewhere", "`clustering.join`"),
         (r"config.Data\.Dir=/elsewhere", "`data.dir`"),
+        (r"podLabels.app\.kubernetes\.io/name=other", "`podLabels`"),
     ],
 )
 def test_the_chart_refuses_a_wrong_value(value, named):

@@ -26,8 +26,22 @@ storage:
 # Keep this above `shutdown.timeout`, or Kubernetes kills a server while it hands over leaderships.
 terminationGracePeriodSeconds: 90
 
-# The pause of an upgrade between two servers. Raise it if replicas need longer to catch up after a restart.
+# The pause of an upgrade between two servers.
 minReadySeconds: 30
+
+# A server that has started is not ready until its replicas are in sync, for at most this long. An upgrade waits for it.
+catchUpSeconds: 600
+
+# An upgrade that finds a server down restarts no other one, and says so. `true` = it restarts them anyway.
+restartWhileDown: false
+
+# The identity of the pods, to which a cloud binds the role for an object store.
+serviceAccount:
+  # Whether the chart makes the account. With annotations, it always does.
+  create: false
+  # Empty = the name of the servers if the chart makes the account, and otherwise the namespace's `default`.
+  name: ""
+  annotations: {}
 
 # How probes and Prometheus reach the HTTP port. It must be `https` if `config` turns TLS on for HTTP.
 httpScheme: http
@@ -41,6 +55,7 @@ env: []
 volumes: []
 volumeMounts: []
 podAnnotations: {}
+podLabels: {}
 nodeSelector: {}
 tolerations: []
 # Empty = the servers prefer different nodes.

@@ -93,6 +93,7 @@ pub(crate) struct HttpState {
     pub(crate) inspector: Arc<Inspector>,
     /// Whether the page needs no right.
     pub(crate) are_metrics_open: bool,
+    pub(crate) catch_up: Arc<health::CatchUp>,
 }
 
 /// Serves the routes.

@@ -132,6 +132,7 @@ impl Server {
             inspector: Arc::clone(&self.inspector),
             gate: self.config.gate.clone(),
             are_metrics_open: self.config.are_metrics_open,
+            catch_up: Arc::default(),
         };
         let server = HttpServer::new(state, api, console, self.config.http_tls);
         self.lifetime.tasks.spawn(listener.run(self.lifetime.clone(), server));

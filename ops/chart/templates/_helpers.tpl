@@ -25,3 +25,39 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 {{- end -}}
 {{- end -}}
 {{- end -}}
+
+{{/* The name of the pods' service account. Empty = the namespace's `default`. */}}
+{{- define "liftbridge.serviceAccount" -}}
+{{- $account := .Values.serviceAccount | default dict -}}
+{{- $account.name | default (ternary (include "liftbridge.name" .) "" (not (empty (or $account.create $account.annotations)))) -}}
+{{- end -}}
+
+{{/*
+The pods that are down, if a rolling update would stop another server beside them. With `Parallel`, Kubernetes begins at
+the last pod without a look at the others. So that one may be down, and so may all.
+*/}}
+{{- define "liftbridge.podsDown" -}}
+{{- $name := include "liftbridge.name" . -}}
+{{- $down := list -}}
+{{- $up := list -}}
+{{- $last := "" -}}
+{{- if and .Release.IsUpgrade (not .Values.restartWhileDown) -}}
+{{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
+{{- range until (int (min $running .Values.replicas)) -}}
+{{- $last = printf "%s-%d" $name . -}}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace $last -}}
+{{- $isReady := false -}}
+{{- range dig "status" "conditions" list $pod -}}
+{{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) -}}
+{{- end -}}
+{{- if and $isReady (not (dig "metadata" "deletionTimestamp" "" $pod)) -}}
+{{- $up = append $up $last -}}
+{{- else -}}
+{{- $down = append $down $last -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- if and $up (without $down $last) -}}
+{{- join " " $down -}}
+{{- end -}}
+{{- end -}}

@@ -10,7 +10,15 @@ spec:
   serviceName: {{ $name }}-peers
   # No server is ready until a majority runs. So the pods must not wait for each other.
   podManagementPolicy: Parallel
-  # A restarted server is ready before its replicas have caught up. This pause gives them time.
+  updateStrategy:
+    {{- if include "liftbridge.podsDown" . }}
+    # A server was down at this upgrade. Only a pod that is deleted gets the new version.
+    type: OnDelete
+    rollingUpdate: null
+    {{- else }}
+    type: RollingUpdate
+    rollingUpdate: {partition: 0}
+    {{- end }}
   minReadySeconds: {{ int .Values.minReadySeconds }}
   selector:
     matchLabels:
@@ -19,6 +27,12 @@ spec:
     metadata:
       labels:
         {{- include "liftbridge.labels" . | nindent 8 }}
+        {{- range $label, $value := .Values.podLabels }}
+        {{- if hasKey (include "liftbridge.labels" $ | fromYaml) $label }}
+        {{- fail (printf "`podLabels` must not have `%s`: the chart decides this label" $label) }}
+        {{- end }}
+        {{ quote $label }}: {{ quote $value }}
+        {{- end }}
       annotations:
         # The sum leaves out the list of servers, so that a new server does not restart the others.
         checksum/config: {{ toJson .Values.config | sha256sum | quote }}
@@ -28,6 +42,10 @@ spec:
     spec:
       # A Service named liftbridge would set LIFTBRIDGE_PORT=tcp://..., which stops the start.
       enableServiceLinks: false
+      {{- with include "liftbridge.serviceAccount" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      # The server never asks Kubernetes. The providers mount a token of their own for a cloud identity.
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
       securityContext:
@@ -83,7 +101,15 @@ spec:
             - {name: http, containerPort: 9293}
             - {name: peers, containerPort: 9294}
           readinessProbe:
-            httpGet: {path: /ready, port: http, scheme: {{ upper .Values.httpScheme }}}
+            # An upgrade goes on when this server is ready. By then, its replicas must be in sync.
+            httpGet:
+              path: /ready?catch_up={{ int (dig "catchUpSeconds" 600 .Values.AsMap) }}
+              port: http
+              scheme: {{ upper .Values.httpScheme }}
+            {{- if semverCompare "<1.34.3-0" .Capabilities.KubeVersion.Version }}
+            # With `Parallel`, this version of Kubernetes may ignore `minReadySeconds`. So the pause comes first.
+            initialDelaySeconds: {{ int .Values.minReadySeconds }}
+            {{- end }}
             periodSeconds: 5
             timeoutSeconds: 3
           # This probe asks only whether the process answers. A restart mends neither a partition nor a majority.

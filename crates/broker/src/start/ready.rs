@@ -36,6 +36,13 @@ impl Broker {
         }
     }
 
+    /// The number of this server's replicas that have a leader to catch up with, and are not in sync yet.
+    pub fn replicas_catching_up(&self) -> usize {
+        let (id, (_, streams)) = (&self.node.member.id, self.node.member.metadata.streams());
+        let led = streams.iter().flat_map(|stream| &stream.partitions).filter(|it| it.leader.is_some() && !it.paused);
+        led.filter(|partition| partition.replicas.contains(id) && !partition.isr.contains(id)).count()
+    }
+
     /// Returns when the other servers have had enough time to register this one and have not. Never returns for a
     /// server that knows of no cluster yet, because it has nothing to answer.
     pub async fn kept_waiting(&self) {

@@ -22,7 +22,7 @@ const DESCRIPTION: &str = include_str!("openapi.json");
 
 const PUBLISH: &[&str] = &["ack", "partition", "bad_rows", "ttl", "expected_offset", "offsets", "timeout"];
 const KEY: &[&str] = &["key_field"];
-const CSV: &[&str] = &["delimiter", "decimal", "skip", "header", "columns", "types", "short_rows"];
+const CSV: &[&str] = &["delimiter", "decimal", "skip", "header", "columns", "types", "short_rows", "quotes"];
 const LINE_PROTOCOL: &[&str] = &["precision", "timestamp"];
 const JSON: &[&str] = &["split", "items", "as"];
 const RAW: &[&str] = &["lines"];
@@ -177,7 +177,8 @@ mod tests {
     #[test]
     fn the_description_has_exactly_the_paths_methods_and_parameters_of_the_table() {
         let texts = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
-        let probes = ["/health", "/ready", "/metrics"].map(|path| (path.to_owned(), (texts(&["GET"]), texts(&[]))));
+        let probes = [("/health", &[][..]), ("/ready", &[crate::http::health::CATCH_UP]), ("/metrics", &[])]
+            .map(|(path, known)| (path.to_owned(), (texts(&["GET"]), texts(known))));
         let table = ROUTES
             .iter()
             .map(|(path, handler, known)| ((*path).to_owned(), (texts(handler.methods()), texts(&known.concat()))));

@@ -10,7 +10,7 @@ from collections import Counter
 import pytest
 
 from load import Load, create_replicated, partitions
-from server import DEADLINE, wait_until
+from server import DEADLINE, run, wait_until
 
 # On a busy machine a server may be silent for seconds. It must not lose its leaderships for that.
 PATIENT = {"clustering.session.timeout": "1m", "clustering.replica.max.lag.time": "1m"}
@@ -68,7 +68,7 @@ def test_leaderships_leave_in_steps_and_no_publish_fails(new_cluster):
 def test_a_step_grows_if_the_timeout_has_no_room_for_the_pauses(new_cluster):
     pace = {"shutdown.leadership.transfer.batch": 1, "shutdown.leadership.transfer.delay": "2m"}
     cluster = cluster_with_orders(new_cluster, 18, pace | {"shutdown.timeout": "4m"})
-    cluster.b.admin("streams", "create", "alone", "--partitions", "3")
+    cluster.b.admin("streams", "create", "alone", "--partitions", "3", "--replication-factor", "1")
     [only_on_b] = wait_until(lambda: led_by(cluster.b, "b", "alone"), "a partition with `b` as its only replica")
 
     code, _, log = timed_stop(cluster.b)
@@ -158,6 +158,34 @@ def test_a_stop_that_hangs_ends_at_the_deadline_with_code_1(new_server):
     assert code == 1 and 0.9 < seconds < 1 + SLACK
     server.start()
     assert server.values() == ["before"]
+
+
+# Once the file `block` exists, a sync renames it and never returns.
+BLOCKING_DISK = """
+#include <stdio.h>
+#include <unistd.h>
+int fdatasync(int file) {
+    if (rename(FOLDER "/block", FOLDER "/blocked") == 0) for (;;) pause();
+    return fsync(file);
+}
+"""
+
+
+def test_a_stop_at_once_that_a_disk_holds_up_ends_with_code_1(new_server, tmp_path):
+    library = tmp_path / "disk.so"
+    run("cc", "-shared", "-fPIC", f'-DFOLDER="{tmp_path}"', "-o", library, "-xc", "-", input=BLOCKING_DISK.encode())
+    server = new_server(settings={"shutdown.graceful": "false", "shutdown.timeout": "4s", "log.sync": "commit"})
+    server.environment |= {"LD_PRELOAD": str(library)}
+    server.start()
+    server.create("weather")
+    server.admin("publish", "weather", "before", "--ack", "all")
+    (tmp_path / "block").touch()
+    server.try_admin("publish", "weather", "stuck", "--ack", "none")
+    wait_until((tmp_path / "blocked").exists, "the sync")
+
+    code, _, log = timed_stop(server)
+
+    assert code == 1 and "not everything stopped in time" in log
 
 
 def test_a_stop_that_is_not_graceful_hands_nothing_over(new_cluster):

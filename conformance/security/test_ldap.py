@@ -30,6 +30,10 @@ ENTRIES = [
     USER.format("ada", BASE),
     USER.format("bob", BASE),
     f"dn: cn=staff,{BASE}\nobjectClass: groupOfNames\ncn: staff\nmember: uid=ada,{BASE}\n",
+    f"dn: ou=teams,{BASE}\nobjectClass: organizationalUnit\nou: teams\n",
+    USER.format("eve", BASE) + f"seeAlso: cn=red,ou=teams,{BASE}\nseeAlso: cn=admins,{BASE}\n",
+    f"dn: cn=red,ou=teams,{BASE}\nobjectClass: groupOfNames\ncn: red\nmember: uid=eve,{BASE}\n",
+    f"dn: cn=admins,{BASE}\nobjectClass: groupOfNames\ncn: admins\nmember: uid=eve,{BASE}\n",
 ]
 
 
@@ -71,6 +75,14 @@ def test_a_group_of_the_directory_gives_a_role(server):
     assert (who.name, who.source, who.groups, who.roles, ada.publish()) == ("ada", "ldap", ["staff"], ["writers"], 0)
     assert refusal(server.client(basic("bob")).publish).startswith("PERMISSION_DENIED")
     server.audited(call="Login", outcome="ok", user="ada", by="ldap")
+
+
+# `seeAlso` stands in for `memberOf`, which needs a module.
+@pytest.mark.parametrize("groups", ["(member={dn})", "seeAlso"])
+def test_only_the_groups_under_their_base_count(slapd, start_server, groups):
+    settings = {"url": f"ldap://127.0.0.1:{slapd.port}", "base": BASE, "groups": groups, "groups.base": f"OU=Teams, {BASE}"}
+    server = start_server({"auth.stores": "agreed,ldap"} | {f"auth.ldap.{key}": text for key, text in settings.items()})
+    assert server.client(basic("eve")).who().groups == ["red"]
 
 
 def test_wrong_and_empty_passwords_and_names_with_filters_are_refused(server):

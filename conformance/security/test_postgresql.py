@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from certificates import write_certificates
 from guarded import WRONG_PASSWORD, basic, refusal
 from parts import Part, free_port
 from server import run
@@ -29,6 +30,7 @@ def postgres(find_program, cleanup, tmp_path):
     # PostgreSQL does not run as root, and another user cannot enter pytest's directories.
     data = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="liftbridge-postgres-")))
     options = {"cwd": data, "env": {"LC_ALL": "C"}}
+    write_certificates(tmp_path, ["database"])
     if os.geteuid() == 0:
         nobody = pwd.getpwnam("nobody")
         shutil.chown(data, nobody.pw_uid, nobody.pw_gid)
@@ -36,7 +38,9 @@ def postgres(find_program, cleanup, tmp_path):
     run(programs / "initdb", "--no-sync", "--auth-host=scram-sha-256", "--auth-local=reject", "-D", data, **options)
     alone = [programs / "postgres", "--single", "-F", "-D", data, "-c", "exit_on_error=on", "postgres"]
     run(*alone, input=SETUP.encode(), **options)
-    command = [programs / "postgres", "-F", "-D", data, "-h", "127.0.0.1", "-p", str(port), "-k", ""]
+    for source, name in [("database.pem", "server.crt"), ("database.key", "server.key")]:
+        run("sh", "-c", f"umask 077 && cat >{name}", input=(tmp_path / source).read_bytes(), **options)
+    command = [programs / "postgres", "-l", "-F", "-D", data, "-h", "127.0.0.1", "-p", str(port), "-k", ""]
     # With SIGTERM, PostgreSQL would wait for the server's idle connections.
     postgres = Part(cleanup, command, tmp_path / "postgres.log", "is ready to accept", signal.SIGINT, **options)
     postgres.url = f"postgres://lift:lift-secret@127.0.0.1:{port}/postgres"
@@ -72,3 +76,10 @@ def test_without_the_database_logins_fail_and_clients_that_are_logged_in_go_on(s
     assert ada.publish() == next(messages).offset == 0
     postgres.start()
     assert server.client(basic("bob")).who().name == "bob"
+
+
+def test_a_url_may_require_channel_binding(postgres, start_server, tmp_path):
+    settings = {"url": f"{postgres.url}?channel_binding=require", "ca": tmp_path / "ca.pem"}
+    settings["query"] = "SELECT verifier FROM users WHERE name = $1"
+    server = start_server({"auth.stores": "agreed,sql"} | {f"auth.sql.{key}": it for key, it in settings.items()})
+    assert server.client(basic("ada")).who().name == "ada"

@@ -23,9 +23,9 @@ use std::time::Duration;
 use liftbridge_broker::{ActivityConfig, Broker, BrokerConfig};
 use liftbridge_commitlog::{DirectoryLock, DiskVolume, KeyRing};
 use liftbridge_gate::Gate;
-use liftbridge_kafka::{CurrentTls, KafkaConfig, KafkaListener};
-use liftbridge_server_api::{MetricsPage, Server, ServerConfig, Tls, activity_event};
-use liftbridge_types::BrokerId;
+use liftbridge_kafka::{CurrentTls, KafkaConfig, KafkaListener, OffsetKeeper};
+use liftbridge_server_api::{HttpTls, MetricsPage, Server, ServerConfig, Tls, activity_event};
+use liftbridge_types::{BrokerId, HostPort};
 use rand::RngExt as _;
 use rand::distr::Alphanumeric;
 use tokio::runtime::{Builder, Runtime};
@@ -134,11 +134,15 @@ async fn start_and_serve(
     }
     let nats_servers =
         NatsServers::attach(config.nats.as_ref(), &broker, &config.namespace, edges.peers.as_ref()).await?;
+    let _offset_keeper = edges.kafka.is_none().then(|| OffsetKeeper::start(&broker));
     edges.server.serve(broker.clone()).await;
     if let Some(kafka) = &mut edges.kafka {
         kafka.serve(&broker, edges.guard.gate.clone()).await;
     }
     drop(starting);
+    if let Some(url) = console_url(&config, &edges) {
+        info!("the console is at {url}");
+    }
     announce("ready", &config, &edges);
     systemd::ready();
     let threads = tokio::runtime::Handle::current().metrics().num_workers();
@@ -152,9 +156,13 @@ async fn start_and_serve(
         () = obeying => None,
         reason = broker.expelled() => Some(reason),
     };
-    let deadline = stop(&edges, nats_servers, &broker, &mut signals, live.stopping).await;
-    tokio::join!(edges.guard.stop(), live.stop(deadline));
-    expelled.map_or(Ok(()), |reason| Err(StartError::Expelled { reason }))
+    let stopped = stop(&edges, nats_servers, &broker, &mut signals, live.stopping).await;
+    tokio::join!(edges.guard.stop(), live.stop(stopped.deadline));
+    match expelled {
+        Some(reason) => Err(StartError::Expelled { reason }),
+        None if stopped.is_complete => Ok(()),
+        None => Err(StartError::StopIncomplete),
+    }
 }
 
 /// Starts the broker. Returns `None` if the process is asked to stop first. Opening many partitions takes a while.
@@ -278,6 +286,15 @@ fn boot_id() -> Option<String> {
 fn random_server_id() -> BrokerId {
     let id: String = rand::rng().sample_iter(Alphanumeric).take(SERVER_ID_LENGTH).map(char::from).collect();
     BrokerId::new(&id).expect("letters and digits are legal in names")
+}
+
+/// Where a browser finds the console, if it is on.
+fn console_url(config: &Config, edges: &Edges) -> Option<String> {
+    let address = edges.server.http_address().filter(|_| config.console.is_some())?;
+    let scheme = if config.http_tls == HttpTls::None { "http" } else { "https" };
+    let host =
+        if address.ip().is_unspecified() { config.addresses.advertised_host.clone() } else { address.ip().to_string() };
+    Some(format!("{scheme}://{}/console/", HostPort::new(&host, address.port())))
 }
 
 /// Prints the addresses and the state of the server in one line that programs can parse. If standard output is

@@ -10,6 +10,7 @@ mod measured;
 mod refusals;
 mod turns;
 mod url;
+mod variables;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -34,6 +35,18 @@ pub struct StoreAccess {
     pub account: Option<String>,
     /// The file with the credentials. It is read again when it changes.
     pub credentials_file: Option<PathBuf>,
+    /// The file with the authorities that are trusted besides those of the system.
+    pub authorities: Option<PathBuf>,
+}
+
+impl StoreAccess {
+    /// Reads the file with the authorities, as the first request will.
+    ///
+    /// # Errors
+    /// When it cannot be read, or has no certificate.
+    pub fn check_authorities(&self) -> Result<(), String> {
+        self.authorities.as_deref().map_or(Ok(()), |path| clients::authorities(path).map(drop))
+    }
 }
 
 impl Stores for StoreAccess {

@@ -40,18 +40,33 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// `headers` has the form of `OTEL_EXPORTER_OTLP_HEADERS`.
+    /// The path for traces is added to `address`. `headers` has the form of `OTEL_EXPORTER_OTLP_HEADERS`.
     ///
     /// # Errors
     /// See [`InvalidCollector`].
     pub fn new(address: &str, protocol: Protocol, headers: &str) -> Result<Self, InvalidCollector> {
+        let base = address.trim_end_matches('/').trim_end_matches(HTTP_PATH);
+        let path = if protocol == Protocol::Grpc { GRPC_PATH } else { HTTP_PATH };
+        Self::at(&format!("{base}{path}"), protocol, headers)
+    }
+
+    /// Like [`Self::new`], for `OTEL_EXPORTER_OTLP_TRACES_ENDPOINT`. Requests by HTTP go to exactly this address.
+    ///
+    /// # Errors
+    /// See [`InvalidCollector`].
+    pub fn for_traces(address: &str, protocol: Protocol, headers: &str) -> Result<Self, InvalidCollector> {
+        match protocol {
+            Protocol::Grpc => Self::new(address, protocol, headers),
+            Protocol::Http => Self::at(address, protocol, headers),
+        }
+    }
+
+    fn at(address: &str, protocol: Protocol, headers: &str) -> Result<Self, InvalidCollector> {
         if address.contains(['@', '?']) {
             return Err(InvalidCollector::Credentials);
         }
-        let base = address.trim_end_matches('/').trim_end_matches(HTTP_PATH);
-        let path = if protocol == Protocol::Grpc { GRPC_PATH } else { HTTP_PATH };
         let is_url = |uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some();
-        let uri = format!("{base}{path}").parse().ok().filter(is_url).ok_or(InvalidCollector::Address)?;
+        let uri = address.parse().ok().filter(is_url).ok_or(InvalidCollector::Address)?;
         let header = |(name, value): (String, String)| {
             let mut value = HeaderValue::try_from(value).ok()?;
             value.set_sensitive(true);
@@ -83,6 +98,14 @@ mod tests {
         }
         assert_eq!(uri("host:4318"), Err(InvalidCollector::Address));
         assert_eq!(uri("https://ada:secret@host"), Err(InvalidCollector::Credentials));
+    }
+
+    #[test]
+    fn the_address_for_traces_stays_as_it_is() {
+        let path = |address, protocol| Collector::for_traces(address, protocol, "").unwrap().uri.path().to_owned();
+        assert_eq!(path("http://host/v2/trace/otlp", Protocol::Http), "/v2/trace/otlp");
+        assert_eq!(path("http://host", Protocol::Http), "/");
+        assert_eq!(path("http://host", Protocol::Grpc), GRPC_PATH);
     }
 
     #[test]

@@ -35,6 +35,8 @@ pub struct LdapConfig {
     pub account: Option<LdapAccount>,
     /// An attribute of the user such as `memberOf`, or a filter that finds the groups such as `(member={dn})`.
     pub groups: Option<String>,
+    /// The entry under which the groups that count are. `None` = any.
+    pub groups_base: Option<String>,
     /// The trusted certificates. `None` = those of the system.
     pub authorities: Option<PathBuf>,
 }

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use crate::config::LdapConfig;
 use crate::remote::{self, GROUPS_MAX};
-use entry::{Entry, group_name};
+use entry::{Entry, group_name, is_within};
 use filters::{Filters, Groups};
 
 /// The logins that ask the directory at the same time.
@@ -29,10 +29,34 @@ pub(crate) struct LdapStore(Arc<Directory>);
 struct Directory {
     url: String,
     settings: LdapConnSettings,
-    base: String,
+    base: Base,
+    groups_base: Option<Base>,
     account: Option<(String, Password)>,
     filters: Filters,
     logins: Semaphore,
+}
+
+/// An entry under which a search begins.
+struct Base {
+    dn: String,
+    /// The setting that names it.
+    setting: &'static str,
+}
+
+/// What a search asks for.
+struct Search<'a> {
+    base: &'a Base,
+    scope: Scope,
+    filter: &'a str,
+    attributes: Vec<&'a str>,
+    count_max: usize,
+}
+
+impl<'a> Search<'a> {
+    /// Asks for the names of entries. `1.1` stands for no attributes.
+    fn names(base: &'a Base, filter: &'a str, count_max: usize) -> Self {
+        Self { base, scope: Scope::Subtree, filter, attributes: vec!["1.1"], count_max }
+    }
 }
 
 /// A connection. It is closed when it is dropped.
@@ -58,7 +82,8 @@ impl LdapStore {
             url: config.url.clone(),
             // `ldaps` ignores the choice of StartTLS.
             settings: LdapConnSettings::new().set_config(tls).set_starttls(needs_tls),
-            base: config.base.clone(),
+            base: Base { dn: config.base.clone(), setting: "auth.ldap.base" },
+            groups_base: config.groups_base.clone().map(|dn| Base { dn, setting: "auth.ldap.groups.base" }),
             account: account.transpose()?,
             filters: Filters::new(config)?,
             logins: Semaphore::new(LOGINS_MAX),
@@ -102,7 +127,9 @@ impl Directory {
             service.bind(dn, password).await?.success().map_err(refused)?;
         }
         let attribute = &self.filters.name_attribute;
-        let user = match self.search(&mut service, &self.filters.user(name), self.filters.attributes(), 1).await? {
+        let filter = self.filters.user(name);
+        let search = Search { attributes: self.filters.attributes(), ..Search::names(&self.base, &filter, 1) };
+        let user = match service.search(search).await? {
             Some(mut entries) => entries.pop(),
             None => return Ok(refused(name, "`auth.ldap.filter` finds several entries")),
         };
@@ -132,43 +159,21 @@ impl Directory {
     async fn groups(&self, service: &mut Connection, name: &str, user: &Entry) -> Result<Option<Vec<String>>, String> {
         Ok(match &self.filters.groups {
             Groups::None => Some(Vec::new()),
-            Groups::Attribute(attribute) => Some(user.values(attribute).iter().map(|dn| group_name(dn)).collect()),
+            Groups::Attribute(attribute) => {
+                let base = match &self.groups_base {
+                    Some(base) => Some(service.spelling_of(base).await?),
+                    None => None,
+                };
+                let counts = |dn: &&String| base.as_ref().is_none_or(|base| is_within(dn, base));
+                Some(user.values(attribute).iter().filter(counts).map(|dn| group_name(dn)).collect())
+            }
             Groups::Filter(filter) => {
-                let filter = filters::filled(filter, name, &user.dn);
-                // `1.1` asks for no attributes.
-                let groups = self.search(service, &filter, vec!["1.1"], GROUPS_MAX).await?;
+                let (base, filter) =
+                    (self.groups_base.as_ref().unwrap_or(&self.base), filters::filled(filter, name, &user.dn));
+                let groups = service.search(Search::names(base, &filter, GROUPS_MAX)).await?;
                 groups.map(|groups| groups.iter().map(|group| group_name(&group.dn)).collect())
             }
         })
-    }
-
-    /// The entries that match, or `None` if there are more than `count_max`. Referrals are not followed.
-    async fn search(
-        &self,
-        service: &mut Connection,
-        filter: &str,
-        attributes: Vec<&str>,
-        count_max: usize,
-    ) -> Result<Option<Vec<Entry>>, String> {
-        let failed = |error: LdapError| {
-            format!("the search failed: {}: check `auth.ldap.base` and `auth.ldap.bind.dn`", remote::cause(&error))
-        };
-        let options = SearchOptions::new().sizelimit(i32::try_from(count_max + 1).unwrap_or(i32::MAX));
-        let ldap = service.ldap.with_search_options(options);
-        let mut search = ldap.streaming_search(&self.base, Scope::Subtree, filter, attributes).await.map_err(failed)?;
-        let mut entries = Vec::new();
-        while let Some(found) = search.next().await.map_err(failed)? {
-            if !found.is_ref() && !found.is_intermediate() {
-                entries.push(Entry::parse(found.0).ok_or("an entry is malformed")?);
-            }
-            if entries.len() > count_max {
-                return Ok(None);
-            }
-        }
-        match search.finish().await {
-            result if result.rc == SIZE_LIMIT_EXCEEDED => Ok(None),
-            result => result.success().map(|_| Some(entries)).map_err(failed),
-        }
     }
 
     async fn connect(&self) -> Result<Connection, String> {
@@ -184,6 +189,37 @@ impl Directory {
 }
 
 impl Connection {
+    /// The name of a base as the directory writes it. A base with a mistake would match no group, and so no deny rule.
+    async fn spelling_of(&mut self, base: &Base) -> Result<String, String> {
+        let found = self.search(Search { scope: Scope::Base, ..Search::names(base, "(objectClass=*)", 1) }).await?;
+        let entry = found.and_then(|mut entries| entries.pop());
+        entry.map(|entry| entry.dn).ok_or_else(|| format!("the search cannot read the entry in `{}`", base.setting))
+    }
+
+    /// The entries that match, or `None` if there are more than `count_max`. Referrals are not followed.
+    async fn search(&mut self, search: Search<'_>) -> Result<Option<Vec<Entry>>, String> {
+        let Search { base: Base { dn, setting }, scope, filter, attributes, count_max } = search;
+        let failed = |error: LdapError| {
+            format!("the search failed: {}: check `{setting}` and `auth.ldap.bind.dn`", remote::cause(&error))
+        };
+        let options = SearchOptions::new().sizelimit(i32::try_from(count_max + 1).unwrap_or(i32::MAX));
+        let ldap = self.ldap.with_search_options(options);
+        let mut search = ldap.streaming_search(dn, scope, filter, attributes).await.map_err(failed)?;
+        let mut entries = Vec::new();
+        while let Some(found) = search.next().await.map_err(failed)? {
+            if !found.is_ref() && !found.is_intermediate() {
+                entries.push(Entry::parse(found.0).ok_or("an entry is malformed")?);
+            }
+            if entries.len() > count_max {
+                return Ok(None);
+            }
+        }
+        match search.finish().await {
+            result if result.rc == SIZE_LIMIT_EXCEEDED => Ok(None),
+            result => result.success().map(|_| Some(entries)).map_err(failed),
+        }
+    }
+
     async fn bind(&mut self, dn: &str, password: &Password) -> Result<LdapResult, String> {
         let bound = self.ldap.simple_bind(dn, password.expose()).await;
         bound.map_err(|error| format!("the connection broke during a bind: {}", remote::cause(&error)))

@@ -18,7 +18,9 @@ fn difference(name: &str, candidate: &str) -> usize {
     let begins = candidate.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
     let tails = |long: &str, short: &str| {
         let tails = long.match_indices('.').filter_map(|(dot, _)| long.get(dot + 1..));
-        tails.map(|tail| 1 + distance(tail, short)).min()
+        // A short part is near to every short name: `hours` is two changes from `host`.
+        let changes = tails.map(|tail| distance(tail, short)).filter(|changes| 3 * changes <= short.len());
+        changes.min().map(|changes| 1 + changes)
     };
     let cut = [tails(candidate, name), tails(name, candidate), begins.then_some(1)];
     cut.into_iter().flatten().fold(distance(name, candidate), usize::min)
@@ -62,6 +64,7 @@ mod tests {
     fn only_a_slip_is_suggested() {
         assert_eq!(nearest("data.dri", ["data.dir", "port"]), Some("data.dir"));
         assert_eq!(nearest("colours", ["data.dir", "port"]), None);
+        assert_eq!(nearest("log.cleaner.hours", ["host", "port"]), None);
         let keys =
             ["port", "logging.level", "streams.retention.max.bytes", "streams.compact.enabled", "host", "tls.cert"];
         for (slip, meant) in [

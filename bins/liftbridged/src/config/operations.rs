@@ -86,7 +86,10 @@ pub(super) fn tracing(
         .filter(|_| !settings.is_given("tracing.protocol"))
         .or_else(|| settings.text("tracing.protocol"));
     let protocol = if protocol.is_some_and(|name| name.starts_with("http")) { Protocol::Http } else { Protocol::Grpc };
-    let collector = match Collector::new(&address, protocol, &exporter("HEADERS").unwrap_or_default()) {
+    let is_for_traces =
+        settings.text("tracing.endpoint").is_none() && variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").is_some();
+    let collector = if is_for_traces { Collector::for_traces } else { Collector::new };
+    let collector = match collector(&address, protocol, &exporter("HEADERS").unwrap_or_default()) {
         Ok(collector) => collector,
         Err(error) if settings.is_given("tracing.endpoint") => return Err(TracingError::Collector(error)),
         Err(error) => {

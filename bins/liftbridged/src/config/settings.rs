@@ -12,6 +12,8 @@ use thiserror::Error;
 
 use super::access::FIRST_USER_VARIABLE;
 use super::file;
+use super::home_path::{Meant, meant};
+use super::kafka_names::setting_for;
 use super::key::{Key, Kind, VARIABLE_PREFIX};
 use super::keys::{KEYS, find};
 use super::listed::{Listed, ListedSetting};
@@ -85,6 +87,10 @@ pub(crate) enum SettingError {
          for seconds, or `{value}ms` for milliseconds"
     )]
     AgeWithoutUnit { place: SettingOrigin, value: String },
+    #[error(
+        "{place} begins with `~` or `$`, and only the home directory in `HOME` can be filled in; write the whole path"
+    )]
+    ForShell { place: SettingOrigin },
     #[error("`{name}` in the environment is not UTF-8")]
     NotText { name: String },
 }
@@ -99,6 +105,8 @@ pub(crate) struct Settings {
     values: BTreeMap<&'static str, Value>,
     /// The same values as they were written, with their sources.
     written: BTreeMap<&'static str, (String, Source)>,
+    /// The variable `HOME`.
+    home: Option<String>,
     /// What was refused, in the order in which it was found.
     mistakes: Vec<SettingError>,
     /// Warnings for the operator. They do not keep the server from starting.
@@ -113,7 +121,9 @@ impl Settings {
         environment: impl IntoIterator<Item = (std::ffi::OsString, std::ffi::OsString)>,
         flags: Vec<(&'static str, &'static str, Raw)>,
     ) -> Self {
-        let mut settings = Self::default();
+        let environment = Vec::from_iter(environment);
+        let home = environment.iter().find(|(name, _)| name == "HOME").and_then(|(_, home)| home.to_str());
+        let mut settings = Self { home: home.map(str::to_owned), ..Self::default() };
         if let Some(path) = file {
             match file::read(path) {
                 Ok(text) => settings.add_text(path, &text),
@@ -159,7 +169,7 @@ impl Settings {
             let source = Source::File(path.to_owned());
             match find(&name) {
                 None => {
-                    let nearest = nearest(&name, KEYS.iter().map(|key| key.name));
+                    let nearest = setting_for(&name).or_else(|| nearest(&name, KEYS.iter().map(|key| key.name)));
                     self.mistakes.push(SettingError::Unknown { name, path: path.to_owned(), nearest });
                 }
                 Some(key) if seen.contains(&key.name) => {
@@ -218,9 +228,26 @@ impl Settings {
                 self.warnings.push(format!("{place} is `{value}`, {warning} `{value}s`"));
             }
         }
+        let value = match value {
+            Value::Text(text) if key.kind == Kind::Path => Value::Text(self.meant_path(text, &place)?),
+            value => value,
+        };
         self.values.insert(key.name, value);
         self.written.insert(key.name, (raw.to_string(), place.source));
         Ok(())
+    }
+
+    fn meant_path(&mut self, text: String, place: &SettingOrigin) -> Result<String, SettingError> {
+        match meant(&text, self.home.as_deref(), Path::exists) {
+            Meant::Itself => Ok(text),
+            Meant::Existing => {
+                let warning = "exists in the working directory as it is written, and is used there";
+                self.warnings.push(format!("{place} {warning}; move it, or write the whole path"));
+                Ok(text)
+            }
+            Meant::InHome(path) => Ok(path),
+            Meant::Unknown => Err(SettingError::ForShell { place: place.clone() }),
+        }
     }
 
     /// Whether the user set this setting.
@@ -305,7 +332,8 @@ fn bare_nanoseconds(raw: &Raw, value: &Value) -> Option<Duration> {
 
 fn unknown_variable(name: &str) -> String {
     let known: Vec<String> = KEYS.iter().map(Key::variable).collect();
-    let nearest = nearest(name, known.iter().map(String::as_str));
+    let for_kafka = name.strip_prefix(VARIABLE_PREFIX).and_then(setting_for).and_then(find).map(Key::variable);
+    let nearest = for_kafka.as_deref().or_else(|| nearest(name, known.iter().map(String::as_str)));
     let suggestion = nearest.map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
     format!("`{name}` in the environment is no setting and is ignored{suggestion}")
 }

@@ -35,6 +35,8 @@ pub(crate) enum TieredError {
     Url(String),
     #[error("`storage.tiered.remote.endpoint` must begin with `https://` or `http://`, and have no password or query")]
     Endpoint,
+    #[error("`storage.tiered.remote.ca`: {0}")]
+    Authorities(String),
 }
 
 impl Tiered {
@@ -58,15 +60,18 @@ impl Tiered {
             ));
         }
         let bounded = |name| settings.duration(name).clamp(Duration::from_secs(1), Duration::from_hours(24));
+        let access = StoreAccess {
+            provider,
+            endpoint: remote("endpoint"),
+            region: remote("region"),
+            account: remote("account"),
+            credentials_file: settings.path("storage.tiered.remote.credentials.file"),
+            authorities: settings.path("storage.tiered.remote.ca"),
+        };
+        access.check_authorities().map_err(TieredError::Authorities)?;
         Ok(Self {
             url,
-            access: StoreAccess {
-                provider,
-                endpoint: remote("endpoint"),
-                region: remote("region"),
-                account: remote("account"),
-                credentials_file: settings.path("storage.tiered.remote.credentials.file"),
-            },
+            access,
             interval: bounded("storage.tiered.upload.interval"),
             uploads_newest: settings.flag("storage.tiered.upload.newest"),
             upload_rate: settings.number("storage.tiered.upload.rate"),

@@ -60,6 +60,7 @@ pub(crate) fn user_stores(settings: &Settings) -> Result<(Vec<Source>, StoresCon
                     filter: required("auth.ldap.filter")?,
                     account: ldap_account(settings)?,
                     groups: settings.text("auth.ldap.groups"),
+                    groups_base: settings.text("auth.ldap.groups.base"),
                     authorities: settings.path("auth.ldap.ca"),
                 });
             }

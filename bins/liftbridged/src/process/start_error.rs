@@ -53,6 +53,8 @@ pub(crate) enum StartError {
     FirstUser(liftbridge_broker::ChangeAccessError),
     #[error(transparent)]
     Metrics(#[from] RecorderInstalled),
+    #[error("not everything stopped in time; the next start recovers as after a crash")]
+    StopIncomplete,
     #[error("{reason}")]
     Expelled { reason: String },
     #[error(transparent)]

@@ -19,15 +19,21 @@ pub(super) const FAST_GRACE: Duration = Duration::from_secs(2);
 /// How long before the deadline the process is ended, so that it is gone by then.
 const EXIT_TIME: Duration = Duration::from_millis(50);
 
+/// How a stop has ended.
+pub(super) struct Stopped {
+    pub(super) deadline: Instant,
+    /// False if a part was still at work when its time was over.
+    pub(super) is_complete: bool,
+}
+
 /// Stops gracefully if the settings say so. After a second signal, or near the deadline, it stops at once.
-/// Returns the deadline.
 pub(super) async fn stop(
     edges: &Edges,
     nats_servers: NatsServers,
     broker: &Broker,
     signals: &mut Signals,
     how: Stopping,
-) -> Instant {
+) -> Stopped {
     let (deadline, fast_grace) = (Instant::now() + how.timeout, FAST_GRACE.min(how.timeout / 8));
     exit_after(how.timeout - EXIT_TIME);
     systemd::stopping();
@@ -36,7 +42,7 @@ pub(super) async fn stop(
         tokio::select! {
             () = gracefully(edges, nats_servers, broker, how) => {
                 info!("stopped");
-                return deadline;
+                return Stopped { deadline, is_complete: true };
             }
             () = sleep_until(deadline - 2 * fast_grace) => warn!("`shutdown.timeout` is nearly over"),
             () = signals.stop() => {}
@@ -47,10 +53,7 @@ pub(super) async fn stop(
         broker.shutdown(Shutdown::Fast).await;
         edges.stop(Duration::ZERO).await;
     };
-    if timeout(fast_grace, at_once).await.is_err() {
-        warn!("not everything stopped in time");
-    }
-    deadline
+    Stopped { deadline, is_complete: timeout(fast_grace, at_once).await.is_ok() }
 }
 
 async fn gracefully(edges: &Edges, nats_servers: NatsServers, broker: &Broker, how: Stopping) {

@@ -46,3 +46,12 @@ pub(super) fn group_name(dn: &str) -> String {
         rest = after;
     }
 }
+
+/// Whether an entry is `base` or below it. Both names are spelt as the directory does, apart from their case.
+pub(super) fn is_within(dn: &str, base: &str) -> bool {
+    let dn = dn.to_lowercase();
+    let Some(before) = dn.strip_suffix(&base.to_lowercase()) else { return false };
+    // After an odd number of backslashes, the comma is part of a value.
+    let ends_part = |part: &str| part.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 0;
+    before.is_empty() || before.trim_end_matches(' ').strip_suffix(',').is_some_and(ends_part)
+}

@@ -33,6 +33,10 @@ impl Filters {
             return Err(StoreError(expected.to_owned()));
         };
         let groups = match config.groups.clone() {
+            None if config.groups_base.is_some() => {
+                let expected = "`auth.ldap.groups` is missing, and `auth.ldap.groups.base` requires it";
+                return Err(StoreError(expected.to_owned()));
+            }
             None => Groups::None,
             Some(text) if is_attribute(&text) => Groups::Attribute(text),
             Some(text) if is_filter(&text) && (text.contains(NAME) || text.contains(DN)) => Groups::Filter(text),
@@ -42,6 +46,11 @@ impl Filters {
                 return Err(StoreError(expected.to_owned()));
             }
         };
+        if config.groups.as_ref().is_some_and(|groups| groups.to_ascii_lowercase().contains(":dn:")) {
+            tracing::warn!(
+                "Active Directory finds no group by `:dn:` in `auth.ldap.groups`: use `auth.ldap.groups.base`"
+            );
+        }
         Ok(Self { user: config.filter.clone(), name_attribute: attribute.to_owned(), groups })
     }
 

@@ -5,7 +5,7 @@ use super::*;
 
 fn config(url: &str) -> LdapConfig {
     let (base, filter, groups) = ("dc=org".to_owned(), "(uid={name})".to_owned(), Some("memberOf".to_owned()));
-    LdapConfig { url: url.to_owned(), base, filter, account: None, groups, authorities: None }
+    LdapConfig { url: url.to_owned(), base, filter, account: None, groups, groups_base: None, authorities: None }
 }
 
 /// A BER element of fewer than 128 bytes.
@@ -54,6 +54,19 @@ async fn only_the_stored_spelling_with_the_right_password_logs_in() {
         ("bob", "right", Found::Unknown),
     ] {
         assert_eq!(store.find(name, Password::new(password).ok().as_ref()).await, Ok(found), "{name} {password}");
+    }
+}
+
+#[test]
+fn a_group_is_within_a_base_only_by_whole_parts_of_its_name() {
+    for (dn, expected) in [
+        ("CN=admins,OU=Groups,DC=org", true),
+        (r"cn=a\\,ou=groups,dc=org", true),
+        (r"cn=admins\,ou=groups,dc=org", false),
+        ("cn=admins,xou=groups,dc=org", false),
+        ("cn=admins,ou=groups,ou=other,dc=org", false),
+    ] {
+        assert_eq!(entry::is_within(dn, "ou=groups,dc=org"), expected, "{dn}");
     }
 }
 

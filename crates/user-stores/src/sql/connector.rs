@@ -7,13 +7,15 @@ use std::task::{Context, Poll};
 
 use liftbridge_auth::StoreError;
 use liftbridge_types::is_loopback;
+use ring::digest;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::JoinSet;
-use tokio_postgres::config::{Host, SslMode};
+use tokio_postgres::config::{ChannelBinding as Binding, Host, SslMode};
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 use tokio_postgres::{Client, Config, Socket};
 use tokio_rustls::TlsConnector;
+use x509_parser::signature_algorithm::SignatureAlgorithm;
 
 use crate::config::SqlConfig;
 use crate::remote;
@@ -39,15 +41,23 @@ impl Connector {
                         of the password as `%40`, and set `auth.sql.ca` in place of `sslrootcert`";
         let config = url.parse().ok().filter(|config: &Config| !config.get_hosts().is_empty());
         let mut config = config.ok_or_else(|| StoreError(expected.to_owned()))?;
+        let needs_binding = config.get_channel_binding() == Binding::Require;
+        // A proxy that ends TLS breaks the binding, so it is used only on request. The certificate is checked anyway.
+        config.channel_binding(if needs_binding { Binding::Require } else { Binding::Disable });
         // `prefer` is the default. With it, a machine on the way could turn TLS off.
         if config.get_ssl_mode() == SslMode::Prefer {
             let is_plain = |host: &Host| match host {
-                Host::Tcp(host) => is_loopback(host) && settings.authorities.is_none(),
+                Host::Tcp(host) => is_loopback(host) && settings.authorities.is_none() && !needs_binding,
                 Host::Unix(_) => true,
             };
             let is_plain =
                 config.get_hosts().iter().all(is_plain) && config.get_hostaddrs().iter().all(|ip| ip.is_loopback());
             config.ssl_mode(if is_plain { SslMode::Disable } else { SslMode::Require });
+        }
+        if needs_binding && config.get_ssl_mode() == SslMode::Disable {
+            let reason = "`auth.sql.url` has `channel_binding=require`, which needs TLS: remove it, or name a host and no \
+                          `sslmode=disable`";
+            return Err(StoreError(reason.to_owned()));
         }
         Ok(Self { config, tls: remote::tls("auth.sql.ca", settings.authorities.as_deref())?.into() })
     }
@@ -93,8 +103,33 @@ struct Encrypted(tokio_rustls::client::TlsStream<Socket>);
 
 impl TlsStream for Encrypted {
     fn channel_binding(&self) -> ChannelBinding {
-        ChannelBinding::none()
+        let certificate = self.0.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let hash = certificate.and_then(|certificate| end_point_hash(certificate));
+        hash.map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
     }
+}
+
+/// The hash of a certificate by the function of its own signature (RFC 5929). Ed25519 has none, also for PostgreSQL.
+fn end_point_hash(der: &[u8]) -> Option<Vec<u8>> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+    let id = match SignatureAlgorithm::try_from(&certificate.signature_algorithm) {
+        Ok(SignatureAlgorithm::RSASSA_PSS(parameters)) => parameters.hash_algorithm_oid().to_id_string(),
+        _ => certificate.signature_algorithm.algorithm.to_id_string(),
+    };
+    // A function has three ids: with RSA, with ECDSA, and alone.
+    let function = match id.as_str() {
+        // SHA-256 stands in for SHA-1.
+        "1.2.840.113549.1.1.5"
+        | "1.2.840.10045.4.1"
+        | "1.3.14.3.2.26"
+        | "1.2.840.113549.1.1.11"
+        | "1.2.840.10045.4.3.2"
+        | "2.16.840.1.101.3.4.2.1" => &digest::SHA256,
+        "1.2.840.113549.1.1.12" | "1.2.840.10045.4.3.3" | "2.16.840.1.101.3.4.2.2" => &digest::SHA384,
+        "1.2.840.113549.1.1.13" | "1.2.840.10045.4.3.4" | "2.16.840.1.101.3.4.2.3" => &digest::SHA512,
+        _ => return None,
+    };
+    Some(digest::digest(function, der).as_ref().to_vec())
 }
 
 impl AsyncRead for Encrypted {

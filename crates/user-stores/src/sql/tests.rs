@@ -18,6 +18,7 @@ fn a_connection_that_leaves_the_machine_needs_tls_unless_the_url_turns_it_off() 
         ("postgres://u@db.invalid/d?sslmode=prefer", SslMode::Require),
         ("postgres://u@localhost,db.invalid/d", SslMode::Require),
         ("postgres://u@localhost/d?sslmode=verify-full", SslMode::Require),
+        ("postgres://u@localhost/d?channel_binding=require", SslMode::Require),
     ] {
         assert_eq!(open(url, QUERY).unwrap().connector.config.get_ssl_mode(), mode, "{url}");
     }
@@ -28,6 +29,8 @@ fn a_bad_setting_is_named_without_the_password() {
     let error = open("postgres://u:x?hunter2=1", QUERY).unwrap_err().0;
     assert!(error.contains("`auth.sql.url`") && !error.contains("hunter2"), "{error}");
     assert!(open("postgres://u@localhost/d", "SELECT 1").unwrap_err().0.contains("`$1`"));
+    let error = open("postgres://u@localhost/d?sslmode=disable&channel_binding=require", QUERY).unwrap_err().0;
+    assert!(error.contains("needs TLS"), "{error}");
 }
 
 #[tokio::test]

@@ -41,6 +41,12 @@ pub(super) const KEYS: &[Key] = &[
         "The address of a store that is not the provider's own, with `https://` or `http://`.",
     ),
     unset(
+        "storage.tiered.remote.ca",
+        Kind::Path,
+        "Authorities that sign the store's certificate, PEM, besides those that the system trusts. Unset = \
+         `AWS_CA_BUNDLE` for S3.",
+    ),
+    unset(
         "storage.tiered.remote.path",
         Kind::Path,
         "The folder for the type `local`. It must exist, and all servers must share it.",
@@ -50,7 +56,8 @@ pub(super) const KEYS: &[Key] = &[
         "storage.tiered.remote.credentials.file",
         Kind::Path,
         "S3: a file like `~/.aws/credentials`. GCS: the JSON key of a service account. Azure: the account's key or a SAS \
-         token. It is read again when it changes. Unset = the provider's variables and the machine's role.",
+         token. It is read again when it changes. Unset = the keys in the provider's variables, or the role of the \
+         machine or pod.",
     ),
     works(
         "storage.tiered.upload.interval",

@@ -30,6 +30,7 @@ pub(super) const KEYS: &[Key] = &[
         Kind::Text,
         "The groups of a user: an attribute such as `memberOf`, or a filter such as `(member={dn})`.",
     ),
+    unset("auth.ldap.groups.base", Kind::Text, "Only the groups under this entry count."),
     unset(
         "auth.sql.url",
         Kind::Text,

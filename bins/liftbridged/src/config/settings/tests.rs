@@ -31,6 +31,21 @@ fn an_unknown_setting_is_refused_with_the_nearest_known_one() {
 }
 
 #[test]
+fn a_name_of_kafka_is_answered_with_the_setting_that_does_the_same() {
+    let error = from_file("log.retention.hours: 24").unwrap_err().to_string();
+    assert!(error.ends_with("did you mean \"streams.retention.max.age\"?"), "{error}");
+    let warnings = collect(&[("LIFTBRIDGE_LOG_DIRS", "/data")], Vec::new()).unwrap().warnings;
+    assert!(warnings[0].ends_with("did you mean `LIFTBRIDGE_DATA_DIR`?"), "{warnings:?}");
+}
+
+#[test]
+fn a_path_may_begin_with_the_home_directory() {
+    let settings = collect(&[("LIFTBRIDGE_DATA_DIR", "~/lb"), ("HOME", "/home/ada")], Vec::new()).unwrap();
+    assert_eq!(settings.path("data.dir"), Some("/home/ada/lb".into()));
+    assert!(from_file("tls.cert: ~bob/cert.pem").unwrap_err().to_string().contains("write the whole path"));
+}
+
+#[test]
 fn a_setting_out_of_range_says_what_would_be_in_range() {
     check_refused("port: 70000", "`port` in `lift.yaml` is `70000`, it must be a whole number from 0 to 65535");
     check_refused(

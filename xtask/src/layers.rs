@@ -241,6 +241,8 @@ const LAYERS: &[Layer] = &[
             "liftbridge-auth",
             "liftbridge-audit",
             "liftbridge-kafka-bridge",
+            // `publish` reads CSV as the HTTP API does.
+            "liftbridge-ingest-formats",
             // An import can write an archive without a server.
             "liftbridge-metadata-raft",
             "liftbridge-tiered-storage",

@@ -52,7 +52,7 @@ class Terminal:
                     assert more, f"the demo has ended:\n{printed}"
                 watchdog.cancel()
                 curl, kcat, admin = (self.run(suggested) for suggested in re.findall(r"^  (.*)", printed, re.MULTILINE))
-                assert ",2013,1,1," in curl and ",2013,1,1," in kcat and "weather" in admin
+                assert r'\"year\":2013' in curl and '"year":2013' in kcat and "weather" in admin
                 yield
             finally:
                 watchdog.cancel()

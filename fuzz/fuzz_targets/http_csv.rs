@@ -22,6 +22,7 @@ fn layout(bits: u8) -> Layout {
         default_type: pick(bits >> 5, [ColumnType::Detected, ColumnType::Text]),
         types: is_set(6).then(|| ("b".to_owned(), ColumnType::Number)).into_iter().collect(),
         fills_short_rows: is_set(7),
+        ..CsvOptions::default()
     })
 }
 

@@ -20,7 +20,7 @@ const SAMPLE_FILE: &str = "weather.csv";
 /// The commands that the demo shows and runs, after `liftbridge admin`.
 const STEPS: [&str; 3] = [
     "streams create weather --partitions 2",
-    "publish weather --csv --file weather.csv --key-column origin --ack all",
+    "publish weather --csv --json-rows --file weather.csv --key-column origin",
     "subscribe weather --limit 3 --values",
 ];
 

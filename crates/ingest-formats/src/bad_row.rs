@@ -60,11 +60,18 @@ impl std::error::Error for BadRow {}
 pub(crate) struct Fault {
     pub(crate) column: Option<String>,
     pub(crate) reason: String,
+    /// Whether the position of the step is that of the wrong character. The error then shows it.
+    pub(crate) is_at_character: bool,
 }
 
 impl Fault {
     pub(crate) fn new(reason: impl Into<String>) -> Self {
-        Self { column: None, reason: reason.into() }
+        Self { column: None, reason: reason.into(), is_at_character: false }
+    }
+
+    /// The fault of one character in JSON.
+    pub(crate) fn invalid_json(reason: &str) -> Self {
+        Self { is_at_character: true, ..Self::new(format!("invalid JSON: {reason}")) }
     }
 
     /// Names the column, unless the fault names one already.

@@ -70,9 +70,9 @@ impl Json {
                 }
             }
             (Expected::AfterElement, b',') => Expected::Element { is_first: false },
-            (Expected::AfterElement, _) => return Err(Fault::new("invalid JSON: expected `,` or `]`")),
+            (Expected::AfterElement, _) => return Err(Fault::invalid_json("expected `,` or `]`")),
             (Expected::Colon { is_items }, b':') => Expected::Member { is_items },
-            (Expected::Colon { .. }, _) => return Err(Fault::new("invalid JSON: expected `:`")),
+            (Expected::Colon { .. }, _) => return Err(Fault::invalid_json("expected `:`")),
             (Expected::Member { is_items: true }, b'[') => {
                 self.has_items = true;
                 Expected::Element { is_first: true }
@@ -81,7 +81,7 @@ impl Json {
             (Expected::AfterMember, b',') => Expected::Name,
             (Expected::AfterMember, b'}') if std::mem::take(&mut self.has_items) => Expected::Top,
             (Expected::AfterMember | Expected::Name, b'}') => return refused("the object has no such member"),
-            (Expected::AfterMember, _) => return Err(Fault::new("invalid JSON: expected `,` or `}`")),
+            (Expected::AfterMember, _) => return Err(Fault::invalid_json("expected `,` or `}`")),
             (Expected::Top | Expected::Element { .. } | Expected::Name | Expected::Member { .. }, _) => {
                 return Ok(None);
             }
@@ -92,7 +92,7 @@ impl Json {
         match self.expected {
             Expected::Name => {
                 let Ok(name) = serde_json::from_slice::<String>(value) else {
-                    return Step::fatal(Fault::new("invalid JSON: expected the name of a member"), 0);
+                    return Step::fatal(Fault::invalid_json("expected the name of a member"), 0);
                 };
                 self.expected = Expected::Colon { is_items: self.options.items == Some(name) };
                 return Step::Passed(value.len());
@@ -176,7 +176,7 @@ fn value_bytes(Input { bytes, is_last }: Input<'_>) -> Result<Option<usize>, (Fa
     if !is_last && (error.is_eof() || after >= bytes.len()) {
         return Ok(None);
     }
-    let fault = if error.is_eof() { cut_off() } else { Fault::new(format!("invalid JSON: {}", without_place(&error))) };
+    let fault = if error.is_eof() { cut_off() } else { Fault::invalid_json(&without_place(&error)) };
     Err((fault, after.min(bytes.len()).saturating_sub(1)))
 }
 

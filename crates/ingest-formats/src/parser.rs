@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::{Bytes, BytesMut};
 use liftbridge_types::{Header, Message};
 
-use crate::bad_row::{BadRow, Fault, Place, Reach};
+use crate::bad_row::{BadRow, Fault, Place, Reach, shown};
 use crate::csv::Csv;
 use crate::json::Json;
 use crate::key_field;
@@ -23,6 +23,8 @@ pub const TIMESTAMP_HEADER: &str = "X-Liftbridge-Timestamp";
 
 /// Messages share blocks of memory of up to this size.
 const BLOCK_BYTES_MAX: usize = 64 * 1024;
+/// How many bytes before a wrong character an error shows.
+const EXCERPT_BYTES_MAX: usize = 40;
 
 /// One row as a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +56,7 @@ pub struct Parser {
     /// How many rows were read, and where in `input` the last one begins.
     row_count: u64,
     row_at: usize,
+    header_place: Option<Place>,
     draft: Draft,
     block: BytesMut,
 }
@@ -65,6 +68,8 @@ struct LineCount {
     ends: u64,
     counted: usize,
     is_after_return: bool,
+    /// The characters between the last line end and `counted`.
+    characters: u64,
 }
 
 impl LineCount {
@@ -76,6 +81,9 @@ impl LineCount {
         let ends = memchr::memchr2_iter(b'\r', b'\n', fresh).filter(|at| fresh[*at] == b'\r' || !follows_return(*at));
         self.ends += ends.count() as u64;
         self.is_after_return = fresh.last().map_or(self.is_after_return, |last| *last == b'\r');
+        let line_start = memchr::memrchr2(b'\r', b'\n', fresh).map(|line_end| line_end + 1);
+        let characters = fresh[line_start.unwrap_or(0)..].iter().filter(|byte| starts_character(**byte)).count();
+        self.characters = line_start.map_or(self.characters, |_| 0) + characters as u64;
         self.counted += fresh.len();
         self.ends + 1
     }
@@ -111,6 +119,7 @@ impl Parser {
             lines: LineCount::default(),
             row_count: 0,
             row_at: 0,
+            header_place: None,
             draft: Draft::default(),
             block: BytesMut::new(),
         }
@@ -139,18 +148,36 @@ impl Parser {
         self.is_finished = true;
     }
 
+    /// Says that the next bytes may take long, as on a pipe. [`Parser::next_row`] then gives each row that is complete.
+    /// The header of CSV is judged by the rows that have come.
+    pub fn hurry(&mut self) {
+        self.syntax.hurry();
+        if self.dropped > 0 || self.input.len() >= SIGNATURE_BYTES {
+            self.wanted = 0;
+        }
+    }
+
     /// The next row. `None` if the parser needs more bytes, or if the body has no further row.
     pub fn next_row(&mut self) -> Option<Result<Row, BadRow>> {
         loop {
-            let (start, step) = (self.read, self.step()?);
+            let (start, had_columns) = (self.read, self.columns().is_some());
+            let step = self.step()?;
             let (at, used, made) = match step {
                 Step::Short => return None,
                 Step::Passed(used) => {
+                    if !had_columns && used > 0 && self.columns().is_some() {
+                        self.header_place = Some(self.place_at(start));
+                    }
                     self.read += used;
                     continue;
                 }
                 Step::Row { at, used } => (at, used, self.make_row().map_err(|fault| (fault, Reach::Row))),
-                Step::Bad { fault, at, used, reach } => (at, used, Err((fault, reach))),
+                Step::Bad { mut fault, at, used, reach } => {
+                    if fault.is_at_character {
+                        fault.reason += &self.point_at(start, start + at);
+                    }
+                    (at, used, Err((fault, reach)))
+                }
             };
             (self.row_at, self.read, self.row_count) = (start + at, start + used, self.row_count + 1);
             return Some(made.map_err(|(fault, reach)| self.bad_row(fault, reach)));
@@ -165,6 +192,37 @@ impl Parser {
     /// The names of the columns of CSV, once its header row is read.
     pub fn columns(&self) -> Option<&[String]> {
         self.syntax.columns()
+    }
+
+    /// Where the row begins that [`Parser::next_row`] has just given.
+    pub fn place_of_last(&mut self) -> Place {
+        self.place_at(self.row_at)
+    }
+
+    /// Where the header row of CSV begins, once it is read.
+    pub fn place_of_header(&self) -> Option<Place> {
+        self.header_place
+    }
+
+    /// How many rows of CSV were passed over because they repeat the header.
+    pub fn repeated_header_count(&self) -> u64 {
+        self.syntax.repeated_header_count()
+    }
+
+    /// The column of the character at `position`, and the text from `start` up to it. Later text may not have come yet.
+    fn point_at(&mut self, start: usize, position: usize) -> String {
+        self.place_at(position);
+        let has_letter = self.input.get(position).is_some_and(u8::is_ascii_graphic);
+        let text =
+            &self.input[start.max(position.saturating_sub(EXCERPT_BYTES_MAX))..position + usize::from(has_letter)];
+        let line = text.rsplit(|byte| matches!(byte, b'\r' | b'\n')).next().unwrap_or_default();
+        let excerpt = line[line.iter().take_while(|byte| !starts_character(**byte)).count()..].trim_ascii();
+        let column = self.lines.characters + 1;
+        match has_letter {
+            _ if excerpt.is_empty() => format!(" in column {column}"),
+            true => format!(" in column {column}, at the end of `{}`", shown(excerpt)),
+            false => format!(" in column {column}, after `{}`", shown(excerpt)),
+        }
     }
 
     fn step(&mut self) -> Option<Step> {
@@ -223,7 +281,7 @@ impl Parser {
         Ok(Row { message, partition: draft.partition })
     }
 
-    fn bad_row(&mut self, Fault { column, reason }: Fault, reach: Reach) -> BadRow {
+    fn bad_row(&mut self, Fault { column, reason, .. }: Fault, reach: Reach) -> BadRow {
         self.has_failed = reach != Reach::Row;
         BadRow { place: self.place_at(self.row_at), number: self.row_count, column, reason, reach }
     }
@@ -240,6 +298,11 @@ impl fmt::Debug for Parser {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Parser").field("row_count", &self.row_count).finish_non_exhaustive()
     }
+}
+
+/// Whether a byte of UTF-8 is the first one of its character.
+fn starts_character(byte: u8) -> bool {
+    byte & 0xc0 != 0x80
 }
 
 fn header(name: &'static str, value: Bytes) -> Header {

@@ -82,6 +82,14 @@ pub(crate) trait Syntax: Send + Sync {
         Step::fatal(too_long(message_bytes_max), 0)
     }
 
+    /// From now on, the format does not wait for later rows to judge the first ones.
+    fn hurry(&mut self) {}
+
+    /// How often the header row came again.
+    fn repeated_header_count(&self) -> u64 {
+        0
+    }
+
     /// The names of the columns, for a format that has a header row.
     fn columns(&self) -> Option<&[String]> {
         None

@@ -71,7 +71,12 @@ impl Drop for Demo {
 #[tokio::test]
 async fn the_demo_serves_the_sample_until_ctrl_c() {
     let mut demo = Demo::start().await;
-    assert!(demo.printed.contains("855 acknowledged") && demo.printed.contains(",2013,1,1,1,"), "{}", demo.printed);
+    assert!(
+        demo.printed.contains("855 acknowledged")
+            && demo.printed.contains(r#","year":2013,"month":1,"day":1,"hour":1,"#),
+        "{}",
+        demo.printed
+    );
     assert_eq!(demo.address("Console"), format!("http://{}", demo.address("HTTP")));
     for protocol in ["gRPC", "HTTP", "Kafka", "NATS"] {
         let connection = TcpStream::connect(demo.address(protocol)).await.unwrap();

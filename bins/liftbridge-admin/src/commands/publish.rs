@@ -1,7 +1,7 @@
 //! `publish`: publishes one message, or one for each line or CSV record. `input` reads the messages, and `delivery`
 //! sends them and counts the acks.
 
-mod csv_layout;
+mod csv_arguments;
 mod csv_records;
 pub(crate) mod delivery;
 mod input;
@@ -13,7 +13,6 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::ArgGroup;
-use clap::builder::ArgPredicate;
 use liftbridge_client::{
     AckPolicy, Client, ClientBuilder, Compression, Outgoing, PartitionId, Partitioner, RoundRobin, StreamSetting,
 };
@@ -21,6 +20,7 @@ use liftbridge_types::message_id;
 
 use crate::arguments::ConnectionArguments;
 use crate::commands::partitions;
+use crate::commands::publish::csv_arguments::CsvArguments;
 use crate::commands::publish::delivery::Delivery;
 use crate::commands::publish::input::{Entry, Input};
 use crate::commands::publish::saved_text::NamedEncoding;
@@ -50,25 +50,11 @@ pub(crate) struct PublishArguments {
     /// Publish each line of a file; `-` is standard input.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// The lines are CSV with a header row, which is not published. Each record is published as it stands.
-    #[arg(long, conflicts_with = "message")]
-    csv: bool,
-    /// Take the key of each CSV record from this column.
-    #[arg(long, requires = "csv", conflicts_with = "key", value_name = "NAME")]
-    key_column: Option<String>,
-    /// Take the message id of each CSV record from this column. A record is not stored if the stream has stored one
-    /// with its id within `duplicate-window`, so the command can be run again.
-    #[arg(long, requires = "csv", conflicts_with = "round_robin", value_name = "NAME")]
-    id_column: Option<String>,
-    /// What separates the columns of CSV: one character or `tab`. Without it, a `sep=` line or the first rows tell.
-    #[arg(long, requires = "csv", value_parser = delimiter, value_name = "CHARACTER")]
-    delimiter: Option<u8>,
-    /// Line of the CSV header row, where other rows stand above it.
-    #[arg(long, requires = "csv", value_parser = clap::value_parser!(u64).range(1..), value_name = "NUMBER")]
-    header_line: Option<u64>,
+    #[command(flatten)]
+    csv: CsvArguments,
     /// Encoding of a file that is neither UTF-8 nor marked as UTF-16, as in windows-1252. Messages are published in
     /// UTF-8.
-    #[arg(long, conflicts_with = "message", value_name = "NAME")]
+    #[arg(long, alias = "charset", conflicts_with = "message", value_name = "NAME")]
     encoding: Option<NamedEncoding>,
     /// Key of every message.
     #[arg(long)]
@@ -88,16 +74,11 @@ pub(crate) struct PublishArguments {
     /// Publish to one partition after the other. The default for messages without a key and without an id.
     #[arg(long)]
     round_robin: bool,
-    /// What to wait for: `leader`, `all` in-sync replicas, or `none`. With `all`, a message whose outcome is unknown is
-    /// sent again, and stored only once. With --id-column the default is `all`.
-    #[arg(
-        long,
-        default_value = "leader",
-        default_value_if("id_column", ArgPredicate::IsPresent, "all"),
-        value_parser = values::ack_policy
-    )]
+    /// What to wait for: `all` in-sync replicas, the `leader`, or `none`. With `all`, a message whose outcome is
+    /// unknown is sent again, and stored only once. While too few replicas are in sync, it waits up to --timeout.
+    #[arg(long, default_value = "all", value_parser = values::ack_policy)]
     ack: AckPolicy,
-    /// Without `--ack all`: publish a message again when it may have been stored or not, as when the leader is killed.
+    /// With `--ack leader`: publish a message again when it may have been stored or not, as when the leader is killed.
     /// It can then be there twice. A message that has no ack after --timeout is not published again, nor are those
     /// behind it in its batches.
     #[arg(long)]
@@ -120,7 +101,7 @@ pub(crate) async fn run(
     let mut input = Input::open(&arguments)?;
     let unacknowledged = Unacknowledged::begin(arguments.unacknowledged.clone(), arguments.file.as_deref())?;
     let client = connect(connection.builder()?.compression(arguments.compression), connection.timeout).await?;
-    if arguments.id_column.is_some() {
+    if arguments.csv.id_column.is_some() {
         check_window(&client, &arguments.stream).await?;
     }
     let bar = if arguments.message.is_none() { progress::messages(None) } else { indicatif::ProgressBar::hidden() };
@@ -130,7 +111,7 @@ pub(crate) async fn run(
     }
     let stopped = arguments.publish_all(&mut input, &mut delivery).await;
     let delivered = delivery.finish(stopped, output).await;
-    if arguments.id_column.is_some() && delivered.is_ok() {
+    if arguments.csv.id_column.is_some() && delivered.is_ok() {
         warn_of_short_window(&client, &arguments.stream).await;
     }
     client.close().await;
@@ -195,7 +176,7 @@ impl PublishArguments {
 
     fn has_ids(&self) -> bool {
         let headers = self.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes()));
-        self.id_column.is_some() || message_id(headers) != Ok(None)
+        self.csv.id_column.is_some() || message_id(headers) != Ok(None)
     }
 
     fn message_from(&self, entry: Entry, turns: &RoundRobin) -> Outgoing {
@@ -220,19 +201,10 @@ impl PublishArguments {
         for (name, value) in &self.headers {
             message = message.header(name.clone(), value.clone());
         }
-        if let Some(id) = entry.id {
-            message = message.id(id);
+        for header in entry.headers {
+            message = message.header(String::from_utf8_lossy(&header.name).into_owned(), header.value);
         }
         message
-    }
-}
-
-/// Reads a delimiter, which is one byte.
-fn delimiter(text: &str) -> Result<u8, String> {
-    match text.as_bytes() {
-        b"tab" | b"\\t" => Ok(b'\t'),
-        [byte] if byte.is_ascii() && !matches!(byte, b'"' | b'\r' | b'\n') => Ok(*byte),
-        _ => Err("one character, or `tab`".to_owned()),
     }
 }
 

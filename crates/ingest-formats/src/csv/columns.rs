@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 
 use super::options::{ColumnType, CsvOptions};
-use super::value::is_number;
 use crate::bad_row::{Fault, shown};
 use crate::json_text::write_text;
 
@@ -17,6 +16,8 @@ pub(super) struct Columns {
     pub(super) each: Vec<Column>,
     /// The number of the key field.
     pub(super) key: Option<usize>,
+    /// The number of the field with the message id.
+    pub(super) id: Option<usize>,
     pub(super) delimiter: u8,
     /// Whether neither the sender nor the header row has shown the separator.
     pub(super) is_delimiter_assumed: bool,
@@ -50,14 +51,24 @@ impl Columns {
             Column { prefix, kind: options.default_type }
         };
         let mut each: Vec<Column> = names.iter().enumerate().map(column).collect();
-        let number_of = |name: &str| names.iter().position(|other| other == name).ok_or_else(|| unknown(name, &names));
+        let number_of = |name: &str| match called(name, &names)[..] {
+            [number] => Ok(number),
+            [] => Err(unknown(name, &names)),
+            ref several => Err(repeated(name, several.len())),
+        };
+        // The first of two columns keeps its name, but the sender may mean the other one.
+        let only = |name: &str| match called(name, written).len() {
+            count @ 2.. => Err(repeated(name, count)),
+            _ => number_of(name),
+        };
         for (name, kind) in &options.types {
             each[number_of(name)?].kind = *kind;
         }
-        let key = key_field.map(number_of).transpose()?;
+        let key = key_field.map(only).transpose()?;
+        let id = options.id_column.as_deref().map(only).transpose()?;
         let decimal = options.decimal.or((delimiter != b';').then_some(b'.'));
         let is_delimiter_assumed = written.len() == 1 && options.delimiter.is_none() && options.columns.is_none();
-        Ok(Self { names, each, key, delimiter, is_delimiter_assumed, decimal })
+        Ok(Self { names, each, key, id, delimiter, is_delimiter_assumed, decimal })
     }
 }
 
@@ -66,13 +77,11 @@ pub(super) fn without_trailing(names: &[String]) -> &[String] {
     &names[..names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1)]
 }
 
-/// Refuses a first row that is probably data. Otherwise each request would lose one row.
-pub(super) fn check_looks_like_header(first_row: &[String]) -> Result<(), Fault> {
-    let Some(number) = first_row.first().filter(|name| is_number(name.as_bytes())) else { return Ok(()) };
-    Err(Fault::new(format!(
-        "the first name is the number `{}`: say `columns=` if there is no header, or `header=first` if this is one",
-        shown(number.as_bytes())
-    )))
+/// The columns with this name. If none has exactly this name, blanks around it and upper case do not count.
+pub(super) fn called(name: &str, names: &[String]) -> Vec<usize> {
+    let all = |is_it: &dyn Fn(&str) -> bool| (0..names.len()).filter(|at| is_it(&names[*at])).collect::<Vec<_>>();
+    let (exact, lower) = (all(&|other| other == name), name.trim().to_lowercase());
+    if exact.is_empty() { all(&|other| other.to_lowercase() == lower) } else { exact }
 }
 
 /// Gives empty and repeated names a name of their own: `column1`, `temp_2`.
@@ -91,6 +100,10 @@ fn distinct(written: &[String]) -> Vec<String> {
         name
     };
     written.iter().enumerate().map(name).collect()
+}
+
+fn repeated(name: &str, count: usize) -> Fault {
+    Fault::new(format!("{count} columns have this name: rename all but one")).in_column(name.as_bytes())
 }
 
 fn unknown(name: &str, names: &[String]) -> Fault {

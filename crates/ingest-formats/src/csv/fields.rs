@@ -6,9 +6,17 @@ use crate::bad_row::Fault;
 use crate::syntax::Input;
 
 /// The separators that a header row is searched for. At a tie, the earlier one wins.
-const DELIMITERS: [u8; 4] = *b",;\t|";
+pub(super) const DELIMITERS: [u8; 4] = *b",;\t|";
 /// The most fields of a row: as many as a spreadsheet has columns.
 const FIELDS_MAX: usize = 16_384;
+
+/// How the fields of a row are told apart.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Dialect {
+    pub(super) delimiter: u8,
+    /// Whether a quote at the start of a field opens a quoted field.
+    pub(super) has_quoting: bool,
+}
 
 /// The place of a field in its row, without the quotes around it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,10 +32,20 @@ impl Field {
         self.start == self.end
     }
 
+    /// Its bytes between the quotes around it.
+    pub(super) fn written<'a>(&self, row: &'a [u8]) -> &'a [u8] {
+        &row[self.start..self.end]
+    }
+
+    /// Its text as the name of a column.
+    pub(super) fn name(&self, row: &[u8]) -> String {
+        String::from_utf8_lossy(self.text(row, &mut Vec::new())).trim().to_owned()
+    }
+
     /// Its text. `unquoted` holds the text if it has doubled quotes.
     #[inline]
     pub(super) fn text<'a>(&self, row: &'a [u8], unquoted: &'a mut Vec<u8>) -> &'a [u8] {
-        let mut text = &row[self.start..self.end];
+        let mut text = self.written(row);
         if !self.has_doubled_quotes {
             return text;
         }
@@ -60,13 +78,14 @@ pub(super) enum Split {
 }
 
 /// Finds the fields of the first row. Of CR LF, the LF is left over as an empty row.
-pub(super) fn split(Input { bytes, is_last }: Input<'_>, delimiter: u8, fields: &mut Vec<Field>) -> Split {
+pub(super) fn split(Input { bytes, is_last }: Input<'_>, dialect: Dialect, fields: &mut Vec<Field>) -> Split {
+    let Dialect { delimiter, has_quoting } = dialect;
     fields.clear();
     let (mut start, mut bad) = (0, None);
     loop {
         let mut field = Field { start, ..Field::default() };
         let mut after = start;
-        if bytes.get(start) == Some(&b'"') {
+        if has_quoting && bytes.get(start) == Some(&b'"') {
             let Some(quoted) = quoted_field(bytes, start) else { return Split::Short { open_quote: Some(start) } };
             (field, after) = (quoted, quoted.end + 1);
         }
@@ -118,7 +137,11 @@ pub(super) fn has_delimiter(text: &[u8]) -> bool {
 
 /// The most frequent separator outside quotes in the first row, or the first one that gives it
 /// `field_count` fields. `None` if the row is not complete.
-pub(super) fn guess_delimiter(Input { bytes, is_last }: Input<'_>, field_count: Option<usize>) -> Option<u8> {
+pub(super) fn guess_delimiter(
+    Input { bytes, is_last }: Input<'_>,
+    has_quoting: bool,
+    field_count: Option<usize>,
+) -> Option<u8> {
     let (mut counts, mut at, mut is_field_start) = ([0_usize; DELIMITERS.len()], 0, true);
     loop {
         let byte = match bytes.get(at) {
@@ -127,7 +150,7 @@ pub(super) fn guess_delimiter(Input { bytes, is_last }: Input<'_>, field_count: 
             None if is_last => break,
             None => return None,
         };
-        if byte == b'"' && is_field_start {
+        if byte == b'"' && is_field_start && has_quoting {
             at = quoted_field(bytes, at).map_or(bytes.len(), |field| field.end);
         }
         let delimiter = DELIMITERS.iter().position(|delimiter| *delimiter == byte);

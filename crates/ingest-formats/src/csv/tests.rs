@@ -120,7 +120,7 @@ fn with_columns_a_header_row_is_optional() {
         assert_eq!(texts(&named, body), [r#"{"a":1,"b":2}"#]);
     }
     assert_eq!(texts(&named, "1,x|y|z"), [r#"{"a":1,"b":"x|y|z"}"#]);
-    assert_begin(&texts(&plain(), "1,2\n3,4"), &["line 1: the first name is the number `1`"]);
+    assert_begin(&texts(&plain(), "1,2\n3,4"), &["line 1: the first row has the value `1`"]);
     assert_eq!(texts(&with(|options| options.header = HeaderRow::First), "1,2\n3,4"), [r#"{"1":3,"2":4}"#]);
 }
 
@@ -146,6 +146,100 @@ fn a_key_is_the_text_of_its_field_and_must_not_be_empty() {
     assert_eq!(texts(&options, "id,v\n,1"), ["line 2, column `id`: the key field is empty"]);
 }
 
+#[test]
+fn quotes_between_tabs_or_bars_never_join_rows_or_leave_a_value_unless_the_form_is_named() {
+    let literal = with(|options| options.quotes = Quotes::None);
+    for (rows, titles) in [
+        ("1|\"Rolling on|x\n2|Second|x\n3|12\"|x", &["\"Rolling on", "Second", "12\""][..]),
+        ("1|a|\"x\r\n2|b|y\"", &["a", "b"]),
+        ("1|\"Heroes\"|x", &["\"Heroes\""]),
+        ("1|\"Weird Al\" live|x", &["\"Weird Al\" live"]),
+        ("1|\"Open|x\n2|b|x", &["\"Open", "b"]),
+    ] {
+        for delimiter in ["|", "\t"] {
+            let body = format!("id|title|note\n{rows}").replace('|', delimiter);
+            let found = texts(&plain(), &body);
+            assert!(
+                found.len() == 1 && found[0].starts_with("line 2: ") && found[0].contains("`quotes=none`"),
+                "{found:?}"
+            );
+            assert_eq!(keys(&Options { key_field: Some("title".to_owned()), ..literal.clone() }, &body), titles);
+        }
+    }
+    let one_column = with(|options| options.delimiter = Some(b'\t'));
+    assert_begin(&texts(&one_column, "title\n\"a\nb\""), &["line 2: the quote before `a` would join"]);
+    assert_begin(&texts(&plain(), "a|b\nx|\"Hi, Tom\""), &["line 2: the quotes around"]);
+    assert_begin(&texts(&plain(), "a\tb\nx\t12\"\ny\t\"Hi, Tom\""), &["{", "line 3: the quotes around"]);
+    let unlikely = with(|options| options.quotes = Quotes::Unlikely);
+    assert_begin(&texts(&unlikely, "a\tb\nx\t\"Hi, Tom\""), &["line 2: the quotes around `Hi, Tom` may belong"]);
+}
+
+#[test]
+fn tabs_with_the_quotes_of_a_spreadsheet_need_no_option() {
+    for (field, json) in
+        [("\"a\nb\"", r#""a\nb""#), ("\"a\tb\"", r#""a\tb""#), ("\"5\"\"\"", r#""5\"""#), ("\"a, b\"", r#""a, b""#)]
+    {
+        assert_eq!(json_of(&plain(), '\t', field), json);
+    }
+    assert_eq!(texts(&plain(), "\"a\"\t\"b\"\n\"x\"\t1"), [r#"{"a":"x","b":1}"#]);
+}
+
+#[test]
+fn a_first_row_that_may_be_data_or_a_title_is_refused() {
+    for (body, reason) in [
+        ("Boston,23.5\nDenver,4", "line 1: the first row has the value `23.5`"),
+        ("Boston,2019\nDenver,4", "the value `2019`"),
+        ("Ann,2024-01-15,2024-02-01\nBob,2024-01-16,2024-02-02", "the value `2024-01-15`"),
+        ("Ann;true\nBob;false", "the value `true`"),
+        ("1,Anna\n2,Bob\n3,Cid", "the value `1`"),
+        ("Exported,2024-06-01\nid,name\n1,a", "the value `2024-06-01`"),
+        (",2024,2024\nid,a,b\n1,2,3", "the value `2024`"),
+        ("Report, March\nid,name\n1,a\n2,b", "like a second header"),
+        ("city,wind\n,km/h\nOslo,3\nRome,4", "like a second header"),
+        ("sep=,\nOrder,,Customer\nid,price,name\n1,2,a", "line 2: some columns have no name"),
+        ("Buyer,Buyer,Order,Order\nid,name,no,day\n1,a,2,3", "the same name"),
+        ("Sales 2024\nid,name\n1,a", "are there lines above"),
+        ("Sales, by region\nid,n,x\n1,2,3", "line 2: the row has 3 fields"),
+        ("Sales, by region, in May\nid,n\n1,2", "line 2: the row has 2 fields"),
+    ] {
+        let found = texts(&plain(), body);
+        assert!(found[0].contains(reason), "{body:?}: {found:?}");
+    }
+    for body in [
+        "country,2023,2024\nCuba,1,2",
+        "city,1/22/20,1/23/20\nOslo,0,1",
+        "time,T1,Z2\n1,2,3",
+        "city,wind\nBern,NA\nOslo,3\nRome,4",
+        ",a,b\n0,x,y",
+        "a,,c\n1,2,3",
+        "id,n,n\n1,2,3",
+        "city;price, net, EUR\nOslo;3\nRome;4",
+        "SEP=;;\na;b\n1;2\na;b\n\x1a",
+    ] {
+        assert!(parse(&plain(), body).iter().all(Result::is_ok), "{:?}", texts(&plain(), body));
+    }
+}
+
+#[test]
+fn the_column_of_the_key_shows_the_header_below_a_title() {
+    let options = keyed(Layout::Csv(CsvOptions::default()), "name");
+    for body in ["Sales 2024\n\nid;name\n1;a", "Order,,Customer\nid,price,name\n1,2,a", "ID, Name\n1,a\nID, Name\n"] {
+        assert_eq!(keys(&options, body), ["a"], "{body:?}");
+    }
+    assert_begin(&texts(&options, "k,v\n1,a\n2,name\n3,b"), &["line 1, column `name`: there is no such column"]);
+    assert_begin(&texts(&options, "name,n,name\n1,2,3"), &["line 1, column `name`: 2 columns have this name"]);
+}
+
+#[test]
+fn a_parser_in_a_hurry_gives_each_complete_row() {
+    let mut parser = crate::Parser::new(plain());
+    for (piece, count) in [("id,name\n", 0), ("1,a\n2,a long name", 1), ("\n", 1)] {
+        parser.push(piece.as_bytes());
+        parser.hurry();
+        assert_eq!(std::iter::from_fn(|| parser.next_row()).map(Result::unwrap).count(), count);
+    }
+}
+
 proptest! {
     #[test]
     fn what_the_csv_crate_writes_is_read_back(
@@ -158,6 +252,10 @@ proptest! {
         writer.write_record(["x", "y"]).unwrap();
         rows.iter().for_each(|row| writer.write_record(row).unwrap());
         let expected: Vec<String> = rows.iter().map(|[x, y]| serde_json::json!({ "x": x, "y": y }).to_string()).collect();
-        prop_assert_eq!(texts(&plain(), writer.into_inner().unwrap()), expected);
+        let body = writer.into_inner().unwrap();
+        prop_assert_eq!(&texts(&with(|options| options.quotes = Quotes::Double), &body), &expected);
+        let mut unnamed = texts(&plain(), &body);
+        let is_refused = b"\t|".contains(&delimiter) && unnamed.pop_if(|last| last.contains("`quotes=double`")).is_some();
+        prop_assert_eq!(&unnamed[..], &expected[..if is_refused { unnamed.len() } else { expected.len() }]);
     }
 }

@@ -1,6 +1,6 @@
 //! Decides the type of a field, and writes it as JSON. Digits are copied, never computed.
 
-use super::options::ColumnType;
+use super::options::{ColumnType, OptionNames};
 use crate::bad_row::{Fault, shown};
 use crate::json_text::write_text;
 
@@ -22,6 +22,7 @@ pub(super) fn write(
     is_quoted: bool,
     kind: ColumnType,
     decimal: Option<u8>,
+    names: &OptionNames,
     json: &mut Vec<u8>,
 ) -> Result<(), Fault> {
     let text = if kind == ColumnType::Number { text.trim_ascii() } else { text };
@@ -29,7 +30,8 @@ pub(super) fn write(
         (ColumnType::Number, _) | (_, false) if text.is_empty() => json.extend_from_slice(b"null"),
         (ColumnType::Number, _) if number(text, decimal).is_some() => write_number(text, json),
         (ColumnType::Number, _) => {
-            let hint = if is_number(text) { ": name the decimal sign with `decimal=`" } else { "" };
+            let hint = is_number(text).then(|| format!(": name the decimal sign with `{}`", names.decimal));
+            let hint = hint.unwrap_or_default();
             return Err(Fault::new(format!("`{}` is not a number{hint}", shown(text))));
         }
         (ColumnType::Detected, false) if matches!(text, b"true" | b"false") => json.extend_from_slice(text),

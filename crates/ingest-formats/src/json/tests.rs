@@ -64,3 +64,11 @@ fn a_message_that_was_read_can_be_published_again() {
         ["a message needs exactly", "unknown field `valeu`", "`value_base64` is not", "header `Lift", "a message must"];
     assert_begin(&texts(&options, bad), &reasons.map(|reason| format!("line 1: {reason}")).each_ref().map(|it| &**it));
 }
+
+#[test]
+fn invalid_json_names_its_column_and_shows_the_text_before_it() {
+    let check = |body: &str, expected: &str| assert_eq!(texts(&plain(), body).last().unwrap(), expected);
+    check(r#"{"ä":x}"#, r#"line 1: invalid JSON: expected value in column 6, at the end of `{"ä":x`"#);
+    check("[1,\n 2 3]", "line 2: invalid JSON: expected `,` or `]` in column 4, at the end of `3`");
+    check(r#"[10,{"a":“b”}]"#, r#"line 1: invalid JSON: expected value in column 10, after `{"a":`"#);
+}

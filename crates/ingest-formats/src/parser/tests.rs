@@ -8,6 +8,7 @@ fn layouts() -> Vec<Layout> {
     vec![
         Layout::Csv(CsvOptions::default()),
         Layout::Csv(CsvOptions { skipped_lines: 1, fills_short_rows: true, ..CsvOptions::default() }),
+        Layout::Csv(CsvOptions { delimiter: Some(b'|'), ..CsvOptions::default() }),
         Layout::LineProtocol(LineProtocolOptions::default()),
         Layout::Msgpack,
         Layout::MsgpackColumnar,
@@ -23,7 +24,8 @@ fn bodies() -> impl Strategy<Value = Vec<u8>> {
     #[rustfmt::skip]
     const PARTS: &[&[u8]] = &[
         b"a", b"b", b"1", b"-", b".", b"e", b"i", b" ", b",", b";", b"=", b"\"", b"\\", b"\n", b"\r", b"#", b"m f=", b"=\"",
-        b"{", b"}", b"[", b"]", b":", b"{\"a\":", b"true", b"\\u00", b"sep=", b"\xef\xbb\xbf", b"\xff\xfe", b"\0", b"\xc3\xa4",
+        b"{", b"}", b"[", b"]", b":", b"{\"a\":", b"true", b"\\u00", b"sep=", b"|",
+        b"\xef\xbb\xbf", b"\xff\xfe", b"\0", b"\xc3\xa4",
         b"\x80", b"\x81", b"\x82", b"\x90", b"\x91", b"\x92", b"\xa1a", b"\xa7columns", b"\xa5batch", b"\xc0", b"\xc1",
         b"\xc4\x01", b"\xd6\xff", b"\xca", b"\xdd", b"\x1f\x8b",
     ];

@@ -9,6 +9,7 @@ mod idempotency;
 mod plan;
 mod report;
 mod routing;
+mod row_ledger;
 mod storing;
 
 use std::pin::pin;
@@ -112,14 +113,14 @@ pub(super) async fn ingest(
     count_rows("bad", report.refused.count);
     count_rows("failed", report.failed);
     // A failure to store comes first: it concerns an earlier row, and the sender must not drop its data.
-    match failure.or(passed.err()) {
-        Some(mut refusal) if refusal.code == Code::BadBody && report.published > 0 && body.is_compressed() => {
-            refusal.error += "; the checksum comes last, so the rows that were stored may be damaged, too";
-            Err(refusal.after(report.published))
-        }
-        Some(refusal) => Err(refusal.after(report.published)),
-        None => report.refused_duplicates().map_or(Ok(report), Err),
+    let Some(mut refusal) = failure.or(passed.err()) else {
+        return report.refused_duplicates().map_or(Ok(report), Err);
+    };
+    if refusal.code == Code::BadBody && report.published > 0 && body.is_compressed() {
+        refusal.error += "; the checksum comes last, so the rows that were stored may be damaged, too";
     }
+    refusal.details.rows = report.rows;
+    Err(refusal.after(report.published))
 }
 
 /// Parses a whole body, and publishes nothing.

@@ -97,6 +97,17 @@ pub(super) struct Details {
     pub(super) published: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) stored: Option<Stored>,
+    #[serde(flatten)]
+    pub(super) rows: RowLists,
+}
+
+/// What became of the rows of a body, as ranges with their first and last row. Other rows are not stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub(super) struct RowLists {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) stored_rows: Vec<[u64; 2]>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) unknown_rows: Vec<[u64; 2]>,
 }
 
 impl Refusal {
@@ -181,7 +192,13 @@ impl From<liftbridge_gate::Refusal> for Refusal {
             RefusalKind::Denied => Code::Forbidden,
             RefusalKind::Unavailable => Code::Unavailable,
         };
-        Self::new(code, refusal.to_string())
+        match refusal {
+            // The gate's text is for gRPC clients, which compare it with that of the Go server.
+            liftbridge_gate::Refusal::NoCredentials => {
+                Self::new(code, "log in: this cluster needs a user and a password, a token or a client certificate")
+            }
+            _ => Self::new(code, refusal.to_string()),
+        }
     }
 }
 

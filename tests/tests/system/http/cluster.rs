@@ -103,7 +103,7 @@ async fn a_publish_without_its_acknowledgement_may_be_stored_and_is_not_read() {
             answer => break answer,
         }
     };
-    assert_has(&answer.json(503), json!({"published": 0, "stored": "unknown"}));
+    assert_has(&answer.json(503), json!({"published": 0, "stored": "unknown", "unknown_rows": [[1, 1]]}));
     assert_eq!(list(&get(server, MESSAGES).send().await.json(200)["messages"]).len(), acknowledged);
 }
 

@@ -43,7 +43,7 @@ async fn a_longer_body_is_stored_exactly_up_to_its_bad_row() {
     let request = site.publish("/json", gzip(body.as_bytes())).header("content-encoding", "gzip");
     assert_has(
         &request.send().await.refusal(400, "bad_row"),
-        json!({"line": bad + 1, "published": bad, "stored": "some"}),
+        json!({"line": bad + 1, "published": bad, "stored": "some", "stored_rows": [[1, bad]]}),
     );
     let stored = site.stored_values().await;
     assert!(stored.iter().eq(body.lines().take(bad)), "{} rows are stored", stored.len());

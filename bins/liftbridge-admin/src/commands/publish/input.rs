@@ -1,19 +1,19 @@
 //! Reads the messages to publish. A separate thread reads the file, so that async code never blocks on it.
 
 use std::fs::File;
-use std::io::{self, BufReader};
+use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::thread;
 
 use bytes::Bytes;
+use liftbridge_types::Header;
 use tokio::sync::mpsc;
 
 use crate::commands::publish::PublishArguments;
-use crate::commands::publish::csv_records::{CsvOptions, CsvRecords};
+use crate::commands::publish::csv_records::{CsvRecords, Reading};
 use crate::commands::publish::lines::Lines;
-use crate::commands::publish::saved_text::SavedText;
+use crate::commands::publish::saved_text::{NamedEncoding, SavedText};
 use crate::failure::Failure;
-use crate::output::printable;
 
 /// The most messages that are read ahead.
 const READ_AHEAD_MAX: usize = 1024;
@@ -25,10 +25,16 @@ const STANDARD_INPUT: &str = "-";
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) key: Option<Bytes>,
-    pub(super) id: Option<Bytes>,
+    pub(super) headers: Vec<Header>,
     pub(super) value: Bytes,
     /// The line in which the message begins. `None` if the message is from the command line.
     pub(super) line: Option<u64>,
+}
+
+impl Entry {
+    fn plain(value: Bytes, line: Option<u64>) -> Self {
+        Self { key: None, headers: Vec::new(), value, line }
+    }
 }
 
 /// The messages to publish, in order.
@@ -40,41 +46,35 @@ pub(super) struct Input {
 impl Input {
     /// Opens the input that the arguments name. If a file does not exist, the error comes before anything is sent.
     pub(super) fn open(arguments: &PublishArguments) -> Result<Self, Failure> {
-        let (text, place) = match (&arguments.message, &arguments.file) {
+        let (source, place, is_file): (Box<dyn Read + Send>, _, _) = match (&arguments.message, &arguments.file) {
             (Some(message), _) => return Ok(Self::of_one(message)),
             (None, Some(path)) if path != Path::new(STANDARD_INPUT) => {
                 let (file, is_regular) = open_file(path)?;
-                (SavedText::open(BufReader::new(file), arguments.encoding, is_regular), path.clone())
+                (Box::new(file), path.clone(), is_regular)
             }
-            (None, _) => {
-                let input = BufReader::new(io::stdin());
-                (SavedText::open(input, arguments.encoding, false), PathBuf::from("standard input"))
-            }
+            (None, _) => (Box::new(io::stdin()), PathBuf::from("standard input"), false),
         };
-        let text = text.map_err(|source| Failure::ReadFile { path: place.clone(), source })?;
-        let lines = Lines::new(text, place);
-        if arguments.csv {
-            let options = CsvOptions {
-                key_column: arguments.key_column.as_deref(),
-                id_column: arguments.id_column.as_deref(),
-                delimiter: arguments.delimiter,
-                header_line: arguments.header_line,
-            };
-            let records = CsvRecords::new(lines, options)?;
-            let (line, names) = records.header();
-            eprintln!("header in line {line}, not published: {}", printable(&names.join(", ")));
-            Self::from_iterator(records)
-        } else {
-            lines.check_text()?;
-            let entry = |value: Vec<u8>, number| Entry { key: None, id: None, value: value.into(), line: Some(number) };
-            Self::from_iterator(lines.zip(1..).map(move |(line, number)| line.map(|value| entry(value, number))))
+        if arguments.csv.csv {
+            let options = arguments.csv.options(arguments.encoding.and_then(NamedEncoding::charset));
+            let reading = Reading { place, is_file, skips_bad_rows: arguments.csv.skips_bad_rows(), tells: true };
+            // A file is read twice, so that a bad row stores nothing and the mended file can be published whole.
+            if is_file {
+                let (file, _) = open_file(&reading.place)?;
+                let mut rehearsal = CsvRecords::new(file, options.clone(), Reading { tells: false, ..reading.clone() });
+                rehearsal.try_for_each(|entry| entry.map(drop))?;
+            }
+            return Self::from_iterator(CsvRecords::new(source, options, reading));
         }
+        let text = SavedText::open(BufReader::new(source), arguments.encoding, is_file);
+        let lines = Lines::new(text.map_err(|source| Failure::ReadFile { path: place.clone(), source })?, place);
+        lines.check_text()?;
+        Self::from_iterator(lines.zip(1..).map(|(line, number)| Ok(Entry::plain(line?.into(), Some(number)))))
     }
 
     fn of_one(message: &str) -> Self {
         let (sender, entries) = mpsc::channel(1);
         // The queue has room for one message.
-        let _ = sender.try_send(Ok(Entry { key: None, id: None, value: message.to_owned().into(), line: None }));
+        let _ = sender.try_send(Ok(Entry::plain(message.to_owned().into(), None)));
         Self { entries }
     }
 

@@ -22,23 +22,13 @@ impl Lines {
         Self { text, place, number: 0 }
     }
 
-    /// The number of lines read so far.
-    pub(super) fn number(&self) -> u64 {
-        self.number
-    }
-
     /// Refuses files that users often mistake for text, such as workbooks and archives.
     pub(super) fn check_text(&self) -> Result<(), Failure> {
         self.text.why_no_text.map_or(Ok(()), |reason| Err(self.bad_input(1, reason.to_owned())))
     }
 
-    /// Whether another line can be read without waiting for more input.
-    pub(super) fn is_ready(&self) -> bool {
-        self.number < self.text.lines_ready
-    }
-
     /// An error in the line `number`.
-    pub(super) fn bad_input(&self, number: u64, reason: String) -> Failure {
+    fn bad_input(&self, number: u64, reason: String) -> Failure {
         Failure::BadInput { place: format!("{}, line {number}", self.place.display()), reason }
     }
 }

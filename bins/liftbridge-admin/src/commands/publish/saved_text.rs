@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
+use liftbridge_ingest_formats::Charset;
 
 /// The bytes that are examined before the first line is read.
 const SAMPLE_BYTES: usize = 64 * 1024;
@@ -14,12 +15,18 @@ const SAMPLE_BYTES: usize = 64 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct NamedEncoding(&'static Encoding);
 
+impl NamedEncoding {
+    pub(super) fn charset(self) -> Option<Charset> {
+        Charset::named(self.0.name())
+    }
+}
+
 impl FromStr for NamedEncoding {
     type Err = String;
 
     fn from_str(label: &str) -> Result<Self, Self::Err> {
         let unknown = || "no known encoding; common ones are utf-8, utf-16le, windows-1252 and latin1".to_owned();
-        Encoding::for_label(label.as_bytes()).map(Self).ok_or_else(unknown)
+        Encoding::for_label_no_replacement(label.as_bytes()).map(Self).ok_or_else(unknown)
     }
 }
 
@@ -29,8 +36,6 @@ pub(super) struct SavedText {
     pub(super) reader: Box<dyn BufRead + Send>,
     /// The byte that ends a line. It is a line feed, or a carriage return if the text has no line feeds.
     pub(super) line_end: u8,
-    /// The number of lines that can be read without waiting for more input.
-    pub(super) lines_ready: u64,
     /// The reason why the input is not text, as far as its first bytes show.
     pub(super) why_no_text: Option<&'static str>,
 }
@@ -52,15 +57,15 @@ impl SavedText {
         bytes.set_position(mark_bytes as u64);
         if encoding == UTF_8 {
             let rest = bytes.get_ref().get(mark_bytes..).unwrap_or_default();
-            let (line_end, lines_ready) = line_ends(rest);
-            return Ok(Self { reader: Box::new(bytes.chain(input)), line_end, lines_ready, why_no_text });
+            let (line_end, _) = line_ends(rest);
+            return Ok(Self { reader: Box::new(bytes.chain(input)), line_end, why_no_text });
         }
         let decoder =
             DecodeReaderBytesBuilder::new().encoding(Some(encoding)).bom_sniffing(false).build(bytes.chain(input));
         let mut text = BufReader::new(decoder);
         let sample = read_sample(&mut text, is_file)?;
-        let (line_end, lines_ready) = line_ends(&sample);
-        Ok(Self { reader: Box::new(Cursor::new(sample).chain(text)), line_end, lines_ready, why_no_text })
+        let (line_end, _) = line_ends(&sample);
+        Ok(Self { reader: Box::new(Cursor::new(sample).chain(text)), line_end, why_no_text })
     }
 }
 
@@ -92,7 +97,7 @@ fn line_ends(text: &[u8]) -> (u8, u64) {
 
 /// The reason why the input is not text. It recognizes files that users often mistake for text, by their first
 /// bytes.
-fn why_no_text(sample: &[u8]) -> Option<&'static str> {
+pub(super) fn why_no_text(sample: &[u8]) -> Option<&'static str> {
     let kinds: [(&[u8], &str); 5] = [
         (b"PK\x03\x04", "this is a workbook or an archive: save the sheet as CSV, or unpack the file first"),
         (b"\xd0\xcf\x11\xe0", "this is a workbook: save the sheet as CSV first"),
@@ -124,7 +129,7 @@ mod tests {
         let mut text = Vec::new();
         saved.reader.read_to_end(&mut text).unwrap();
         assert_eq!(String::from_utf8_lossy(&text), expected);
-        assert_eq!((saved.line_end, saved.lines_ready), (line_end, lines_ready));
+        assert_eq!((saved.line_end, line_ends(&text).1), (line_end, lines_ready));
     }
 
     fn utf16(text: &str, to_bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -167,6 +172,6 @@ mod tests {
             }
         }
         let pipe = BufReader::new(Pipe(vec![b"\xef", b"\xbb\xbfa", b"\n"]));
-        assert_eq!(SavedText::open(pipe, None, false).unwrap().lines_ready, 1);
+        assert_eq!(SavedText::open(pipe, None, false).unwrap().line_end, b'\n');
     }
 }

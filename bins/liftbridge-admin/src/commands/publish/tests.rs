@@ -4,7 +4,7 @@ use std::io::Cursor;
 
 use bytes::Bytes;
 
-use super::csv_records::{CsvOptions, CsvRecords};
+use super::csv_records::{CsvRecords, Reading};
 use super::lines::{LINE_BYTES_MAX, Lines};
 use super::saved_text::SavedText;
 use super::*;
@@ -14,8 +14,28 @@ fn lines(text: &[u8]) -> Lines {
     Lines::new(text, PathBuf::from("test"))
 }
 
-fn keyed_by(key_column: Option<&str>) -> CsvOptions<'_> {
-    CsvOptions { key_column, ..CsvOptions::default() }
+#[derive(clap::Parser)]
+struct Line {
+    #[command(flatten)]
+    publish: PublishArguments,
+}
+
+fn arguments(flags: &[&str]) -> PublishArguments {
+    <Line as clap::Parser>::try_parse_from([&["publish", "weather"], flags].concat()).unwrap().publish
+}
+
+fn records<'a>(text: &'a [u8], flags: &[&str]) -> CsvRecords<&'a [u8]> {
+    let csv = arguments(&[&["--stdin", "--csv"], flags].concat()).csv;
+    let reading = Reading { place: "test".into(), is_file: true, skips_bad_rows: csv.skips_bad_rows(), tells: false };
+    CsvRecords::new(text, csv.options(None), reading)
+}
+
+fn values_of(text: &str, flags: &[&str]) -> Vec<Bytes> {
+    records(text.as_bytes(), flags).map(|entry| entry.unwrap().value).collect()
+}
+
+fn keyed_by(key_column: Option<&str>) -> Vec<&str> {
+    key_column.into_iter().flat_map(|name| ["--key-column", name]).collect()
 }
 
 #[track_caller]
@@ -26,7 +46,7 @@ fn check_lines(text: &[u8], expected: &[&[u8]]) {
 
 #[track_caller]
 fn check_csv(text: impl AsRef<[u8]>, key_column: Option<&str>, expected: &[(Option<&str>, &str)]) {
-    let records = CsvRecords::new(lines(text.as_ref()), keyed_by(key_column)).unwrap();
+    let records = records(text.as_ref(), &keyed_by(key_column));
     let found: Vec<_> = records.map(Result::unwrap).map(|entry| (entry.key, entry.value)).collect();
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     let expected: Vec<_> = expected.iter().map(|&(key, value)| (key.map(bytes), bytes(value))).collect();
@@ -35,9 +55,7 @@ fn check_csv(text: impl AsRef<[u8]>, key_column: Option<&str>, expected: &[(Opti
 
 #[track_caller]
 fn check_csv_error(text: impl AsRef<[u8]>, key_column: Option<&str>, expected: &str) {
-    let error = CsvRecords::new(lines(text.as_ref()), keyed_by(key_column))
-        .and_then(|records| records.collect::<Result<Vec<_>, _>>())
-        .unwrap_err();
+    let error = records(text.as_ref(), &keyed_by(key_column)).collect::<Result<Vec<_>, _>>().unwrap_err();
     assert!(error.to_string().contains(expected), "{error}");
 }
 
@@ -61,24 +79,24 @@ fn a_line_of_the_largest_size_is_taken_and_a_longer_one_is_not() {
 fn csv_records_stand_as_they_are_with_the_key_of_their_column() {
     check_csv("origin,temp\nJFK,1\n\nEWR,2\n", Some("origin"), &[(Some("JFK"), "JFK,1"), (Some("EWR"), "EWR,2")]);
     check_csv("origin,temp\nJFK,1\n", None, &[(None, "JFK,1")]);
-    check_csv("a,b,c\n1,,\n,,3\n", Some("c"), &[(Some(""), "1,,"), (Some("3"), ",,3")]);
-    check_csv("a\n\"\"\nx\n", Some("a"), &[(Some(""), "\"\""), (Some("x"), "x")]);
+    check_csv("a,b,c\n1,,\n,,3\n", None, &[(None, "1,,"), (None, ",,3")]);
+    check_csv("a\n\"\"\nx\n", None, &[(None, "\"\""), (None, "x")]);
     let quoted = "origin,note\n\"J,\"\"FK\",\"two\nlines\"\nEWR,x";
     check_csv(quoted, Some("origin"), &[(Some("J,\"FK"), "\"J,\"\"FK\",\"two\nlines\""), (Some("EWR"), "EWR,x")]);
 }
 
 #[test]
 fn csv_records_know_the_line_they_begin_in() {
-    let records = CsvRecords::new(lines(b"id,note\n1,\"two\nlines\"\n\n2,x\n"), keyed_by(None)).unwrap();
+    let records = records(b"id,note\n1,\"two\nlines\"\n\n2,x\n", &[]);
     assert_eq!(records.map(|entry| entry.unwrap().line).collect::<Vec<_>>(), [Some(2), Some(5)]);
 }
 
 #[test]
 fn csv_that_cannot_be_keyed_says_where_and_why() {
     check_csv_error("", Some("a"), "no header row");
-    check_csv_error("a,b\n1,2\n", Some("c"), "no column `c`, only a, b");
-    check_csv_error("a,b\n1\n", Some("b"), "test, line 2: the key's column is missing");
-    check_csv_error("a,b\n\"1,2\n", Some("a"), "line 2: a quote that opens here is not closed");
+    check_csv_error("a,b\n1,2\n", Some("c"), "column `c`: there is no such column, only `a`, `b`");
+    check_csv_error("a,b\n1\n", Some("b"), "test, line 2: the row has 1 field");
+    check_csv_error("a,b\n\"1,2\n", Some("a"), "line 2: a quote is not closed");
 }
 
 #[test]
@@ -94,46 +112,76 @@ fn csv_as_spreadsheets_save_it_is_read_rightly_or_refused() {
         &[(Some("1"), "1,5\" pipe"), (Some("2"), "2,6\" pipe")],
     );
     check_csv_error(b"PK\x03\x04\x14\0", None, "save the sheet as CSV");
-    check_csv_error(b"id,name\n1,M\xfcller\n", None, "line 2: not UTF-8 behind `1,M`");
-    check_csv_error("Sales\nid,name\n1,a\n", None, "line 1: this looks like a title");
+    check_csv_error(
+        b"id,name\n1,M\xfcller\n",
+        None,
+        "line 2: not UTF-8 at byte 4: if this comes from Excel, say `--encoding",
+    );
+    check_csv_error("Sales\nid,name\n1,a\n", None, "are there lines above the header? say `--header-line`");
 }
 
 #[test]
 fn the_header_is_where_the_user_says() {
-    let options = CsvOptions { header_line: Some(2), ..CsvOptions::default() };
-    let records = CsvRecords::new(lines(b"Sales\nid,name\n1,a\n"), options).unwrap();
-    assert_eq!(records.header(), (2, &["id".to_owned(), "name".to_owned()][..]));
-    assert_eq!(records.map(Result::unwrap).map(|entry| entry.value).collect::<Vec<_>>(), ["1,a"]);
+    for text in ["Sales\nid,name\n1,a\n", "sep=,\nid,name\n1,a\n"] {
+        let mut records = records(text.as_bytes(), &["--header-line", "2"]);
+        assert_eq!(records.next().unwrap().unwrap().value, "1,a");
+        assert!(records.next().is_none());
+    }
+}
+
+#[test]
+fn a_bad_row_is_refused_in_its_own_line_with_the_flag_that_takes_it() {
+    check_csv_error("id,city,temp\n1,Boston,23.5\n7,Er", None, "line 3: the row has 2 fields, the header has 3");
+    check_csv_error("id,city,temp\n1,Boston,23.5\n2,Denver\n3,Austin,7,extra\n", None, "line 3: the row has 2");
+    check_csv_error("id,city\n1,Boston\n,Total\n", Some("id"), "line 3, column `id`: the key field is empty");
+    check_csv_error("Boston,23.5\nDenver,4\n", None, "say `--columns` if there is no header");
+    check_csv_error("id\ttitle\n1\t\"Rolling\n2\t12\"\n", None, "say `--quotes none`");
+    assert_eq!(values_of("a,b\n1\n2,3", &["--short-rows", "null"]), ["1", "2,3"]);
+    assert_eq!(values_of("a,b\n1\n2,3", &["--bad-rows", "skip"]), ["2,3"]);
+    assert_eq!(values_of("Boston,23.5\n", &["--columns", "city,temp"]), ["Boston,23.5"]);
+    assert_eq!(values_of("a|b\n1|\"x\n2|y\"\n", &["--quotes", "none"]), ["1|\"x", "2|y\""]);
+}
+
+#[test]
+fn a_file_with_a_bad_row_is_refused_before_its_first_row_is_sent() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "id,city\n1,Boston\n7").unwrap();
+    let opened = Input::open(&arguments(&["--csv", "--file", file.path().to_str().unwrap()]));
+    assert!(matches!(opened, Err(Failure::BadInput { .. })));
+}
+
+#[test]
+fn line_ends_within_a_field_stay_in_both_forms_of_a_row() {
+    let text = "id,note\r\n1,\"first\r\nsecond\"\r\n";
+    assert_eq!(values_of(text, &[]), ["1,\"first\r\nsecond\""]);
+    assert_eq!(values_of(text, &["--json-rows"]), [r#"{"id":1,"note":"first\r\nsecond"}"#]);
+}
+
+#[test]
+fn a_publish_waits_for_all_replicas_by_default() {
+    assert_eq!(arguments(&["rain"]).ack, AckPolicy::All);
 }
 
 #[test]
 fn a_file_called_minus_is_standard_input() {
-    #[derive(clap::Parser)]
-    struct Line {
-        #[command(flatten)]
-        publish: PublishArguments,
-    }
-    let open = |file: &str| {
-        let line = <Line as clap::Parser>::try_parse_from(["publish", "weather", "--file", file]).unwrap();
-        Input::open(&line.publish)
-    };
+    let open = |file: &str| Input::open(&arguments(&["--file", file]));
     assert!(open("-").is_ok());
     assert!(matches!(open("./-"), Err(Failure::ReadFile { .. })), "a file of that name is reached by its path");
 }
 
 #[test]
 fn a_header_that_comes_again_is_not_published() {
-    let records = CsvRecords::new(lines(b"id,name\n1,a\nid,name\n2,b\n"), keyed_by(None)).unwrap();
+    let records = records(b"id,name\n1,a\nid,name\n2,b\n", &[]);
     let values: Vec<_> = records.map(|entry| entry.unwrap().value).collect();
     assert_eq!(values, ["1,a", "2,b"]);
 }
 
 #[test]
 fn the_id_of_a_record_comes_from_its_column_and_must_not_be_empty() {
-    let options = CsvOptions { key_column: Some("city"), id_column: Some("No"), ..CsvOptions::default() };
-    let mut records = CsvRecords::new(lines(b"Orders\nno;city\n\"7\";Oslo\n;Rome"), options).unwrap();
+    let mut records = records(b"Orders\nno;city\n\"7\";Oslo\n;Rome", &["--key-column", "city", "--id-column", "No"]);
     let first = records.next().unwrap().unwrap();
-    assert_eq!((first.id.unwrap(), first.key.unwrap()), ("7".into(), "Oslo".into()));
+    assert_eq!(first.headers, [liftbridge_types::Header { name: "Liftbridge-Message-Id".into(), value: "7".into() }]);
+    assert_eq!(first.key.unwrap(), "Oslo");
     let error = records.next().unwrap().unwrap_err().to_string();
     assert!(error.contains("line 4") && error.contains("the id needs 1 to 256 bytes"), "{error}");
 }

@@ -6,7 +6,8 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use liftbridge_broker::StreamOutline;
 use liftbridge_ingest_formats::{
-    Charset, ColumnType, CsvOptions, Format, HeaderRow, JsonOptions, Layout, LineProtocolOptions, Options, Precision,
+    Charset, ColumnTypes, CsvOptions, Format, HeaderRow, JsonOptions, Layout, LineProtocolOptions, Options, Precision,
+    Quotes,
 };
 use liftbridge_types::{AckPolicy, Header, TIME_TO_LIVE_HEADER, time_to_live};
 
@@ -236,33 +237,22 @@ fn csv_options(media: &MediaType, parameters: &mut Parameters) -> Result<CsvOpti
     if header == Some(0) && columns.is_none() {
         return Err(Refusal::bad_parameter("a body without a header needs `columns=`"));
     }
-    let allowed = "`text`, or a list such as `zip:text,temp:number`";
-    let (default_type, types) = parameters.value("types", allowed, column_types)?.unwrap_or_default();
+    let types = parameters.value("types", ColumnTypes::ALLOWED, ColumnTypes::parse)?.unwrap_or_default();
+    let has_tabs = media.name == "text/tab-separated-values";
+    let quotes = parameters.value("quotes", "`double` or `none`", Quotes::named)?;
     Ok(CsvOptions {
-        delimiter: delimiter.or((media.name == "text/tab-separated-values").then_some(b'\t')),
+        delimiter: delimiter.or(has_tabs.then_some(b'\t')),
         decimal: parameters
             .value("decimal", "`.` or `,`", |text| text.bytes().next().filter(|_| matches!(text, "." | ",")))?,
         skipped_lines: parameters.number("skip", 0..=u32::MAX.into())?.unwrap_or_default(),
         header: if header == Some(1) { HeaderRow::First } else { HeaderRow::Detected },
         columns,
-        default_type,
-        types,
+        default_type: types.of_all,
+        types: types.named,
+        quotes: quotes.unwrap_or(if has_tabs { Quotes::Unlikely } else { Quotes::Detected }),
         fills_short_rows: parameters.is("short_rows", "null", "refuse")?,
+        ..CsvOptions::default()
     })
-}
-
-/// The type of all columns, and those of single ones.
-fn column_types(list: &str) -> Option<(ColumnType, Vec<(String, ColumnType)>)> {
-    let (mut of_all, mut named) = (ColumnType::Detected, Vec::new());
-    for entry in list.split(',') {
-        match entry.rsplit_once(':') {
-            Some((name, "text")) => named.push((name.trim().to_owned(), ColumnType::Text)),
-            Some((name, "number")) => named.push((name.trim().to_owned(), ColumnType::Number)),
-            None if entry == "text" => of_all = ColumnType::Text,
-            _ => return None,
-        }
-    }
-    Some((of_all, named))
 }
 
 fn header(name: &'static str, value: &[u8]) -> Header {

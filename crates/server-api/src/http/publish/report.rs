@@ -9,7 +9,7 @@ use liftbridge_ingest_formats::BadRow;
 use serde::{Serialize, Serializer};
 
 use super::idempotency::REPLAYED_HEADER;
-use crate::http::refusal::Refusal;
+use crate::http::refusal::{Refusal, RowLists};
 
 /// How many bad rows an answer describes.
 const DESCRIBED_ROWS_MAX: usize = 10;
@@ -28,6 +28,9 @@ pub(in crate::http) struct Report {
     /// How many good rows were not acknowledged.
     #[serde(skip)]
     pub(super) failed: u64,
+    /// For the answer of a request that is refused after its first rows.
+    #[serde(skip)]
+    pub(super) rows: RowLists,
     /// `None` if the server has not waited for acks.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "as_list")]
     pub(super) partitions: Option<BTreeMap<u32, PartitionReport>>,

@@ -13,6 +13,7 @@ use liftbridge_types::{AckPolicy, Message};
 
 use super::plan::Plan;
 use super::report::Report;
+use super::row_ledger::{Fate, RowLedger};
 use crate::http::context::{Api, Caller};
 use crate::http::refusal::{Refusal, Stored};
 
@@ -44,6 +45,7 @@ pub(super) struct Storing<'a> {
     row_count: usize,
     /// How many rows are handed over and have no outcome yet.
     under_way: usize,
+    ledger: RowLedger,
     report: Report,
     /// Why a row was not acknowledged. No further row is handed over.
     failure: Option<Refusal>,
@@ -79,6 +81,7 @@ impl<'a> Storing<'a> {
             gathered_bytes: 0,
             row_count: 0,
             under_way: 0,
+            ledger: RowLedger::default(),
             report,
             failure: None,
         }
@@ -94,7 +97,9 @@ impl<'a> Storing<'a> {
             Err(bad) if self.plan.skips_bad_rows && bad.reach == Reach::Row => return Ok(()),
             Err(bad) => return Err(bad.into()),
         };
-        self.plan.idempotency.identify(&mut message, self.row_count as u64 + self.report.refused.count + 1);
+        let row_number = self.row_count as u64 + self.report.refused.count + 1;
+        self.plan.idempotency.identify(&mut message, row_number);
+        self.ledger.add(row_number);
         self.gathered_bytes += message.payload_bytes();
         self.gathered.push((partition, self.row_count, message));
         self.row_count += 1;
@@ -124,6 +129,7 @@ impl<'a> Storing<'a> {
         }
         self.report.published += self.under_way as u64;
         self.report.failed = self.row_count as u64 - self.report.published;
+        self.report.rows = self.ledger.finish();
         (self.report, self.failure)
     }
 
@@ -157,6 +163,7 @@ impl<'a> Storing<'a> {
             match self.pass.admit(publish) {
                 Ok(publish) => {
                     self.under_way += 1;
+                    self.ledger.note(number, Fate::UnderWay);
                     if let Some(waiting) =
                         self.publisher.publish(publish, PublishReply::queued(self.replies.clone(), number))
                     {
@@ -185,13 +192,19 @@ impl<'a> Storing<'a> {
         while self.under_way > 0 {
             while let Some(QueuedOutcome { ticket, outcome }) = self.outcomes.pop_front() {
                 self.under_way = self.under_way.saturating_sub(1);
+                let fate = match &outcome {
+                    Ok(_) => Fate::Stored,
+                    Err(error) if error.may_be_stored() => Fate::Unknown,
+                    Err(_) => Fate::Refused,
+                };
+                self.ledger.note(ticket, fate);
                 match outcome {
                     Ok(acked) => self.report.add(ticket, &acked, self.plan.idempotency.refuses_duplicates),
                     Err(error) if self.failure.is_none() || error.may_be_stored() => self.fail((&error).into()),
                     Err(_) => {}
                 }
             }
-            if self.under_way <= left_max {
+            if self.under_way == 0 || (self.under_way <= left_max && !self.ledger.is_full()) {
                 return;
             }
             let coming = poll_fn(|context| self.replies.poll_take(context, &mut self.outcomes));

@@ -12,6 +12,8 @@ use crate::publish::may_be_stored;
 
 /// The start of a server's answer when another server leads the partition, or none. A reason may follow.
 const NOT_LEADER: &str = "Server not partition leader";
+/// A part of a server's answer when a partition has too few in-sync replicas for the ack policy `ALL`.
+const TOO_FEW_IN_SYNC: &str = " replicas are in sync, `ALL` needs ";
 /// The answer of a server that is shutting down. Another server takes over its partitions in a moment.
 const STOPPING: &str = "server is shutting down";
 /// The text for an idempotent message that had to follow one that the partition did not store.
@@ -155,6 +157,12 @@ impl PublishError {
     /// message was certainly not stored.
     pub(crate) fn is_of_another_leader(&self) -> bool {
         matches!(self, Self::Internal { message } if message.starts_with(NOT_LEADER) || message == STOPPING)
+    }
+
+    /// Whether the leader refused the message because too few replicas are in sync. The message was certainly not
+    /// stored, and a replica that has restarted is back within moments.
+    pub(crate) fn waits_for_replicas(&self) -> bool {
+        matches!(self, Self::Internal { message } if message.contains(TOO_FEW_IN_SYNC) && !may_be_stored(message))
     }
 
     /// The final error of a message that was sent more than once. A refusal only concerns the last attempt. `doubt`

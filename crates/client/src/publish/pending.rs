@@ -48,6 +48,8 @@ pub(crate) struct UnackedMessage {
 pub(crate) struct Resolved {
     /// Whether the broker refused the message because another broker leads.
     pub(crate) leads_elsewhere: bool,
+    /// Whether the broker refused the message because too few replicas are in sync.
+    pub(crate) waits_for_replicas: bool,
     /// Whether stamped messages wait to be sent again. This may have been the last answer that they wait for.
     pub(crate) has_refused_stamps: bool,
 }
@@ -138,11 +140,12 @@ impl Pending {
         };
         let answer = convert::publish_answer(response.ack, response.async_error);
         let leads_elsewhere = matches!(&answer, Answer::Failed(error) if error.is_of_another_leader());
+        let waits_for_replicas = matches!(&answer, Answer::Failed(error) if error.waits_for_replicas());
         let next_try_ends = || Instant::now() + shortest_try(self.ack_timeout);
         let mut failed = Vec::new();
         let mut state = self.state.lock();
         let settled = id.ok().and_then(|id| state.on_answer((id, answer), next_try_ends, &mut failed));
-        let resolved = Resolved { leads_elsewhere, has_refused_stamps: state.has_refused_stamps };
+        let resolved = Resolved { leads_elsewhere, waits_for_replicas, has_refused_stamps: state.has_refused_stamps };
         drop(state);
         answer_failed(failed);
         match settled {

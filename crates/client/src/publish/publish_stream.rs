@@ -368,6 +368,9 @@ impl Way {
             if resolved.has_refused_stamps {
                 self.answered.notify_one();
             }
+            if resolved.waits_for_replicas {
+                self.refused.notify_one();
+            }
             if resolved.leads_elsewhere {
                 self.router.turn_away_from(address);
                 self.refused.notify_one();

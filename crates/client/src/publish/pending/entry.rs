@@ -66,7 +66,7 @@ impl Entry {
     /// message in doubt goes on while another try may succeed.
     pub(super) fn is_repeated_after(&self, error: &PublishError) -> bool {
         let stays_in_doubt = error.outcome_unknown() || (self.doubt.is_some() && error.retryable());
-        error.is_of_another_leader() || (self.is_stamped() && stays_in_doubt)
+        error.is_of_another_leader() || error.waits_for_replicas() || (self.is_stamped() && stays_in_doubt)
     }
 
     /// Keeps the message to send it again. The stamped messages behind a stamped one wait for that.

@@ -1,9 +1,9 @@
 //! Which messages of a publish stream are sent again, and when.
 //!
-//! A message without a stamp is sent again if the broker does not lead. A stamped message is also sent again if it may
-//! be stored, and if it did not follow the producer's last message. Its route is then held, so that the call gets no
-//! further stamped message of the partition. When the broker has answered those that it has, all of them go again with
-//! new stamps. Other partitions go on meanwhile.
+//! A message without a stamp is sent again if the broker does not lead, or if too few replicas are in sync. A stamped
+//! message is also sent again if it may be stored, and if it did not follow the producer's last message. Its route is
+//! then held, so that the call gets no further stamped message of the partition. When the broker has answered those
+//! that it has, all of them go again with new stamps. Other partitions go on meanwhile.
 
 use std::collections::{HashMap, HashSet};
 

@@ -112,3 +112,22 @@ async fn a_message_too_large_to_be_received_is_refused_and_no_other_one() {
     let alone = producer.publish("foo", Outgoing::new("large")).await.unwrap().await;
     assert!(matches!(alone, Err(PublishError::Refused(_))), "{alone:?}");
 }
+
+const TOO_FEW: &str = "1 replicas are in sync, `ALL` needs 2: publish again when there are more";
+
+#[tokio::test]
+async fn a_message_waits_until_enough_replicas_are_in_sync() {
+    let broker = broker_with_foo(1).await;
+    broker.script().acks.extend([(); 2].map(|()| ScriptedAck::Refuse(AsyncCode::Internal, TOO_FEW)));
+    broker.client().await.publish("foo", Outgoing::new("a").ack(AckPolicy::All)).await.unwrap();
+    assert_eq!(published(&broker), ["a"; 3]);
+}
+
+#[tokio::test]
+async fn a_message_that_has_waited_for_replicas_in_vain_fails_with_that_reason() {
+    let broker = broker_with_foo(1).await;
+    broker.script().acks.extend([(); 200].map(|()| ScriptedAck::Refuse(AsyncCode::Internal, TOO_FEW)));
+    let client = broker.builder().ack_timeout(Duration::from_millis(500)).connect().await.unwrap();
+    let error = client.publish("foo", Outgoing::new("a").ack(AckPolicy::All)).await.unwrap_err();
+    assert_eq!(error, PublishError::Internal { message: TOO_FEW.to_owned() });
+}

@@ -214,6 +214,19 @@ def test_values_keep_every_digit_and_byte(page, server):
     assert copy.content == large and copy.headers["content-type"] == "application/octet-stream"
 
 
+def test_only_json_is_indented_and_the_view_is_marked(page, server):
+    values = {"[INFO] user logged in, from: web app": "Text", "[1 2] " + "x y " * 50_000: "Text", "[1, 2]": "JSON"}
+    values[json.dumps([{"note": "a b", "count": -1.5}] * 10_000)] = "JSON"
+    for value in values:
+        publish(server, value)
+    visit(page, server, "stream?stream=weather")
+    for offset, (value, view) in enumerate(values.items()):
+        press(page, str(offset))
+        expect(page.get_by_role("button", pressed=True)).to_have_text(view)
+        assert value.startswith(page.get_by_role("region", name="Value").inner_text()) == (view == "Text")
+        press(page, "Close")
+
+
 def test_a_long_search_goes_on_where_it_has_stopped(page, server):
     server.publish("".join(f'{{"n":{n}}}\n' for n in range(150)), "application/x-ndjson")
     visit(page, server, "stream?stream=weather")
@@ -351,8 +364,11 @@ def test_a_live_view_does_not_delay_a_stop_and_resumes_without_a_gap(page, serve
 
 def test_every_page_of_a_cluster_is_accessible_in_light_and_dark(page, new_cluster):
     server = new_cluster().start().b
-    for name, partitions in [("orders", 3), ("payments", 2), ("weather", 1)]:
-        server.admin("streams", "create", name, "--partitions", str(partitions), "--replication-factor", "3")
+    server.admin("streams", "create", "orders", "--partitions", "3")
+    server.admin("streams", "create", "payments", "--partitions", "2")
+    change(server, "create", {"name": "weather", "partitions": 1, "replicas": None})
+    for name in ["orders", "weather"]:
+        assert len(server.shown("streams", "describe", name)["partitions"][0]["replicas"]) == 3
     for number in range(12):
         order = {"order": 7100 + number, "item": ["tea", "bread", "soap"][number % 3], "count": number % 4 + 1}
         publish(server, json.dumps(order), f"customer-{number % 5}", [("source", "shop")], "orders")

@@ -307,7 +307,7 @@ def test_a_real_prometheus_fills_every_panel_and_notices_a_dead_server(full, new
     if not full:
         pytest.skip("needs --full")
     cluster = start_with_group(new_cluster({"groups.consumer.timeout": "1h", "clustering.session.timeout": "5s"}))
-    cluster.a.admin("streams", "create", "single", "--partitions", "3")
+    cluster.a.admin("streams", "create", "single", "--partitions", "3", "--replication-factor", "1")
     cluster.a.admin("streams", "create", "strict", "--replication-factor", "3", "--min-isr", "3")
     address, file = cluster.a.reserve_address(), tmp_path / "prometheus.yml"
     job = {"job_name": "liftbridge", "static_configs": [{"targets": [server.http for server in cluster]}]}

@@ -45,11 +45,13 @@ pub fn commands_behind(program: &str, commands: clap::Command) -> clap::Command 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Create, list, describe, change and delete streams.
-    #[command(subcommand)]
+    #[command(subcommand, visible_aliases = ["topic", "topics"])]
     Streams(streams::StreamsCommand),
     /// Publish messages: one, or one for each line of a file or of standard input.
+    #[command(visible_alias = "produce")]
     Publish(publish::PublishArguments),
     /// Read messages from a stream.
+    #[command(visible_alias = "consume")]
     Subscribe(subscribe::SubscribeArguments),
     /// Look at the cluster itself, and take servers out of it.
     #[command(subcommand)]

@@ -18,6 +18,13 @@ use crate::program::Program;
 /// How the texts begin with which a running server turns a client away for a while.
 const REFUSALS: [&str; 3] = ["the quota", "the audit log", "the credentials"];
 
+/// The server's text for a client without a login. It is that of the Go server, because some clients compare it.
+const NO_LOGIN: &str =
+    "api: Failed to retrieve client ID: the request has no credentials and no client certificate with a name";
+const NO_LOGIN_PLAINLY: &str = "log in: this cluster needs --user, a token or a client certificate";
+/// A part of the server's text for a partition with too few in-sync replicas.
+const TOO_FEW_IN_SYNC: &str = " replicas are in sync, `ALL` needs ";
+
 /// The command was refused or failed.
 const EXIT_FAILED: u8 = 1;
 /// `cluster health` found that the cluster is degraded, or that a part of it is unavailable.
@@ -199,9 +206,11 @@ impl Failure {
 
     /// The whole line that is printed.
     fn line(&self) -> String {
+        let text = self.to_string();
         match self.advice() {
-            Some(advice) => format!("error: {self} ({advice})"),
-            None => format!("error: {self}"),
+            _ if text.contains(NO_LOGIN) => format!("error: {}", text.replace(NO_LOGIN, NO_LOGIN_PLAINLY)),
+            Some(advice) => format!("error: {text} ({advice})"),
+            None => format!("error: {text}"),
         }
     }
 
@@ -260,6 +269,11 @@ impl Failure {
             }
             Self::NotAcknowledged { first: PublishError::Readonly { .. }, .. } => Some(READONLY_ADVICE),
             Self::NotAcknowledged { first: PublishError::AckTimeout { .. }, .. } => Some("--timeout waits longer"),
+            Self::NotAcknowledged { first: PublishError::Internal { message }, .. }
+                if message.contains(TOO_FEW_IN_SYNC) =>
+            {
+                Some("--timeout waits longer; `--ack leader` stores with fewer copies, which a failure can lose")
+            }
             Self::NotAcknowledged { first: PublishError::OutcomeUnknown { .. }, .. } => {
                 Some("`publish --ack all` publishes such messages again, and stores each only once")
             }
@@ -319,6 +333,11 @@ mod tests {
             not_in_group: false,
         };
         Failure::Connect(ConnectError::Unreachable { tried: 1, last })
+    }
+
+    #[test]
+    fn a_missing_login_is_said_plainly() {
+        assert_eq!(Failure::usage(format!("a:1: {NO_LOGIN}")).line(), format!("error: a:1: {NO_LOGIN_PLAINLY}"));
     }
 
     #[test]

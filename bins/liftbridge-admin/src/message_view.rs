@@ -136,6 +136,14 @@ impl<'a> MessageView<'a> {
         view
     }
 
+    /// The names of the columns of [`Self::text`].
+    pub(crate) fn header_row(&self, columns: &mut MessageColumns) -> String {
+        let partition = self.partition.map(|_| columns.partition.fill("PARTITION".to_owned()) + "  ");
+        let (offset, key) = (columns.offset.fill("OFFSET".to_owned()), columns.key.fill("KEY".to_owned()));
+        let time_width = self.timestamp.len();
+        format!("{}{offset}  {:time_width$}  {key}  VALUE", partition.unwrap_or_default(), "TIME")
+    }
+
     /// One line for people, in columns with the previous lines. Only characters that control a terminal are escaped,
     /// so a line feed looks like a backslash with an `n`. `--format json` shows the difference.
     pub(crate) fn text(&self, columns: &mut MessageColumns) -> String {

@@ -10,6 +10,7 @@ mod lost_leaders;
 mod moved_replicas;
 mod peers;
 mod power_cut;
+mod safe_defaults;
 mod scrubbing;
 mod truncation;
 mod uncommitted;

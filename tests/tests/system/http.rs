@@ -14,6 +14,7 @@ mod pages;
 mod publishing;
 mod readers;
 mod refusals;
+mod same_rows;
 mod websocket;
 
 use liftbridge_tests::admin::admin;

@@ -104,6 +104,7 @@ struct Writer<'a> {
     arguments: &'a SubscribeArguments,
     output: &'a mut Output,
     columns: MessageColumns,
+    has_header_row: bool,
     /// The number of messages that are still to be written.
     left: u64,
     /// Whether there are other partitions. They are read even if this one fails.
@@ -115,7 +116,16 @@ struct Writer<'a> {
 impl<'a> Writer<'a> {
     fn new(arguments: &'a SubscribeArguments, output: &'a mut Output, has_others: bool) -> Self {
         let left = arguments.limit.unwrap_or(u64::MAX);
-        Self { arguments, output, columns: MessageColumns::default(), left, has_others, damaged: 0, broken_off: 0 }
+        Self {
+            arguments,
+            output,
+            columns: MessageColumns::default(),
+            has_header_row: false,
+            left,
+            has_others,
+            damaged: 0,
+            broken_off: 0,
+        }
     }
 
     /// Writes messages until they end or the limit is reached. Flushes the output whenever no further message is
@@ -164,7 +174,12 @@ impl<'a> Writer<'a> {
         let view = MessageView::received(message);
         match self.output.format() {
             Format::Json => self.output.json(&view),
-            Format::Table => self.output.line(&view.text(&mut self.columns)),
+            Format::Table => {
+                if !std::mem::replace(&mut self.has_header_row, true) {
+                    self.output.line(&view.header_row(&mut self.columns))?;
+                }
+                self.output.line(&view.text(&mut self.columns))
+            }
         }
     }
 

@@ -91,11 +91,12 @@ impl AdminCalls<'_> {
             let (segments, end) = (view.segments(), archived.map_or(Offset::ZERO, |pointer| pointer.end));
             let (all, later) = (view.size_bytes(), Size::after(&segments, end).bytes);
             let (start, both) = (view.log_start(), readable_size(all.saturating_sub(later)));
-            let all = readable_size(all);
-            lines.push((
-                "local",
-                format!("from offset {start}, {all}; {both} of it is archived too, {}", stay_text(settings)),
-            ));
+            let held = match all {
+                0 => "empty".to_owned(),
+                _ if all <= later => format!("{}, not archived yet", readable_size(all)),
+                _ => format!("{}, of which {both} are archived too", readable_size(all)),
+            };
+            lines.push(("local", format!("from offset {start}: {held}. {}", stay_text(settings))));
             let waiting = seen.high_watermark.since(end.max(start));
             if settings.tiered && waiting > 0 {
                 let interval = duration_text(self.node.replicas.archive.config.interval);
@@ -139,9 +140,9 @@ fn inflow_text(inflow: Inflow, agreed: &AgreedPartition) -> String {
 
 fn stay_text(settings: &StreamSettings) -> String {
     match settings.local_retention {
-        _ if settings.compact_enabled => "and stays, because the stream is compacted".to_owned(),
-        _ if !settings.tiered => "and stays, because the stream is not tiered".to_owned(),
-        Some(age) => format!("and goes when its file is {} old", duration_text(age)),
-        None => "and has no age limit".to_owned(),
+        _ if settings.compact_enabled => "Archived files stay here, because the stream is compacted".to_owned(),
+        _ if !settings.tiered => "Archived files stay here, because the stream is not tiered".to_owned(),
+        Some(age) => format!("Archived files are deleted here when they are {} old", duration_text(age)),
+        None => "Archived files have no age limit here".to_owned(),
     }
 }

@@ -2,13 +2,18 @@
 
 use std::time::Duration;
 
-use liftbridge_client::{Client, NewStream, ReplicationFactor, SettingOverrides, StreamCompression, SyncPolicy};
+use liftbridge_client::{
+    Client, CreateStreamError, NewStream, ReplicationFactor, SettingOverrides, StreamCompression, SyncPolicy,
+};
 use serde::Serialize;
 
 use super::name::StreamNameArguments;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::values;
+
+/// With three replicas, a stream works on and loses nothing when one server fails.
+const REPLICAS_DEFAULT: u32 = 3;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CreateArguments {
@@ -23,9 +28,9 @@ pub(crate) struct CreateArguments {
     /// Number of partitions.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     partitions: u32,
-    /// Servers that keep each partition: a number, or `all`.
-    #[arg(long, default_value = "1", value_parser = replication_factor)]
-    replication_factor: ReplicationFactor,
+    /// Servers that keep each partition: a number, or `all`. Default: 3, or every server of a smaller cluster.
+    #[arg(long, value_parser = replication_factor)]
+    replication_factor: Option<ReplicationFactor>,
     #[command(flatten)]
     settings: SettingArguments,
 }
@@ -96,23 +101,43 @@ pub(super) struct SettingArguments {
 struct CreatedView<'a> {
     created: &'a str,
     partitions: u32,
+    /// `None` = one on every server.
+    replicas: Option<u32>,
 }
 
 pub(super) async fn run(arguments: CreateArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let CreateArguments { name, subject, group, partitions, replication_factor, settings } = arguments;
     let name = name.get();
-    let mut stream = NewStream::new(name)
-        .group(group)
-        .partitions(partitions)
-        .replication_factor(replication_factor)
-        .settings(settings.into());
+    let mut stream = NewStream::new(name).group(group).partitions(partitions).settings(settings.into());
     if let Some(subject) = subject {
         stream = stream.subject(subject);
     }
-    client.create_stream(stream).await?;
-    output.result(&CreatedView { created: name, partitions }, || {
-        format!("created stream `{name}`, partitions: {partitions}")
+    let factor = match replication_factor {
+        Some(factor) => client.create_stream(stream.replication_factor(factor)).await.map(|()| factor)?,
+        None => ReplicationFactor::Count(create_with_default_replicas(client, name, stream).await?),
+    };
+    let (replicas, replicas_text) = match factor {
+        ReplicationFactor::Count(..=1) => (Some(1), String::new()),
+        ReplicationFactor::Count(count) => (Some(count), format!(", replicas: {count}")),
+        ReplicationFactor::EveryServer => (None, ", replicas: one on every server".to_owned()),
+    };
+    output.result(&CreatedView { created: name, partitions, replicas }, || {
+        format!("created stream `{name}`, partitions: {partitions}{replicas_text}")
     })
+}
+
+/// Returns the number of replicas. The metadata lists only the servers that are up, so two of them may be a cluster of
+/// three. One server has a majority only if it is the whole cluster.
+async fn create_with_default_replicas(client: &Client, name: &str, stream: NewStream) -> Result<u32, Failure> {
+    // A user may have the right to create a stream, and not the right to ask for it.
+    let is_alone = client.fetch_metadata(&[name]).await.is_ok_and(|metadata| metadata.brokers.len() == 1);
+    let mut count = if is_alone { 1 } else { REPLICAS_DEFAULT };
+    loop {
+        match client.create_stream(stream.clone().replication_factor(ReplicationFactor::Count(count))).await {
+            Err(CreateStreamError::Call(error)) if count > 1 && error.message.contains(", cluster size ") => count -= 1,
+            created => return Ok(created.map(|()| count)?),
+        }
+    }
 }
 
 fn replication_factor(text: &str) -> Result<ReplicationFactor, String> {

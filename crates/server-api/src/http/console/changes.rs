@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use liftbridge_auth::{Action, Limit};
 use liftbridge_broker::{
-    CreateStream, DeleteStream, PauseStream, Publish, PublishError, PublishReply, ReplicationFactor, SetMaintenance,
-    SetStreamReadonly,
+    CreateStream, CreateStreamError, DeleteStream, PauseStream, Publish, PublishError, PublishReply, ReplicationFactor,
+    SetMaintenance, SetStreamReadonly,
 };
 use liftbridge_gate::Need;
 use liftbridge_types::{AckPolicy, Header, Message, SettingOverrides, StreamName, Subject};
@@ -25,12 +25,15 @@ use crate::http::refusal::Refusal;
 /// The most bytes of a request, besides its message.
 const REQUEST_BYTES_MAX: usize = 64 * 1024;
 const ACK_PATIENCE: Duration = Duration::from_secs(10);
+/// With three replicas, a stream works on and loses nothing when one server fails.
+const REPLICAS_DEFAULT: u32 = 3;
 
 #[derive(Deserialize)]
 struct NewStream {
     name: String,
     partitions: u32,
-    replicas: u32,
+    /// `None` = three, or every server of a smaller cluster.
+    replicas: Option<u32>,
 }
 
 /// A stream or a server, and the state that it should get.
@@ -52,25 +55,36 @@ struct Written {
 }
 
 pub(super) async fn change(call: &Call<'_>, name: &str, body: Body) -> Result<Value, Refusal> {
-    let Call { broker, caller, .. } = call;
     match name {
         "publish" => return publish(call, body).await,
         "move" => return groups::move_group(call, read(body, REQUEST_BYTES_MAX).await?).await,
-        "create" => {
-            let NewStream { name, partitions, replicas } = read(body, REQUEST_BYTES_MAX).await?;
-            let create = CreateStream {
-                name: StreamName::new(&name).map_err(failed)?,
-                subject: Subject::new(&name).map_err(failed)?,
-                group: None,
-                partitions,
-                replication_factor: ReplicationFactor::Count(replicas),
-                overrides: SettingOverrides::default(),
-            };
-            caller.change(create, |it| broker.create_stream(it)).await?.map_err(failed)?;
-        }
+        "create" => create(call, read(body, REQUEST_BYTES_MAX).await?).await?,
         _ => switch(call, name, read(body, REQUEST_BYTES_MAX).await?).await?,
     }
     Ok(json!({}))
+}
+
+async fn create(call: &Call<'_>, NewStream { name, partitions, replicas }: NewStream) -> Result<(), Refusal> {
+    let Call { broker, caller, .. } = call;
+    // Only servers that are up are listed, so two of them may be a cluster of three. One server has a majority only if
+    // it is the whole cluster.
+    let is_alone =
+        || call.ask(Action::FetchMetadata).is_ok_and(|question| broker.describe_brokers(&question).len() == 1);
+    let mut count = replicas.unwrap_or_else(|| if is_alone() { 1 } else { REPLICAS_DEFAULT });
+    loop {
+        let create = CreateStream {
+            name: StreamName::new(&name).map_err(failed)?,
+            subject: Subject::new(&name).map_err(failed)?,
+            group: None,
+            partitions,
+            replication_factor: ReplicationFactor::Count(count),
+            overrides: SettingOverrides::default(),
+        };
+        match caller.change(create, |it| broker.create_stream(it)).await? {
+            Err(CreateStreamError::TooManyReplicas { .. }) if replicas.is_none() && count > 1 => count -= 1,
+            created => return created.map(drop).map_err(failed),
+        }
+    }
 }
 
 async fn switch(

@@ -3,7 +3,7 @@
 import { call, post, url } from "./api.js";
 import { button, dialog, element, fill, form, note, row, status, submit, table } from "./dom.js";
 import { stored } from "./publish.js";
-import { base64Of, bytesOf, hexDump, indented, isCut, readable, size, textOf } from "./text.js";
+import { base64Of, bytesOf, hexDump, indented, isCut, isJson, readable, size, textOf } from "./text.js";
 
 /** With one of these headers, the server would take the copy for a repetition. */
 const IDS = /^(Liftbridge-Message-Id|Nats-Msg-Id)$/i;
@@ -18,22 +18,26 @@ export function openMessage(stream, message, mayPublish) {
   const { partition, offset, time, key, value, headers } = message;
   const text = textOf(value);
   const shown = element("pre", { tabindex: 0, role: "region", "aria-label": "Value" });
+  // Indenting drops the blanks outside of quotes, so any other text would be garbled.
+  const hasJson = text != null && isJson(text, isCut(value));
   const views = {
     Text: () => text ?? new TextDecoder().decode(bytesOf(value)),
-    JSON: () => indented(views.Text()),
+    ...(hasJson && { JSON: () => indented(text) }),
     Hex: () => hexDump(bytesOf(value)),
   };
-  fill(shown, text == null ? views.Hex() : /^\s*[{[]/.test(text) ? views.JSON() : text);
+  const buttons = Object.keys(views).map((name) => button(name, () => show(name)));
+  const show = (name) => {
+    fill(shown, views[name]());
+    buttons.forEach((it) => it.setAttribute("aria-pressed", `${it.textContent === name}`));
+  };
+  show(text == null ? "Hex" : hasJson ? "JSON" : "Text");
   const whole = url("value", { stream, partition, offset });
   const hidden = message.header_count - headers.length;
   dialog(
     `Partition ${partition}, offset ${offset}`,
     note(`${time}, ${size(value.size)}`),
     key && element("p", {}, "Key: ", element("code", {}, readable(key))),
-    row(
-      Object.entries(views).map(([name, view]) => button(name, () => fill(shown, view()))),
-      element("span", {}, element("a", { href: whole, download: true }, "Download")),
-    ),
+    row(buttons, element("span", {}, element("a", { href: whole, download: true }, "Download"))),
     shown,
     isCut(value) && note("This is the start of the value. The download has all of it."),
     headers.length > 0 && table("Headers", HEADERS, headers),

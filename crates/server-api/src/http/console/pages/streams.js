@@ -42,13 +42,13 @@ export function streams(visit) {
 function create() {
   const one = { type: "number", min: 1, value: 1, required: true };
   const action = async ({ name, partitions, replicas }) => {
-    await post("create", { name, partitions: Number(partitions), replicas: Number(replicas) });
+    await post("create", { name, partitions: Number(partitions), replicas: replicas ? Number(replicas) : null });
     location.hash = address("stream", { stream: name });
   };
   const fields = [
     field("Name", "name", { required: true }),
     field("Partitions", "partitions", one),
-    field("Replicas", "replicas", one),
+    field("Replicas", "replicas", { type: "number", min: 1, placeholder: "3, or all servers if fewer" }),
   ];
   ask("Create a stream", "Create", action, fields);
 }

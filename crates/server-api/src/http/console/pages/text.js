@@ -66,6 +66,26 @@ export function hexDump(bytes) {
   return lines.join("\n");
 }
 
+/**
+ * Whether the text is a JSON object or array. If it is only the start of a value, its tokens decide.
+ * @param {string} text
+ * @param {boolean} isStart
+ */
+export function isJson(text, isStart) {
+  if (!/^\s*[{[]/.test(text)) return false;
+  if (isStart) {
+    const structure = text.replace(/"(?:[^"\\]|\\.)*(?:"|\\?$)/g, "0").split(/[{}[\],:]/);
+    const isValue = (part) => /^(-?\d[\d.eE+-]*|true|false|null|)$/.test(part.trim());
+    return structure.slice(0, -1).every(isValue) && /^\S*$/.test(structure[structure.length - 1].trim());
+  }
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
 /** Deeper levels of JSON get no more indentation, so that the text grows no faster than the value. */
 const INDENTS_MAX = 24;
 

@@ -133,6 +133,20 @@ impl Peer for Receiver {
         not_served()
     }
 
+    async fn fetch_group_streams(
+        &self,
+        _: Request<v1::GroupStreamsRequest>,
+    ) -> Result<Response<v1::GroupStreamsAnswer>, Status> {
+        not_served()
+    }
+
+    async fn change_kafka_offsets(
+        &self,
+        _: Request<v1::KafkaOffsetChanges>,
+    ) -> Result<Response<v1::KafkaOffsetChangesAnswer>, Status> {
+        not_served()
+    }
+
     async fn report(&self, _: Request<v1::ReportRequest>) -> Result<Response<v1::ServerReport>, Status> {
         not_served()
     }

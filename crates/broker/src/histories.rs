@@ -9,7 +9,7 @@ use liftbridge_partition::{TrafficCounts, as_gauge};
 use liftbridge_types::{Offset, PartitionId, StreamId};
 use parking_lot::Mutex;
 
-use crate::reports::{GroupLag, TrafficRates};
+use crate::reports::{GroupLag, KafkaGroupSize, TrafficRates};
 
 /// Rates of 15 minutes.
 const RATES_MAX: usize = 90;
@@ -30,6 +30,7 @@ pub(crate) struct Histories {
 #[derive(Debug, Default)]
 pub(crate) struct MeasuredLags {
     pub(crate) lags: Vec<GroupLag>,
+    pub(crate) kafka_groups: Vec<KafkaGroupSize>,
     /// Whether some positions are missing, or have an old end.
     pub(crate) is_partial: bool,
 }

@@ -1,10 +1,10 @@
-//! The port through which the broker asks the Kafka listener for its groups.
+//! The port through which the broker reaches the coordinator of Kafka's groups.
 
 use std::fmt::Debug;
 use std::pin::Pin;
 
 use liftbridge_metadata_raft::Stream;
-use liftbridge_types::{Message, Offset, PartitionId, StreamId};
+use liftbridge_types::{Message, Offset, StreamId, Timestamp};
 use thiserror::Error;
 
 /// A group of Kafka's clients.
@@ -44,7 +44,55 @@ pub enum KafkaGroupQuery {
     One(String),
 }
 
-/// Why the groups of a partition of `__kafka_groups` are not known.
+/// Set or delete offsets of a group without members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MoveKafkaGroup {
+    /// The group. It need not exist.
+    pub group: String,
+    /// Of several moves in one partition, the last one counts.
+    pub moves: Vec<KafkaMove>,
+}
+
+/// Where a group goes on in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KafkaMove {
+    /// The stream.
+    pub stream: String,
+    /// The partition.
+    pub partition: i32,
+    /// The next message to read. `None` deletes the group's offset.
+    pub offset: Option<Offset>,
+}
+
+/// Changes that no member has asked for, for the coordinator of one partition of `__kafka_groups`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KafkaOffsetChanges {
+    /// The partition that has all the groups.
+    pub groups_partition: i32,
+    /// Whether the offsets come from a backup. Then their groups may have members, which wait for the offsets.
+    pub is_restored: bool,
+    /// The changes.
+    pub changes: Vec<KafkaOffsetChange>,
+}
+
+/// The new offset of a group in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KafkaOffsetChange {
+    /// The group.
+    pub group: String,
+    /// The name of the stream.
+    pub stream: String,
+    /// Its id.
+    pub stream_id: StreamId,
+    /// The partition.
+    pub partition: i32,
+    /// The next offset to read. `None` deletes it.
+    pub offset: Option<i64>,
+    /// The text that a client has stored with the offset.
+    pub metadata: String,
+}
+
+/// Why Kafka's groups are not known, or not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum KafkaGroupsError {
     /// Another server leads the partition.
@@ -53,40 +101,52 @@ pub enum KafkaGroupsError {
     /// This server is reading the partition.
     #[error("the groups are being loaded: try again in a moment")]
     Loading,
-    /// This server leads the partition and has no Kafka listener.
-    #[error("the server that coordinates these groups has no `kafka.listen`")]
-    NoListener,
+    /// No server has answered as the coordinator in time. The change may have been made.
+    #[error("the coordinator of the group does not answer: see `cluster health` for `__kafka_groups`, and try again")]
+    NoCoordinator,
+    /// The coordinator's release takes changes only from Kafka's clients.
+    #[error("the server that coordinates the group is too old for this: upgrade it, or use `kafka-consumer-groups`")]
+    OldCoordinator,
+    /// The members would not notice the change.
+    #[error("the group has members: stop them first")]
+    HasMembers,
+    /// The groups of the partition take all the memory that they may.
+    #[error("the coordinator has no room for more offsets: delete groups that are no longer used")]
+    Full,
+    /// A move names a partition that does not exist.
+    #[error("there is no such stream or partition")]
+    NoPartition,
+    /// The id is empty or too long.
+    #[error("the id of a Kafka group has 1 to {KAFKA_GROUP_BYTES_MAX} bytes")]
+    IllegalId,
+    /// An earlier release let a user create a stream with the name of the groups' stream.
+    #[error("a user has created the stream `__kafka_groups`: delete it, because Kafka's groups need the name")]
+    Taken,
 }
 
-/// The answer of [`KafkaGroups::describe`].
-pub type KafkaGroupsFuture = Pin<Box<dyn Future<Output = Result<Vec<KafkaGroup>, KafkaGroupsError>> + Send>>;
+/// The longest id of a group. The record of each offset repeats it.
+pub const KAFKA_GROUP_BYTES_MAX: usize = 1024;
 
-/// The coordinator of Kafka's groups on this server.
+/// An answer of the coordinator.
+pub type KafkaGroupsFuture<T> = Pin<Box<dyn Future<Output = Result<T, KafkaGroupsError>> + Send>>;
+
+/// The coordinator of Kafka's groups on this server. A server has one even if it does not listen for Kafka's clients.
 pub trait KafkaGroups: Debug + Send + Sync {
     /// Groups in this partition of `__kafka_groups`, by id.
-    fn describe(&self, partition: i32, query: KafkaGroupQuery) -> KafkaGroupsFuture;
+    fn describe(&self, partition: i32, query: KafkaGroupQuery) -> KafkaGroupsFuture<Vec<KafkaGroup>>;
 
-    /// Translates a record of another cluster's `__kafka_groups` to one for `groups`, and names its partition there.
-    /// `None` unless it is an offset in a partition that `find` knows by its old topic, stream id and number.
-    fn restored(
-        &self,
-        key: &[u8],
-        value: &[u8],
-        groups: &Stream,
-        find: FindRestored<'_>,
-    ) -> Option<(PartitionId, Message)>;
+    /// Makes the changes, and answers when they are committed. The offsets count as committed now.
+    fn change(&self, changes: KafkaOffsetChanges) -> KafkaGroupsFuture<()>;
+
+    /// The offset in a record of `__kafka_groups`. `None` if the record is of another kind, or a deletion.
+    fn decode(&self, key: &[u8], value: &[u8]) -> Option<KafkaOffsetChange>;
+
+    /// The record of a change that is made `at` this time.
+    fn encode(&self, change: KafkaOffsetChange, at: Timestamp) -> Message;
 }
 
-/// Finds a restored partition by its old topic, stream id and number.
-type FindRestored<'a> = &'a dyn Fn(&str, Option<StreamId>, i32) -> Option<RestoredPartition>;
-
-/// A partition that was just restored.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RestoredPartition {
-    /// The new name of its stream.
-    pub stream: String,
-    /// The new id.
-    pub stream_id: StreamId,
-    /// The offset after its last message.
-    pub end: Offset,
+/// The partition of `__kafka_groups` that has a group. Stored groups rely on it, and so does `liftbridge-client`.
+pub fn partition_of_kafka_group(id: &str, stream: &Stream) -> i32 {
+    let count = u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX);
+    crc32fast::hash(id.as_bytes()).checked_rem(count).unwrap_or_default().cast_signed()
 }

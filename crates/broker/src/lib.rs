@@ -69,7 +69,8 @@ pub use errors::{
 pub use follow::{RequestedChange, TransferPace};
 pub use kafka::{AdvertiseError, GroupLog, GroupLogError, KafkaNode, LedPartition, NotLed};
 pub use kafka_groups::{
-    KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError, KafkaGroupsFuture, KafkaMember, RestoredPartition,
+    KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError, KafkaGroupsFuture, KafkaMember,
+    KafkaMove, KafkaOffsetChange, KafkaOffsetChanges, MoveKafkaGroup, partition_of_kafka_group,
 };
 pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, ChangeKeys, Copies, DamagedTier, Delivery, Duplicate, EventTimes, GoOn,
@@ -92,7 +93,10 @@ pub use read::{
     GroupMemberDescription, GroupPlace, GroupReaders, JoinGroup, JoinGroupError, LeaveGroup, LeaveGroupError, LedLog,
     ReaderPlace, ReportCoordinator, ReportCoordinatorError, SetCursor, StreamOutline, Subscription,
 };
-pub use reports::{CommittedRanges, GroupLag, RATE_INTERVAL, RELEASE, ServerReport, StreamUse, TrafficRates};
+pub use reports::{
+    CommittedRanges, GroupLag, GroupStream, KafkaGroupSize, RATE_INTERVAL, RELEASE, ServerReport, StreamUse,
+    TrafficRates,
+};
 pub use requests::{
     AddPartitions, AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, ElectLeader, GroupReader,
     MoveReplicas, PartitionDescription, PauseStream, PreferLeader, PublishToSubject, ReplicaChange, ReplicationFactor,

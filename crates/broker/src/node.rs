@@ -39,7 +39,7 @@ pub(crate) struct Node {
     pub(crate) coordinator: Coordinator,
     /// Which members of consumer groups read the partitions led here.
     pub(crate) group_readers: Arc<GroupReaders>,
-    /// The coordinator of Kafka's groups; unset without a Kafka listener.
+    /// The coordinator of Kafka's groups; unset while the server starts.
     pub(crate) kafka_groups: OnceLock<Arc<dyn KafkaGroups>>,
     pub(crate) access: AccessNews,
     pub(crate) late_relay: LateRelay,

@@ -17,8 +17,9 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::access_follower::AccessStanding;
+use crate::kafka_groups::{KafkaGroupsError, KafkaOffsetChanges};
 use crate::read::{CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, SetCursor};
-use crate::reports::{CommittedRanges, ServerReport};
+use crate::reports::{CommittedRanges, GroupStream, ServerReport};
 
 /// The future answer to a call to another server. Dropping it is always safe, but the other server may still do what
 /// it was asked.
@@ -240,6 +241,16 @@ pub trait Peers: PartitionLinks {
     /// Asks `to` for the committed messages of those partitions that it leads.
     fn committed(&self, to: &BrokerId, partitions: Vec<(StreamId, PartitionId)>) -> PeerCall<'_, CommittedRanges>;
 
+    /// Asks `to` in which streams it keeps positions of consumer groups. An older release names none.
+    fn group_streams(&self, to: &BrokerId) -> PeerCall<'_, Vec<GroupStream>>;
+
+    /// Asks `to`, which coordinates these groups of Kafka's clients, to change their offsets.
+    fn change_kafka_offsets(
+        &self,
+        to: &BrokerId,
+        changes: KafkaOffsetChanges,
+    ) -> PeerCall<'_, Result<(), KafkaGroupsError>>;
+
     /// Forwards a message to the broker that leads its partition. If that broker cannot be reached, the reply is
     /// `NotLeader`.
     fn publish(&self, to: &BrokerId, request: Publish, reply: PublishReply);
@@ -294,6 +305,12 @@ pub trait PeerInbox: Send + Sync + 'static {
 
     /// The committed messages of those partitions that are led here. Must not block.
     fn committed(&self, partitions: Vec<(StreamId, PartitionId)>) -> CommittedRanges;
+
+    /// The streams in which this server keeps positions of consumer groups.
+    fn group_streams(&self) -> PeerAnswer<'_, Vec<GroupStream>>;
+
+    /// Another server changes offsets of Kafka's groups. Refused if they are not coordinated here.
+    fn change_kafka_offsets(&self, changes: KafkaOffsetChanges) -> PeerAnswer<'_, Result<(), KafkaGroupsError>>;
 
     /// Another server asks this one to propose a command.
     fn propose(&self, command: Command) -> PeerAnswer<'_, ProposeAnswer>;
@@ -390,6 +407,14 @@ impl Peers for NoPeers {
     }
 
     fn committed(&self, to: &BrokerId, _partitions: Vec<(StreamId, PartitionId)>) -> PeerCall<'_, CommittedRanges> {
+        Self::unreachable(to.as_str())
+    }
+
+    fn group_streams(&self, to: &BrokerId) -> PeerCall<'_, Vec<GroupStream>> {
+        Self::unreachable(to.as_str())
+    }
+
+    fn change_kafka_offsets(&self, to: &BrokerId, _: KafkaOffsetChanges) -> PeerCall<'_, Result<(), KafkaGroupsError>> {
         Self::unreachable(to.as_str())
     }
 

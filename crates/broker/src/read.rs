@@ -11,7 +11,7 @@ pub use cursors::{
     Circumstances, ConnectionId, CursorError, CursorKeeper, CursorName, FetchCursor, FoundCursor, GroupPlace, LedLog,
     SetCursor,
 };
-pub(crate) use cursors::{Cursors, make_cursors_stream, read_ahead, stored_cursor};
+pub(crate) use cursors::{Cursors, KeptPositions, make_cursors_stream, read_ahead, stored_cursor};
 pub use fetching::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 pub use groups::{
     Coordinator, FetchAssignments, FetchAssignmentsError, GroupAssignment, GroupDescription, GroupMemberDescription,

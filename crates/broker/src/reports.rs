@@ -27,8 +27,28 @@ pub struct ServerReport {
     pub rates: Vec<TrafficRates>,
     /// The streams of which it leads partitions with messages.
     pub streams: Vec<StreamUse>,
-    /// The positions that it keeps for groups.
+    /// The lag in each partition for which it keeps a group's position, or would keep it.
     pub lags: Vec<GroupLag>,
+    /// The groups of Kafka's clients that it coordinates.
+    pub kafka_groups: Vec<KafkaGroupSize>,
+}
+
+/// A group of Kafka's clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KafkaGroupSize {
+    /// Its id.
+    pub id: String,
+    /// The number of its members.
+    pub member_count: usize,
+}
+
+/// A stream that counts for the lag of a group.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct GroupStream {
+    /// The group.
+    pub group: String,
+    /// The stream.
+    pub stream: StreamId,
 }
 
 /// The time that one entry of [`ServerReport::rates`] covers.
@@ -72,8 +92,8 @@ pub struct GroupLag {
     pub stream: StreamName,
     /// The partition.
     pub partition: PartitionId,
-    /// The next message that the group processes, by its last commit.
-    pub position: Offset,
+    /// The next message that the group processes, by its last commit. `None` = it has committed nothing there.
+    pub position: Option<Offset>,
     /// The oldest message that the partition still has.
     pub start: Offset,
     /// The end of its committed messages.
@@ -85,7 +105,7 @@ pub struct GroupLag {
 impl GroupLag {
     /// The number of messages that wait for the group.
     pub fn messages(&self) -> u64 {
-        self.end.since(self.position.max(self.start))
+        self.end.since(self.position.unwrap_or_default().max(self.start))
     }
 
     /// `kafka` or `liftbridge`.

@@ -6,7 +6,7 @@ use liftbridge_types::{KAFKA_GROUPS, Offset, PartitionId};
 
 use crate::client::Client;
 use crate::cluster::AdminClient;
-use crate::error::{CursorError, PartitionName};
+use crate::error::{CallError, CursorError, PartitionName};
 use crate::groups::{GroupMemberInfo, member_info};
 
 /// A group of Kafka's clients.
@@ -58,6 +58,26 @@ impl Client {
             return Ok(None);
         };
         Ok(self.ask_coordinator(partition, String::new(), Some(id.to_owned())).await?.pop())
+    }
+
+    /// Moves a group of Kafka's clients that has no members. In each partition it goes on at the offset, and `None`
+    /// deletes its offset there. A group that does not exist is created, and one that is left without offsets is deleted.
+    ///
+    /// # Errors
+    /// When the group has members, a partition does not exist, or the coordinator does not answer.
+    pub async fn move_kafka_group(
+        &self,
+        id: &str,
+        offsets: &[(PartitionName, Option<Offset>)],
+    ) -> Result<(), CallError> {
+        let moves = offsets.iter().map(|(name, offset)| wire::KafkaMove {
+            stream: name.stream.clone(),
+            partition: name.partition.to_wire(),
+            offset: offset.map(Offset::get),
+        });
+        let request = wire::MoveKafkaGroupRequest { group: id.to_owned(), moves: moves.collect() };
+        let call = |mut admin: AdminClient, request| async move { admin.move_kafka_group(request).await };
+        self.router().call_any(request, call).await.map(drop)
     }
 
     async fn kafka_groups_partitions(&self) -> Result<u32, CursorError> {

@@ -9,6 +9,7 @@ mod coordinator;
 mod group;
 mod joining;
 mod offsets;
+mod operators;
 mod record;
 mod shard;
 mod state;
@@ -16,7 +17,9 @@ mod syncing;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use coordinator::{Coordinator, partition_of_group};
+pub(crate) use coordinator::Coordinator;
 pub(crate) use group::{Deferred, Group, Joiner, Phase};
+pub(crate) use offsets::METADATA_BYTES_MAX;
+pub use operators::OffsetKeeper;
 pub(crate) use record::Committed;
 pub(crate) use state::Committer;

@@ -24,4 +24,5 @@ mod topic_configs;
 mod topics;
 
 pub use config::{CurrentTls, GroupRules, KafkaConfig, ListenerAddresses, TopicDefaults};
+pub use groups::OffsetKeeper;
 pub use listener::{BindError, KafkaListener};

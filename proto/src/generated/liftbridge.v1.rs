@@ -259,6 +259,25 @@ pub struct KafkaOffset {
     #[prost(int64, tag = "3")]
     pub offset: i64,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MoveKafkaGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub moves: ::prost::alloc::vec::Vec<KafkaMove>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KafkaMove {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The offset of the next message to read. Absent: the group's offset is deleted.
+    #[prost(uint64, optional, tag = "3")]
+    pub offset: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveKafkaGroupResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupPlace {
     #[prost(string, tag = "1")]
@@ -968,6 +987,33 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "ListKafkaGroups"));
             self.inner.unary(req, path, codec).await
         }
+        /// Sets or deletes offsets of a group of Kafka's clients. Any server answers, once the offsets are committed. A group
+        /// that is left without offsets is deleted. NOT_FOUND: there is no such partition. FAILED_PRECONDITION: the group has
+        /// members.
+        pub async fn move_kafka_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MoveKafkaGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MoveKafkaGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/MoveKafkaGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "MoveKafkaGroup"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Give a stream more partitions. Any server answers. NOT_FOUND: there is no such stream. INVALID_ARGUMENT: the stream
         /// has that many or more, or no stream may have that many.
         pub async fn add_partitions(
@@ -1254,6 +1300,16 @@ pub mod admin_server {
             request: tonic::Request<super::ListKafkaGroupsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListKafkaGroupsResponse>,
+            tonic::Status,
+        >;
+        /// Sets or deletes offsets of a group of Kafka's clients. Any server answers, once the offsets are committed. A group
+        /// that is left without offsets is deleted. NOT_FOUND: there is no such partition. FAILED_PRECONDITION: the group has
+        /// members.
+        async fn move_kafka_group(
+            &self,
+            request: tonic::Request<super::MoveKafkaGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MoveKafkaGroupResponse>,
             tonic::Status,
         >;
         /// Give a stream more partitions. Any server answers. NOT_FOUND: there is no such stream. INVALID_ARGUMENT: the stream
@@ -1707,6 +1763,51 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListKafkaGroupsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Admin/MoveKafkaGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct MoveKafkaGroupSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::MoveKafkaGroupRequest>
+                    for MoveKafkaGroupSvc<T> {
+                        type Response = super::MoveKafkaGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MoveKafkaGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::move_kafka_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MoveKafkaGroupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -5970,6 +6071,16 @@ pub struct ServerReport {
     pub streams: ::prost::alloc::vec::Vec<StreamUse>,
     #[prost(message, repeated, tag = "9")]
     pub lags: ::prost::alloc::vec::Vec<ReportedLag>,
+    #[prost(message, repeated, tag = "10")]
+    pub kafka_groups: ::prost::alloc::vec::Vec<KafkaGroupSize>,
+}
+/// A group of Kafka's clients that the server coordinates.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KafkaGroupSize {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub member_count: u32,
 }
 /// All are per second.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
@@ -6012,6 +6123,9 @@ pub struct ReportedLag {
     pub behind_seconds: u64,
     #[prost(uint64, tag = "8")]
     pub start: u64,
+    /// The group has no position in this partition. Then `position` is 0.
+    #[prost(bool, tag = "9")]
+    pub uncommitted: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommittedRequest {
@@ -7614,6 +7728,100 @@ pub struct AccessStandingRequest {
     #[prost(uint64, tag = "1")]
     pub version_min: u64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupStreamsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GroupStreamsAnswer {
+    #[prost(message, repeated, tag = "1")]
+    pub streams: ::prost::alloc::vec::Vec<GroupStream>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupStream {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub stream_id: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KafkaOffsetChanges {
+    /// The partition of `__kafka_groups` that has all the groups.
+    #[prost(int32, tag = "1")]
+    pub groups_partition: i32,
+    /// The offsets come from a backup. Then their groups may have members.
+    #[prost(bool, tag = "2")]
+    pub restored: bool,
+    #[prost(message, repeated, tag = "3")]
+    pub changes: ::prost::alloc::vec::Vec<KafkaOffsetChange>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KafkaOffsetChange {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub stream_id: u64,
+    #[prost(int32, tag = "4")]
+    pub partition: i32,
+    /// Absent: the offset is deleted.
+    #[prost(int64, optional, tag = "5")]
+    pub offset: ::core::option::Option<i64>,
+    /// The text that a client has stored with the offset.
+    #[prost(string, tag = "6")]
+    pub metadata: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KafkaOffsetChangesAnswer {
+    #[prost(enumeration = "kafka_offset_changes_answer::Outcome", tag = "1")]
+    pub outcome: i32,
+}
+/// Nested message and enum types in `KafkaOffsetChangesAnswer`.
+pub mod kafka_offset_changes_answer {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Outcome {
+        /// The called server does not coordinate the groups, or not yet. The caller asks again.
+        NoCoordinator = 0,
+        Committed = 1,
+        HasMembers = 2,
+        /// The groups of the partition take all the memory that they may.
+        Full = 3,
+    }
+    impl Outcome {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::NoCoordinator => "OUTCOME_NO_COORDINATOR",
+                Self::Committed => "OUTCOME_COMMITTED",
+                Self::HasMembers => "OUTCOME_HAS_MEMBERS",
+                Self::Full => "OUTCOME_FULL",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "OUTCOME_NO_COORDINATOR" => Some(Self::NoCoordinator),
+                "OUTCOME_COMMITTED" => Some(Self::Committed),
+                "OUTCOME_HAS_MEMBERS" => Some(Self::HasMembers),
+                "OUTCOME_FULL" => Some(Self::Full),
+                _ => None,
+            }
+        }
+    }
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ForwardedAckPolicy {
@@ -8436,6 +8644,56 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCommitted"));
             self.inner.unary(req, path, codec).await
         }
+        /// The streams in which the called server keeps positions of consumer groups.
+        pub async fn fetch_group_streams(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GroupStreamsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GroupStreamsAnswer>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/FetchGroupStreams",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchGroupStreams"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes offsets of Kafka's groups. Answered by their coordinator only, once the offsets are committed.
+        pub async fn change_kafka_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KafkaOffsetChanges>,
+        ) -> std::result::Result<
+            tonic::Response<super::KafkaOffsetChangesAnswer>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/ChangeKafkaOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeKafkaOffsets"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Messages on behalf of the clients of another server, for partitions led here. Answered in the order in which
         /// outcomes are known.
         pub async fn publish(
@@ -8557,6 +8815,22 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::CommittedRequest>,
         ) -> std::result::Result<tonic::Response<super::CommittedAnswer>, tonic::Status>;
+        /// The streams in which the called server keeps positions of consumer groups.
+        async fn fetch_group_streams(
+            &self,
+            request: tonic::Request<super::GroupStreamsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GroupStreamsAnswer>,
+            tonic::Status,
+        >;
+        /// Changes offsets of Kafka's groups. Answered by their coordinator only, once the offsets are committed.
+        async fn change_kafka_offsets(
+            &self,
+            request: tonic::Request<super::KafkaOffsetChanges>,
+        ) -> std::result::Result<
+            tonic::Response<super::KafkaOffsetChangesAnswer>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the Publish method.
         type PublishStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ForwardedOutcome, tonic::Status>,
@@ -9197,6 +9471,92 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchCommittedSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/FetchGroupStreams" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchGroupStreamsSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::GroupStreamsRequest>
+                    for FetchGroupStreamsSvc<T> {
+                        type Response = super::GroupStreamsAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GroupStreamsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::fetch_group_streams(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchGroupStreamsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/ChangeKafkaOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeKafkaOffsetsSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::KafkaOffsetChanges>
+                    for ChangeKafkaOffsetsSvc<T> {
+                        type Response = super::KafkaOffsetChangesAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::KafkaOffsetChanges>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::change_kafka_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeKafkaOffsetsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -10599,7 +10959,6 @@ pub struct RestoredStream {
     pub name: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
-    /// A block that is restored only in part counts whole.
     #[prost(uint64, tag = "3")]
     pub messages: u64,
     #[prost(uint64, tag = "4")]

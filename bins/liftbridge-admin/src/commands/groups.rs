@@ -6,12 +6,16 @@ mod list;
 mod seek;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use clap::Subcommand;
 use liftbridge_client::{Client, ExplainedLog, KafkaGroupInfo, PartitionName};
 
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, printable};
+
+/// How long a command about one of Liftbridge's groups looks for a Kafka group of the same name.
+const NAMESAKE_PATIENCE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupsCommand {
@@ -42,31 +46,51 @@ pub(crate) async fn run(command: &GroupsCommand, client: &Client, output: &mut O
 struct GroupArguments {
     /// The group.
     group: String,
-    /// Show the group of Kafka's clients, even if another group has the same name.
+    /// The group of Kafka's clients. Needed if Liftbridge's clients have a group of the same name, or to create one.
     #[arg(long)]
     kafka: bool,
 }
 
+/// The group that a command is about.
+enum Meant {
+    /// One of Liftbridge's groups. It may not exist.
+    Own,
+    /// A group of Kafka's clients. `None` if it does not exist.
+    Kafka(Option<KafkaGroupInfo>),
+}
+
 impl GroupArguments {
+    /// Without `--kafka`, a name means Kafka's group only if Liftbridge's clients have none. If that is not known, this
+    /// fails, so that no command creates a second group of the name.
+    async fn meant(&self, client: &Client) -> Result<Meant, Failure> {
+        let Self { group, kafka } = self;
+        if *kafka {
+            return Ok(Meant::Kafka(client.describe_kafka_group(group).await?));
+        }
+        if client.describe_group(group).await?.is_none() && client.list_group_positions(group).await?.is_empty() {
+            return Ok(client.describe_kafka_group(group).await?.map_or(Meant::Own, |it| Meant::Kafka(Some(it))));
+        }
+        if let Ok(Ok(Some(_))) = tokio::time::timeout(NAMESAKE_PATIENCE, client.describe_kafka_group(group)).await {
+            eprintln!(
+                "note: this is Liftbridge's group `{}`. Kafka's clients have one too: choose it with --kafka",
+                printable(group)
+            );
+        }
+        Ok(Meant::Own)
+    }
+
     /// The Kafka group, if that is the one that is meant.
     async fn kafka_group(&self, client: &Client) -> Result<Option<KafkaGroupInfo>, Failure> {
-        let Self { group, kafka } = self;
-        if !kafka
-            && (client.describe_group(group).await?.is_some() || !client.list_group_positions(group).await?.is_empty())
-        {
-            return Ok(None);
-        }
-        match client.describe_kafka_group(group).await? {
-            None if *kafka => Err(Failure::NoSuchGroup { group: group.clone() }),
-            found => Ok(found),
+        match self.meant(client).await? {
+            Meant::Own => Ok(None),
+            Meant::Kafka(None) => Err(Failure::NoSuchGroup { group: self.group.clone() }),
+            Meant::Kafka(found) => Ok(found),
         }
     }
 }
 
-/// The existing streams in which a group has positions.
-async fn streams_with_positions(client: &Client, group: &str) -> Result<BTreeSet<String>, Failure> {
-    let positions = client.list_group_positions(group).await?;
-    let mut streams: BTreeSet<String> = positions.into_iter().map(|name| name.stream).collect();
+/// Those of the streams that exist.
+async fn existing(client: &Client, mut streams: BTreeSet<String>) -> Result<BTreeSet<String>, Failure> {
     let names: Vec<&str> = streams.iter().map(String::as_str).collect();
     // An empty list of names would ask for all streams.
     if !names.is_empty() {

@@ -1,5 +1,8 @@
 //! Measures how far consumer groups are behind. The server that keeps a position measures it, so groups without members
 //! count too. It measures only when it is asked.
+//!
+//! A group has a lag in every partition of each stream that its members read, or in which it has a position. Without a
+//! position, all messages of the partition count. `liftbridge-admin groups lag` has the same rule.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -12,14 +15,17 @@ use tokio::time::timeout;
 
 use crate::broker::Broker;
 use crate::histories::MeasuredLags;
-use crate::kafka_groups::KafkaGroupQuery;
-use crate::reports::{CommittedRanges, GroupLag};
-use crate::streams::LocalStream;
+use crate::kafka_groups::{KafkaGroup, KafkaGroupQuery};
+use crate::read::KeptPositions;
+use crate::reports::{CommittedRanges, GroupLag, GroupStream, KafkaGroupSize};
+use crate::streams::{CURSORS, LocalStream};
 
 /// For this long a measurement is used again.
 const FRESH_FOR: Duration = Duration::from_secs(2);
 /// The longest time for finding the positions, and again for finding the ends.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// The longest time for asking the other servers in which streams groups have positions.
+const STREAMS_PATIENCE: Duration = Duration::from_millis(500);
 /// The most positions that one server measures.
 const POSITIONS_MAX: usize = 20_000;
 
@@ -29,12 +35,38 @@ struct Position {
     is_kafka: bool,
     stream: Arc<LocalStream>,
     partition: PartitionId,
-    next: Offset,
+    /// `None` = the group has committed nothing there.
+    next: Option<Offset>,
 }
 
 impl Position {
     fn key(&self) -> (StreamId, PartitionId) {
         (self.stream.id, self.partition)
+    }
+}
+
+/// What one measurement has found so far.
+#[derive(Default)]
+struct Found {
+    positions: Vec<Position>,
+    kafka_groups: Vec<KafkaGroupSize>,
+    is_partial: bool,
+}
+
+impl Found {
+    /// Adds the partitions of a stream. `position_in` returns `None` for those that another server measures.
+    fn add(
+        &mut self,
+        group: &str,
+        is_kafka: bool,
+        stream: &Arc<LocalStream>,
+        position_in: impl Fn(PartitionId) -> Option<Option<Offset>>,
+    ) {
+        let positions = stream.partitions.iter().map(|it| it.route().partition).filter_map(|partition| {
+            let next = position_in(partition)?;
+            Some(Position { group: group.to_owned(), is_kafka, stream: Arc::clone(stream), partition, next })
+        });
+        self.positions.extend(positions.take(POSITIONS_MAX - self.positions.len()));
     }
 }
 
@@ -46,17 +78,15 @@ impl Broker {
         if histories.measured_at.is_some_and(|at| clock.elapsed().saturating_sub(at) < FRESH_FOR) {
             return;
         }
-        let mut positions = Vec::new();
-        // After the timeout, the positions found so far count.
-        let has_all = timeout(PATIENCE, self.find_positions(&mut positions)).await.is_ok();
+        let Found { positions, kafka_groups, is_partial } = self.find_positions().await;
         let mut slowest: HashMap<(StreamId, PartitionId), Offset> = HashMap::new();
         for position in &positions {
-            let next = slowest.entry(position.key()).or_insert(position.next);
-            *next = position.next.min(*next);
+            let next = position.next.unwrap_or_default();
+            slowest.entry(position.key()).and_modify(|slowest| *slowest = next.min(*slowest)).or_insert(next);
         }
         histories.partitions.retain(|key, _| slowest.contains_key(key));
         let (ranges, now) = (self.ask_leaders(&positions).await, clock.elapsed());
-        let is_complete = has_all && positions.len() < POSITIONS_MAX && ranges.len() == slowest.len();
+        let is_partial = is_partial || positions.len() == POSITIONS_MAX || ranges.len() < slowest.len();
         for (key, range) in ranges {
             let Some(slowest) = slowest.get(&key) else { continue };
             histories.partitions.entry(key).or_default().note(range, now, *slowest);
@@ -65,10 +95,10 @@ impl Broker {
             let history = histories.partitions.get(&position.key())?;
             let Position { group, is_kafka, stream, partition, next } = position;
             let (stream, Range { start, end }) = (stream.name.clone(), history.range()?);
-            let behind_for = history.age_of(next, now);
+            let behind_for = history.age_of(next.unwrap_or_default(), now);
             Some(GroupLag { group, is_kafka, stream, partition, position: next, start, end, behind_for })
         });
-        *self.node.histories.lags.lock() = Arc::new(MeasuredLags { lags: lags.collect(), is_partial: !is_complete });
+        *self.node.histories.lags.lock() = Arc::new(MeasuredLags { lags: lags.collect(), kafka_groups, is_partial });
         histories.measured_at = Some(now);
     }
 
@@ -88,26 +118,94 @@ impl Broker {
         join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
     }
 
-    async fn find_positions(&self, positions: &mut Vec<Position>) {
-        let streams = &self.node.replicas.streams;
-        let position = |group: String, is_kafka, (stream, partition): (&str, i32), next| {
-            let (stream, partition) = (streams.get(stream)?, PartitionId::from_wire(partition)?);
-            Some(Position { group, is_kafka, stream, partition, next })
+    /// The streams in which this server keeps positions of Liftbridge's own groups.
+    pub(crate) async fn kept_group_streams(&self) -> Vec<GroupStream> {
+        Vec::from_iter(self.streams_of(&self.cursors().positions_of_groups(POSITIONS_MAX).await))
+    }
+
+    fn streams_of(&self, kept: &KeptPositions) -> BTreeSet<GroupStream> {
+        let streams = kept.positions.iter().filter_map(|(group, place, _)| {
+            Some(GroupStream { group: group.clone(), stream: self.node.replicas.streams.get(&place.stream)?.id })
+        });
+        streams.collect()
+    }
+
+    async fn find_positions(&self) -> Found {
+        let (mut found, mut of_kafka, mut kept) = (Found::default(), Found::default(), KeptPositions::default());
+        // After the timeout, the positions found so far count.
+        let finding = async {
+            kept = self.cursors().positions_of_groups(POSITIONS_MAX).await;
+            self.find_kafka_positions(&mut of_kafka).await;
         };
-        for (group, place, next) in self.cursors().positions_of_groups(POSITIONS_MAX).await {
-            positions.extend(position(group, false, (&place.stream, place.partition), next));
+        found.is_partial = timeout(PATIENCE, finding).await.is_err() || of_kafka.is_partial;
+        let mut streams = self.streams_of(&kept);
+        if kept.covers_any() {
+            found.is_partial |= !self.add_other_streams(&mut streams).await;
         }
+        let known: HashMap<_, _> =
+            kept.positions.iter().map(|(group, it, next)| ((&**group, &*it.stream, it.partition), *next)).collect();
+        for GroupStream { group, stream } in &streams {
+            let Some(stream) = self.node.replicas.streams.get_by_id(*stream) else { continue };
+            found.add(group, false, &stream, |partition| {
+                let next = known.get(&(&**group, stream.name.as_str(), partition.to_wire())).copied();
+                (next.is_some() || kept.covers(group, stream.name.as_str(), partition)).then_some(next)
+            });
+        }
+        found.positions.extend(of_kafka.positions.into_iter().take(POSITIONS_MAX - found.positions.len()));
+        Found { kafka_groups: of_kafka.kafka_groups, ..found }
+    }
+
+    /// Adds the streams that members read, and those in which other servers keep positions: the positions of one group
+    /// are spread over the partitions of `__cursors`. Returns whether all these servers have answered.
+    async fn add_other_streams(&self, streams: &mut BTreeSet<GroupStream>) -> bool {
+        let (member, local) = (&self.node.member, &self.node.replicas.streams);
+        let groups = Vec::from_iter(member.metadata.state().groups().iter().cloned());
+        for group in groups {
+            let read = group.assignment.stream_names().filter_map(|name| local.get(name.as_str()));
+            streams.extend(read.map(|stream| GroupStream { group: group.id.to_string(), stream: stream.id }));
+        }
+        let Some(cursors) = local.get(CURSORS) else { return true };
+        let others =
+            BTreeSet::from_iter(cursors.partitions.iter().filter_map(|it| it.leader()).filter(|it| *it != member.id));
+        let ask =
+            async |other: BrokerId| timeout(STREAMS_PATIENCE, member.peers.group_streams(&other)).await.ok()?.ok();
+        let answers = join_all(others.into_iter().map(ask)).await;
+        let has_all = answers.iter().all(Option::is_some);
+        streams.extend(answers.into_iter().flatten().flatten());
+        has_all
+    }
+
+    async fn find_kafka_positions(&self, found: &mut Found) {
+        let streams = &self.node.replicas.streams;
         let Some((groups, log)) = self.node.kafka_groups.get().zip(streams.get(KAFKA_GROUPS)) else { return };
         for led in log.partitions.iter().filter(|partition| partition.leading_replica().is_some()) {
-            let describe =
-                async |query| groups.describe(led.route().partition.to_wire(), query).await.unwrap_or_default();
-            for listed in describe(KafkaGroupQuery::All).await {
-                let Some(group) = describe(KafkaGroupQuery::One(listed.id)).await.pop() else { continue };
-                let found = group.offsets.iter().filter_map(|(stream, partition, next)| {
-                    position(group.id.clone(), true, (stream, *partition), Offset::new((*next).try_into().ok()?))
-                });
-                positions.extend(found.take(POSITIONS_MAX.saturating_sub(positions.len())));
+            let describe = |query| groups.describe(led.route().partition.to_wire(), query);
+            let listed = describe(KafkaGroupQuery::All).await;
+            found.is_partial |= listed.is_err();
+            for KafkaGroup { id, member_count, .. } in listed.unwrap_or_default() {
+                if found.kafka_groups.len() == POSITIONS_MAX {
+                    found.is_partial = true;
+                    return;
+                }
+                found.kafka_groups.push(KafkaGroupSize { id: id.clone(), member_count });
+                match describe(KafkaGroupQuery::One(id)).await {
+                    Ok(described) => described.iter().for_each(|group| self.add_kafka_group(group, found)),
+                    Err(_) => found.is_partial = true,
+                }
             }
+        }
+    }
+
+    fn add_kafka_group(&self, group: &KafkaGroup, found: &mut Found) {
+        let offsets = group.offsets.iter().filter_map(|(stream, partition, next)| {
+            Some(((stream.as_str(), *partition), Offset::new((*next).try_into().ok()?)))
+        });
+        let offsets: BTreeMap<_, _> = offsets.collect();
+        let assigned = group.members.iter().flat_map(|member| &member.partitions).filter(|(_, ids)| !ids.is_empty());
+        let names = offsets.keys().map(|(name, _)| *name).chain(assigned.map(|(name, _)| name.as_str()));
+        for name in BTreeSet::from_iter(names) {
+            let Some(stream) = self.node.replicas.streams.get(name) else { continue };
+            found.add(&group.id, true, &stream, |partition| Some(offsets.get(&(name, partition.to_wire())).copied()));
         }
     }
 }

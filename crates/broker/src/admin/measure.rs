@@ -5,6 +5,7 @@
 //! for the cluster. The leader shows the troubles of a partition, and the controller shows the partitions without a
 //! leader. Each server shows the state of its own files, which no other server knows.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use crate::admin::metrics::{
     show_traffic, show_troubles,
 };
 use crate::broker::Broker;
+use crate::reports::KafkaGroupSize;
 use crate::streams::LocalReplicas;
 
 impl Broker {
@@ -35,7 +37,9 @@ impl Broker {
         show_shortages(is_disk_full, &replicas.host.shortages());
         if replicas.host.metrics().traffic.names_streams() {
             replicas.show_streams(&agreed);
-            show_lags(&Arc::clone(&self.node.histories.lags.lock()));
+            let measured = Arc::clone(&self.node.histories.lags.lock());
+            replicas.show_groups(&measured.kafka_groups);
+            show_lags(&measured);
         }
         let feature_level = replicas.member.metadata.state().feature_level();
         show_server(&*replicas.volume, feature_level);
@@ -61,9 +65,16 @@ impl LocalReplicas {
                 show_stream(&stream.name, &gauges);
             }
         }
-        for (group, member_count) in self.coordinated_groups() {
-            show_group(&group, member_count);
+    }
+
+    /// Groups of both kinds with one name share a line.
+    fn show_groups(&self, of_kafka: &[KafkaGroupSize]) {
+        let (own, mut counts) = (self.coordinated_groups(), BTreeMap::<&str, usize>::new());
+        let of_kafka = of_kafka.iter().map(|group| (group.id.as_str(), group.member_count));
+        for (group, count) in own.iter().map(|(id, count)| (id.as_str(), *count)).chain(of_kafka) {
+            *counts.entry(group).or_default() += count;
         }
+        counts.into_iter().filter(|(_, count)| *count > 0).for_each(|(group, count)| show_group(group, count));
     }
 
     fn add_troubles(&self, stream: &Stream, troubles: &mut NodeTroubles) {

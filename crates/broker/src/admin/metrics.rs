@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use liftbridge_commitlog::Volume;
 use liftbridge_partition::{ServerShortage, TrafficCounts, as_gauge};
-use liftbridge_types::{GroupId, PartitionId, StreamName};
+use liftbridge_types::{PartitionId, StreamName};
 use metrics::{Label, Unit};
 
 use crate::histories::MeasuredLags;
@@ -88,7 +88,7 @@ pub(crate) fn describe_streams() {
     metrics::describe_counter!(MESSAGES_OUT, Unit::Count, "Messages handed to subscribers, by stream and partition.");
     let bytes_out = "Keys, values and headers handed out, or whole batches as stored, by stream and partition.";
     metrics::describe_counter!(BYTES_OUT, Unit::Bytes, bytes_out);
-    let members = "Consumers in a group, as the server says that coordinates it, by group.";
+    let members = "Consumers in the groups that this server coordinates, Kafka's included, by group.";
     metrics::describe_gauge!(GROUP_MEMBERS, Unit::Count, members);
 }
 
@@ -120,8 +120,8 @@ pub(crate) fn show_shortages(is_disk_full: bool, shortages: &[ServerShortage]) {
 }
 
 /// Shows how many consumers a group has, to the recorder of one scrape.
-pub(crate) fn show_group(group: &GroupId, member_count: usize) {
-    metrics::gauge!(GROUP_MEMBERS, "group" => group.as_str().to_owned()).set(as_gauge(member_count as u64));
+pub(crate) fn show_group(group: &str, member_count: usize) {
+    metrics::gauge!(GROUP_MEMBERS, "group" => group.to_owned()).set(as_gauge(member_count as u64));
 }
 
 /// Shows the gauges of a stream, to the recorder of one scrape.
@@ -135,10 +135,10 @@ pub(crate) fn show_stream(stream: &StreamName, gauges: &StreamGauges) {
 }
 
 /// Shows the lag of groups by stream, to the recorder of one scrape.
-pub(crate) fn show_lags(MeasuredLags { lags, is_partial }: &MeasuredLags) {
+pub(crate) fn show_lags(MeasuredLags { lags, is_partial, .. }: &MeasuredLags) {
     metrics::describe_gauge!(GROUP_LAG_PARTIAL, "1 if the lag of some positions here is missing or old, else 0.");
     metrics::gauge!(GROUP_LAG_PARTIAL).set(u8::from(*is_partial));
-    let messages = "Messages after the positions that this server keeps, by group and stream. Add up all servers.";
+    let messages = "Messages that a group has not processed, by group and stream. Add up all servers.";
     metrics::describe_gauge!(GROUP_LAG, Unit::Count, messages);
     let seconds =
         "For how long this server has known of the oldest of these messages. Take the largest of all servers.";

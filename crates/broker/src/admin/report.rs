@@ -65,7 +65,8 @@ impl Broker {
         };
         if with_use {
             self.measure_group_lags().await;
-            report.lags = histories.lags.lock().lags.clone();
+            let measured = Arc::clone(&histories.lags.lock());
+            (report.lags, report.kafka_groups) = (measured.lags.clone(), measured.kafka_groups.clone());
             let traffic = histories.traffic.lock();
             let of_stream = |stream: Arc<LocalStream>| {
                 let led = stream.partitions.iter().filter_map(|partition| partition.leading_replica());

@@ -85,7 +85,7 @@ pub struct RestoredStream {
     pub name: String,
     /// The number of its partitions.
     pub partitions: u32,
-    /// The number of its messages. A block that is restored only in part counts whole.
+    /// The number of its messages.
     pub messages: u64,
     /// Their bytes.
     pub bytes: u64,
@@ -171,8 +171,9 @@ fn is_copied(mode: RestoreMode, stream: &CataloguedStream) -> bool {
     mode == RestoreMode::Copy || !mode.is_mount() && stream.pointers.iter().any(|pointer| pointer.is_compacted)
 }
 
-/// Whether an interrupted restore has left the stream. It has never taken a publish.
-fn is_half_restored(stream: &Stream) -> bool {
+/// Whether the restore of the stream is under way, or was interrupted. The stream has never taken a publish, and may
+/// lack the positions of its groups.
+pub(crate) fn is_half_restored(stream: &Stream) -> bool {
     Inflow::of(&stream.overrides.topic_configs) == Some(Inflow::Restore)
 }
 

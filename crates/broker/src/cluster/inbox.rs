@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use crate::access_follower::AccessStanding;
 use crate::broker::Broker;
 use crate::cluster::removal::{Question, ask};
+use crate::kafka_groups::{KafkaGroupsError, KafkaOffsetChanges};
 use crate::node::Node;
 use crate::peers::{
     Join, JoinAnswer, PartitionExtent, PeerAnswer, PeerInbox, PositionCorrection, ProposeAnswer, StoredPosition,
@@ -24,7 +25,7 @@ use crate::peers::{
 };
 use crate::publish::CATCHING_UP_PATIENCE;
 use crate::read::{CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, SetCursor};
-use crate::reports::{CommittedRanges, ServerReport};
+use crate::reports::{CommittedRanges, GroupStream, ServerReport};
 
 /// Receives the calls of other servers.
 #[derive(Debug)]
@@ -110,6 +111,22 @@ impl PeerInbox for Inbox {
 
     fn committed(&self, partitions: Vec<(StreamId, PartitionId)>) -> CommittedRanges {
         self.node.upgrade().map(|node| node.led_committed(partitions)).unwrap_or_default()
+    }
+
+    fn group_streams(&self) -> PeerAnswer<'_, Vec<GroupStream>> {
+        Box::pin(async move {
+            match self.node.upgrade() {
+                Some(node) => Broker::of(node).kept_group_streams().await,
+                None => Vec::new(),
+            }
+        })
+    }
+
+    fn change_kafka_offsets(&self, changes: KafkaOffsetChanges) -> PeerAnswer<'_, Result<(), KafkaGroupsError>> {
+        Box::pin(async move {
+            let node = self.node.upgrade().ok_or(KafkaGroupsError::NotLeader)?;
+            Broker::of(node).kafka().change_offsets_here(changes).await
+        })
     }
 
     fn report(&self, with_use: bool) -> PeerAnswer<'_, Option<ServerReport>> {

@@ -23,6 +23,7 @@ pub(crate) mod stored_cursor;
 mod stream;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use elsewhere::Asked;
 use liftbridge_metadata_raft::{Group, LogIndex};
@@ -32,6 +33,7 @@ use of_groups::CATCHING_UP_PATIENCE;
 use partition::{CursorPartition, PATIENCE, Turn};
 use tokio::sync::oneshot;
 
+use crate::archive::is_half_restored;
 use crate::broker::CursorCalls;
 use crate::streams::{CURSORS, LocalPartition};
 
@@ -39,11 +41,15 @@ pub use circumstances::Circumstances;
 pub use errors::CursorError;
 pub use group_place::GroupPlace;
 pub use keeper::{CursorKeeper, LedLog};
+pub(crate) use of_groups::KeptPositions;
 pub(crate) use partition::Cursors;
 pub(crate) use read_ahead::read_ahead;
 pub use replaying::ConnectionId;
 pub use requests::{CursorName, FetchCursor, FoundCursor, SetCursor};
 pub(crate) use stream::make_cursors_stream;
+
+/// How often a waiting request looks whether a restore has ended.
+const RESTORE_POLL: Duration = Duration::from_millis(20);
 
 /// The partition of `__cursors` that keeps a cursor.
 struct CursorHome {
@@ -93,6 +99,7 @@ impl CursorCalls<'_> {
             self.node.replicas.hear_of_stream(&name.stream).await;
         }
         let turn = async {
+            self.until_restored(&name.stream).await;
             match reader {
                 Some(_) => Some(place.cursors.turn(name.key()).await),
                 None => None,
@@ -113,6 +120,14 @@ impl CursorCalls<'_> {
         // The lease may have ended while the partition was read.
         self.check_lease(&place.replica, place.partition)?;
         Ok(found)
+    }
+
+    /// Waits while a restore may still bring positions in the stream. A client that hears "no position" before that
+    /// begins elsewhere, and its next commit replaces the restored position.
+    async fn until_restored(self, stream: &str) {
+        while self.broker.agreed(stream).is_some_and(|stream| is_half_restored(&stream)) {
+            tokio::time::sleep(RESTORE_POLL).await;
+        }
     }
 
     /// Calls `decide` with the present state of the stream and the consumer group.

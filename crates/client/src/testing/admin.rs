@@ -85,6 +85,13 @@ impl Admin for MockBroker {
         Err(Status::unimplemented("no groups"))
     }
 
+    async fn move_kafka_group(
+        &self,
+        _: Request<wire::MoveKafkaGroupRequest>,
+    ) -> Result<Response<wire::MoveKafkaGroupResponse>, Status> {
+        Err(Status::unimplemented("no groups"))
+    }
+
     async fn add_partitions(
         &self,
         _: Request<wire::AddPartitionsRequest>,

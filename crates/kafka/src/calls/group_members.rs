@@ -1,7 +1,7 @@
 //! What the members of a group ask: `FindCoordinator`, `JoinGroup`, `SyncGroup`, `Heartbeat` and `LeaveGroup`.
 
 use liftbridge_auth::{Action, Authorized};
-use liftbridge_broker::GroupLogError;
+use liftbridge_broker::{GroupLogError, KAFKA_GROUP_BYTES_MAX, partition_of_kafka_group};
 use liftbridge_gate::Need;
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::find_coordinator::{self, Coordinator};
@@ -10,7 +10,7 @@ use liftbridge_kafka_codec::messages::{heartbeat, join_group, sync_group};
 
 use super::produce::NO_TRANSACTIONS;
 use crate::failure::Failure;
-use crate::groups::{Deferred, Joiner, partition_of_group};
+use crate::groups::{Deferred, Joiner};
 use crate::session::Client;
 
 const GROUP_KEY: i8 = 0;
@@ -19,13 +19,11 @@ const TRANSACTION_KEY: i8 = 1;
 const KEYS_VERSION: i16 = 4;
 /// From this version on, `LeaveGroup` has a list of members.
 const MEMBERS_VERSION: i16 = 3;
-/// The longest id of a group. The record of each offset repeats it.
-const GROUP_BYTES_MAX: usize = 1024;
 
 /// Lets a request of a member pass.
 pub(super) fn admit_member(client: &Client, group: &str) -> Result<(), ErrorCode> {
     client.ask(Action::JoinConsumerGroup, group)?;
-    if (1..=GROUP_BYTES_MAX).contains(&group.len()) { Ok(()) } else { Err(ErrorCode::INVALID_GROUP_ID) }
+    if (1..=KAFKA_GROUP_BYTES_MAX).contains(&group.len()) { Ok(()) } else { Err(ErrorCode::INVALID_GROUP_ID) }
 }
 
 /// Lets a question about a group pass, from a member or from a monitor.
@@ -65,7 +63,7 @@ async fn coordinator_of(client: &Client, key: &str, key_type: i8, version: i16) 
         GroupLogError::Taken => Failure::new(ErrorCode::POLICY_VIOLATION, error),
         GroupLogError::Unavailable(_) => Failure::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, error),
     })?;
-    let partition = stream.partitions.get(partition_of_group(key, &stream).unsigned_abs() as usize);
+    let partition = stream.partitions.get(partition_of_kafka_group(key, &stream).unsigned_abs() as usize);
     let nodes = client.nodes();
     let leader = nodes.reachable_one(partition.and_then(|partition| partition.leader.as_ref()));
     let (node, address) = leader.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;

@@ -6,7 +6,7 @@ use super::group::{ENTRY_BYTES, Group, Step};
 use super::record::{Committed, GroupRecord};
 
 /// The most bytes of the text that a client stores with an offset. Kafka has the same limit.
-const METADATA_BYTES_MAX: usize = 4096;
+pub(crate) const METADATA_BYTES_MAX: usize = 4096;
 
 impl Group {
     pub(super) fn commit(
@@ -21,10 +21,17 @@ impl Group {
         if !step.has_room && !self.offsets.contains_key(&place) {
             return Err(ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
         }
-        let committed = Some(Committed { at: step.now, ..committed });
-        step.effects.records.push(GroupRecord::Offset(self.id.clone(), place.clone(), committed.clone()).encode());
-        self.set_offset(place, committed);
+        self.store_offset(place, Some(committed), step);
         Ok(())
+    }
+
+    /// Sets or deletes an offset without any check. Its retention begins now.
+    pub(super) fn store_offset(&mut self, place: (String, i32), committed: Option<Committed>, step: &mut Step<'_>) {
+        if committed.is_some() || self.offsets.contains_key(&place) {
+            let committed = committed.map(|committed| Committed { at: step.now, ..committed });
+            step.effects.records.push(GroupRecord::Offset(self.id.clone(), place.clone(), committed.clone()).encode());
+            self.set_offset(place, committed);
+        }
     }
 
     /// Removes an offset, unless a member has subscribed to its topic.
@@ -37,10 +44,7 @@ impl Group {
         if subscribed.binary_search(&place.0).is_ok() {
             return Err(ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC);
         }
-        if self.offsets.contains_key(&place) {
-            step.effects.records.push(GroupRecord::Offset(self.id.clone(), place.clone(), None).encode());
-            self.set_offset(place, None);
-        }
+        self.store_offset(place, None, step);
         Ok(())
     }
 

@@ -17,6 +17,14 @@ pub(crate) struct Committer<'a> {
     pub(crate) instance_id: Option<&'a str>,
 }
 
+/// An offset that an operator or a restore sets. `None` deletes it.
+#[derive(Clone, Debug)]
+pub(super) struct OffsetChange {
+    pub(super) group: String,
+    pub(super) place: (String, i32),
+    pub(super) committed: Option<Committed>,
+}
+
 #[derive(Debug, Default)]
 struct Entry {
     group: Group,
@@ -137,6 +145,44 @@ impl Groups {
         Ok(self.change(id, |group, step| {
             places.into_iter().map(|place| ErrorCode::of(&group.delete_offset(place, &subscribed, step))).collect()
         }))
+    }
+
+    /// Makes the changes without any check, as a restore needs it. Members wait for the offsets of a stream that is
+    /// being restored, and the offsets have fitted into the memory of the old cluster.
+    pub(super) fn store_offsets(&mut self, changes: Vec<OffsetChange>) {
+        for OffsetChange { group, place, committed } in changes {
+            self.change(&group, |group, step| group.store_offset(place, committed, step));
+        }
+    }
+
+    /// Makes all of an operator's changes, or none. Deletes a group that is left without an offset that `counts`.
+    pub(super) fn move_offsets(
+        &mut self,
+        changes: Vec<OffsetChange>,
+        counts: impl Fn(&str, &Committed) -> bool,
+    ) -> Result<(), ErrorCode> {
+        let mut emptied = BTreeSet::new();
+        for OffsetChange { group: id, place, committed } in &changes {
+            let group = self.get(id);
+            if group.is_some_and(|group| group.phase != Phase::Empty) {
+                return Err(ErrorCode::NON_EMPTY_GROUP);
+            }
+            let is_known = group.is_some_and(|group| group.offsets.contains_key(place));
+            match committed {
+                Some(_) if !is_known && self.bytes >= self.rules.bytes_max => {
+                    return Err(ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
+                }
+                Some(_) => {}
+                None => emptied.extend([id.clone()]),
+            }
+        }
+        self.store_offsets(changes);
+        for id in emptied {
+            if self.get(&id).is_some_and(|group| !group.offsets.iter().any(|((topic, _), it)| counts(topic, it))) {
+                self.change(&id, Group::delete);
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn delete(&mut self, id: &str) -> Result<(), ErrorCode> {

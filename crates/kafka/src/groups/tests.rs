@@ -7,7 +7,7 @@ use liftbridge_types::Message;
 
 use super::group::{Deferred, Joiner, Millis, Phase, Ticket};
 use super::record::{Committed, GroupRecord};
-use super::state::{Committer, Groups};
+use super::state::{Committer, Groups, OffsetChange};
 use crate::config::GroupRules;
 
 const GROUP: &str = "g";
@@ -213,4 +213,42 @@ fn the_records_have_the_bytes_that_were_released() {
         [&b"\x09consumer\0\0\0\x02\x06range\x03-1\0\0\0\0\0\0\0\0\x03"[..], &member(b"-1"), &member(b"-2"), b"\0"]
             .concat();
     assert_eq!(stable().effects.records.pop().unwrap().value, group);
+}
+
+fn offset_change(topic: &str, offset: Option<i64>) -> OffsetChange {
+    let committed = offset.map(|offset| Committed { offset, ..Committed::default() });
+    OffsetChange { group: GROUP.to_owned(), place: (topic.to_owned(), 0), committed }
+}
+
+#[test]
+fn the_retention_of_restored_offsets_begins_at_the_restore() {
+    let retention = rules().offsets_retention_ms;
+    let mut groups = Groups::new(rules(), 10 * retention);
+    groups.store_offsets(vec![offset_change("t", Some(40))]);
+    let mut next = replayed(rules(), &groups.effects.records, 10 * retention);
+    for groups in [&mut groups, &mut next] {
+        groups.pass_time(11 * retention - 1);
+        assert!(groups.get(GROUP).is_some());
+        groups.pass_time(11 * retention);
+        assert!(groups.get(GROUP).is_none());
+    }
+}
+
+#[test]
+fn a_group_with_members_takes_a_restore_and_refuses_a_move() {
+    let mut groups = Groups::new(rules(), 0);
+    groups.join_as("", None, 1);
+    groups.store_offsets(vec![offset_change("t", Some(40))]);
+    assert_eq!(groups.move_offsets(vec![offset_change("t", Some(0))], |_, _| true), Err(ErrorCode::NON_EMPTY_GROUP));
+    assert_eq!(Vec::from_iter(groups.get(GROUP).unwrap().offsets.values().map(|it| it.offset)), [40]);
+}
+
+#[test]
+fn a_group_is_deleted_with_its_last_offset_that_counts() {
+    let (mut groups, counts) = (Groups::new(rules(), 0), |topic: &str, _: &Committed| topic != "gone");
+    groups.move_offsets(["a", "b", "gone"].map(|topic| offset_change(topic, Some(1))).into(), counts).unwrap();
+    groups.move_offsets(vec![offset_change("a", None)], counts).unwrap();
+    assert_eq!(groups.get(GROUP).unwrap().offsets.len(), 2);
+    groups.move_offsets(vec![offset_change("b", None)], counts).unwrap();
+    assert!(groups.get(GROUP).is_none() && replayed(rules(), &groups.effects.records, 0).get(GROUP).is_none());
 }

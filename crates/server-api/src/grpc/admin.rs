@@ -68,6 +68,13 @@ impl Admin for ApiService {
         unary!(self.on_list_kafka_groups(request) as "ListKafkaGroups")
     }
 
+    async fn move_kafka_group(
+        &self,
+        request: Request<v1::MoveKafkaGroupRequest>,
+    ) -> Result<Response<v1::MoveKafkaGroupResponse>, Status> {
+        unary!(self.on_move_kafka_group(request) as "MoveKafkaGroup")
+    }
+
     async fn add_partitions(
         &self,
         request: Request<v1::AddPartitionsRequest>,

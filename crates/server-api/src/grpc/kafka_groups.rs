@@ -1,13 +1,14 @@
-//! Shows the groups of Kafka's clients to administrators.
+//! Shows the groups of Kafka's clients to administrators, and moves them.
 
 use liftbridge_auth::{Action, Resource};
-use liftbridge_broker::{KafkaGroup, KafkaGroupQuery, KafkaMember};
+use liftbridge_broker::{KafkaGroup, KafkaGroupQuery, KafkaMember, KafkaMove, MoveKafkaGroup};
 use liftbridge_gate::Need;
 use liftbridge_proto::v1;
+use liftbridge_types::Offset;
 use tonic::Status;
 
 use super::admin::{GROUPS_MAX, may_describe};
-use super::admission::{Call, ask};
+use super::admission::{Call, admit, ask};
 use super::{ApiService, status};
 
 impl ApiService {
@@ -28,6 +29,21 @@ impl ApiService {
             kafka_group(group, self.broker.id().as_str())
         };
         Ok(v1::ListKafkaGroupsResponse { groups: listed.map(written).collect() })
+    }
+
+    pub(super) async fn on_move_kafka_group(
+        &self,
+        call: Call<v1::MoveKafkaGroupRequest>,
+    ) -> Result<v1::MoveKafkaGroupResponse, Status> {
+        let (caller, v1::MoveKafkaGroupRequest { group, moves }) = call.into_parts();
+        let moved = |v1::KafkaMove { stream, partition, offset }| KafkaMove {
+            stream,
+            partition,
+            offset: offset.map(Offset::new),
+        };
+        let request = admit(&caller, MoveKafkaGroup { group, moves: moves.into_iter().map(moved).collect() })?;
+        self.broker.kafka().move_group(request).await.map_err(status::kafka_groups)?;
+        Ok(v1::MoveKafkaGroupResponse {})
     }
 }
 

@@ -73,12 +73,17 @@ pub(crate) fn add_partitions(error: &AddPartitionsError) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// The status of Kafka groups that were not listed.
+/// The status of Kafka groups that were not listed, or not moved.
 pub(crate) fn kafka_groups(error: KafkaGroupsError) -> Status {
     let code = match error {
-        KafkaGroupsError::NotLeader => Code::FailedPrecondition,
-        KafkaGroupsError::Loading => Code::Unavailable,
-        KafkaGroupsError::NoListener => Code::Unimplemented,
+        KafkaGroupsError::NotLeader | KafkaGroupsError::HasMembers | KafkaGroupsError::Taken => {
+            Code::FailedPrecondition
+        }
+        KafkaGroupsError::Loading | KafkaGroupsError::NoCoordinator => Code::Unavailable,
+        KafkaGroupsError::OldCoordinator => Code::Unimplemented,
+        KafkaGroupsError::Full => Code::ResourceExhausted,
+        KafkaGroupsError::NoPartition => Code::NotFound,
+        KafkaGroupsError::IllegalId => Code::InvalidArgument,
     };
     Status::new(code, error.to_string())
 }

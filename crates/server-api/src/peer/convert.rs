@@ -3,6 +3,7 @@
 mod calls;
 mod cursors;
 mod fetch;
+mod groups;
 mod publish;
 mod replication;
 mod report;
@@ -19,6 +20,9 @@ pub(crate) use cursors::{
     wire_set_cursor, wire_set_cursor_answer,
 };
 pub(crate) use fetch::{fetch, fetch_answer, wire_fetch, wire_fetch_answer};
+pub(crate) use groups::{
+    group_streams, offset_changes, offsets_changed, wire_group_streams, wire_offset_changes, wire_offsets_changed,
+};
 pub(crate) use publish::{Routes, forwarded, outcome, publish};
 pub(crate) use replication::{partition_message, wire_partition_message};
 pub(crate) use report::{asked, committed, report, wire_asked, wire_committed, wire_report};

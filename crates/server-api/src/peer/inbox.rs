@@ -125,6 +125,24 @@ impl Inbox {
         convert::wire_committed(self.broker.get().map(|inbox| inbox.committed(partitions)).unwrap_or_default())
     }
 
+    /// Tells another server in which streams this one keeps positions of groups.
+    pub(crate) async fn group_streams(&self) -> v1::GroupStreamsAnswer {
+        match self.broker.get() {
+            Some(inbox) => convert::wire_group_streams(inbox.group_streams().await),
+            None => v1::GroupStreamsAnswer::default(),
+        }
+    }
+
+    /// Changes offsets of Kafka's groups for another server. An empty answer means that it has to ask again.
+    pub(crate) async fn change_kafka_offsets(&self, request: v1::KafkaOffsetChanges) -> v1::KafkaOffsetChangesAnswer {
+        match self.broker.get() {
+            Some(inbox) => {
+                convert::wire_offsets_changed(inbox.change_kafka_offsets(convert::offset_changes(request)).await)
+            }
+            None => v1::KafkaOffsetChangesAnswer::default(),
+        }
+    }
+
     /// Tells another server the extent of a partition.
     pub(crate) fn log_end(&self, request: &v1::LogEndRequest) -> v1::LogEndAnswer {
         let (stream, group) = (StreamId::new(request.stream_id), GroupId::new(&request.group).ok());

@@ -7,9 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use liftbridge_broker::{
     ACCESS_PATIENCE, AccessStanding, Command, CommittedRanges, CursorError, Fetch, FetchCursor, FetchError, Fetched,
-    FoundCursor, FrameInbox, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, PartitionExtent, PartitionLinks,
-    PartitionMessage, PeerCall, PeerError, PeerFrames, PeerInbox, Peers, PositionCorrection, ProposeAnswer, Publish,
-    PublishError, PublishReply, ReplicaMessageBody as Body, ServerReport, SetCursor, StoredPosition, UnreadPartitions,
+    FoundCursor, FrameInbox, GroupStream, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, KafkaGroupsError,
+    KafkaOffsetChanges, PartitionExtent, PartitionLinks, PartitionMessage, PeerCall, PeerError, PeerFrames, PeerInbox,
+    Peers, PositionCorrection, ProposeAnswer, Publish, PublishError, PublishReply, ReplicaMessageBody as Body,
+    ServerReport, SetCursor, StoredPosition, UnreadPartitions,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::link_message::Message;
@@ -36,6 +37,8 @@ const UNREAD_PATIENCE: Duration = Duration::from_millis(500);
 const REPORT_PATIENCE: Duration = Duration::from_secs(3);
 /// The same for a correction of a position, which has to be stored.
 const CORRECTION_PATIENCE: Duration = Duration::from_secs(5);
+/// The same for offsets of Kafka's groups, which are loaded first and then committed.
+const OFFSETS_PATIENCE: Duration = Duration::from_secs(8);
 
 /// The other servers and the links to them. Cheap to clone; all clones share them.
 #[derive(Clone, Debug)]
@@ -242,6 +245,43 @@ impl Peers for LinkedPeers {
                 v1::CommittedRequest { partitions: partitions.into_iter().map(convert::wire_asked).collect() };
             let answered = client.fetch_committed(patient(request, REPORT_PATIENCE));
             Ok(convert::committed(within(REPORT_PATIENCE, connection.id.as_str(), answered).await?.into_inner()))
+        })
+    }
+
+    fn group_streams(&self, to: &BrokerId) -> PeerCall<'_, Vec<GroupStream>> {
+        let connection = self.connection(to);
+        Box::pin(async move {
+            let connection = connection?;
+            let mut client = connection.client.clone().max_decoding_message_size(MESSAGE_BYTES_MAX);
+            let asked = async {
+                match client.fetch_group_streams(patient(v1::GroupStreamsRequest {}, REPORT_PATIENCE)).await {
+                    Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
+                    answer => Ok(convert::group_streams(answer?.into_inner())),
+                }
+            };
+            within(REPORT_PATIENCE, connection.id.as_str(), asked).await
+        })
+    }
+
+    fn change_kafka_offsets(
+        &self,
+        to: &BrokerId,
+        changes: KafkaOffsetChanges,
+    ) -> PeerCall<'_, Result<(), KafkaGroupsError>> {
+        let connection = self.connection(to);
+        Box::pin(async move {
+            let connection = connection?;
+            let mut client = connection.client.clone();
+            let asked = async {
+                match client
+                    .change_kafka_offsets(patient(convert::wire_offset_changes(changes), OFFSETS_PATIENCE))
+                    .await
+                {
+                    Err(status) if status.code() == Code::Unimplemented => Ok(Err(KafkaGroupsError::OldCoordinator)),
+                    answer => Ok(convert::offsets_changed(answer?.into_inner())),
+                }
+            };
+            within(OFFSETS_PATIENCE, connection.id.as_str(), asked).await
         })
     }
 

@@ -130,6 +130,22 @@ impl Peer for PeerService {
         Ok(Response::new(self.inbox.committed(request.into_inner())))
     }
 
+    async fn fetch_group_streams(
+        &self,
+        request: Request<v1::GroupStreamsRequest>,
+    ) -> Result<Response<v1::GroupStreamsAnswer>, Status> {
+        caller(&request)?;
+        Ok(Response::new(self.inbox.group_streams().await))
+    }
+
+    async fn change_kafka_offsets(
+        &self,
+        request: Request<v1::KafkaOffsetChanges>,
+    ) -> Result<Response<v1::KafkaOffsetChangesAnswer>, Status> {
+        caller(&request)?;
+        Ok(Response::new(self.inbox.change_kafka_offsets(request.into_inner()).await))
+    }
+
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ServerReport>, Status> {
         caller(&request)?;
         let report = self.inbox.report(request.into_inner().with_use).await;

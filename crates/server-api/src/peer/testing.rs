@@ -128,6 +128,17 @@ impl PeerInbox for Notebook {
         partitions.into_iter().map(|key| (key, Offset::new(1)..Offset::new(key.0.get()))).collect()
     }
 
+    fn group_streams(&self) -> PeerAnswer<'_, Vec<liftbridge_broker::GroupStream>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
+
+    fn change_kafka_offsets(
+        &self,
+        _: liftbridge_broker::KafkaOffsetChanges,
+    ) -> PeerAnswer<'_, Result<(), liftbridge_broker::KafkaGroupsError>> {
+        Box::pin(std::future::ready(Err(liftbridge_broker::KafkaGroupsError::NotLeader)))
+    }
+
     fn report(&self, _with_use: bool) -> PeerAnswer<'_, Option<liftbridge_broker::ServerReport>> {
         Box::pin(std::future::ready(None))
     }

@@ -74,6 +74,10 @@ fn admin_cases() -> Vec<Case> {
     let of_stream = Some(Change::ReplicationFactor(v1::ReplicationFactor { stream: "s".into(), factor: 1 }));
     let (unset, of_all) = (["compression".to_owned()], Some(Change::Rebalance(true)));
     let kafka_group = Some("g".to_owned());
+    let kafka_move = |offset| {
+        let moves = [v1::KafkaMove { stream: "s".into(), partition: 0, offset }];
+        message!(v1::MoveKafkaGroupRequest { group: "g", moves: moves })
+    };
     let describe = &["DescribeConsumerGroups group:g"];
     vec![
         ("ClusterStatus", Vec::new(), &["ClusterStatus cluster"]),
@@ -83,6 +87,8 @@ fn admin_cases() -> Vec<Case> {
         ("AlterStream", message!(v1::AlterStreamRequest { name: "s", unset: unset }), &["AlterStream stream:s"]),
         ("AddPartitions", message!(v1::AddPartitionsRequest { name: "s" }), &["AlterStream stream:s"]),
         ("ListKafkaGroups", message!(v1::ListKafkaGroupsRequest { group: kafka_group }), describe),
+        ("MoveKafkaGroup", kafka_move(Some(0)), &["JoinConsumerGroup group:g", "Subscribe stream:s"]),
+        ("MoveKafkaGroup", kafka_move(None), &["LeaveConsumerGroup group:g", "Subscribe stream:s"]),
         ("StreamSettings", message!(v1::StreamSettingsRequest { stream: "s" }), &["FetchMetadata stream:s"]),
         (
             "TrimPartition",

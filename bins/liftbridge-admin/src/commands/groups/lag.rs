@@ -1,11 +1,14 @@
 //! `groups lag`: shows how many messages of each partition a group has not processed yet.
+//!
+//! The servers have the same rule for their metrics and the console: every partition of each stream that the members
+//! read, or in which the group has a position. Without a position, all messages of the partition count.
 
 use std::collections::BTreeSet;
 
 use liftbridge_client::{Client, ExplainedLog, Offset};
 use serde::Serialize;
 
-use super::{GroupArguments, log_of, streams_with_positions};
+use super::{GroupArguments, existing, log_of};
 use crate::commands::partitions::of_streams;
 use crate::failure::Failure;
 use crate::output::{Output, table};
@@ -49,16 +52,17 @@ pub(super) async fn run(arguments: &LagArguments, client: &Client, output: &mut 
         Some(group) => (group.members, Some(group.offsets)),
         None => (client.describe_group(group).await?.map(|(_, members)| members).unwrap_or_default(), None),
     };
-    let streams: BTreeSet<String> = match streams.is_empty() {
-        true => {
-            let read = members.iter().flat_map(|member| member.partitions.iter().map(|read| read.stream.clone()));
-            let with_positions = match &kafka_offsets {
-                Some(offsets) => offsets.iter().map(|(name, _)| name.stream.clone()).collect(),
-                None => streams_with_positions(client, group).await?,
+    let read = BTreeSet::from_iter(members.iter().flat_map(|member| &member.partitions).map(|it| it.stream.clone()));
+    let are_named = !streams.is_empty();
+    let streams: BTreeSet<String> = match are_named {
+        true => streams.iter().cloned().collect(),
+        false => {
+            let places = match &kafka_offsets {
+                Some(offsets) => offsets.iter().map(|(name, _)| name.clone()).collect(),
+                None => client.list_group_positions(group).await?,
             };
-            read.chain(with_positions).collect()
+            existing(client, places.into_iter().map(|name| name.stream).chain(read.iter().cloned()).collect()).await?
         }
-        false => streams.iter().cloned().collect(),
     };
     if streams.is_empty() {
         return Err(Failure::NoSuchGroup { group: group.clone() });
@@ -84,6 +88,10 @@ pub(super) async fn run(arguments: &LagArguments, client: &Client, output: &mut 
             failure,
         });
     }
+    // A position in an earlier stream of the same name is listed, and does not count.
+    let used = rows.iter().filter(|row| row.position.is_some() || row.failure.is_some()).map(|row| row.stream.clone());
+    let used = BTreeSet::from_iter(used.chain(read));
+    rows.retain(|row| are_named || used.contains(&row.stream));
     let header = ["STREAM", "PARTITION", "POSITION", "END", "LAG", "CONSUMER"];
     output.result(&rows, || table(&header, rows.iter().map(LagRow::cells)))
 }

@@ -1,4 +1,4 @@
-//! `groups seek` and `groups delete`: change or delete the positions of a group without members.
+//! `groups seek` and `groups delete`: change or delete the positions of a group without members, of either protocol.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use futures_util::StreamExt;
 use liftbridge_client::{Client, Offset, PartitionId, PartitionName, Start, Stop, Subscribe, SubscribeError};
 use serde::Serialize;
 
-use super::log_of;
+use super::{GroupArguments, Meant, log_of};
 use crate::commands::partitions::of_streams;
 use crate::failure::Failure;
 use crate::output::{Output, table};
@@ -30,8 +30,8 @@ pub(crate) struct DeleteArguments {
 
 #[derive(Debug, clap::Args)]
 struct PositionArguments {
-    /// The group. It must have no members: they would not notice.
-    group: String,
+    #[command(flatten)]
+    named: GroupArguments,
     /// In this stream; repeat it, or separate several by commas.
     #[arg(long = "stream", value_name = "STREAM", value_delimiter = ',')]
     streams: Vec<String>,
@@ -62,37 +62,59 @@ struct Move {
 
 pub(super) async fn run(arguments: &SeekArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let SeekArguments { positions, to } = arguments;
-    let mut moves = Vec::new();
-    for (name, from) in positions.present(client).await? {
-        let to = Some(positions.resolve(client, &name, *to).await?);
-        moves.push(Move { name, from, to });
+    let (meant, mut moves) = (positions.check(client).await?, Vec::new());
+    for name in positions.partitions(client).await? {
+        let from = positions.find(&meant, &name, client).await?;
+        let mut to = positions.resolve(client, &name, *to).await?;
+        // From before the start, Kafka's consumers go where `auto.offset.reset` says. By default that is the end.
+        if matches!(meant, Meant::Kafka(_)) {
+            to = to.max(log_of(client, &name).await?.log_start);
+        }
+        moves.push(Move { name, from, to: Some(to) });
     }
-    positions.carry_out(moves, client, output).await
+    positions.carry_out(&meant, moves, client, output).await
 }
 
 pub(super) async fn delete(arguments: &DeleteArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let DeleteArguments { positions } = arguments;
-    positions.refuse_members(client).await?;
-    positions.want_streams(client).await?;
+    let (meant, mut moves) = (positions.check(client).await?, Vec::new());
     // Positions can remain after their stream was deleted.
-    let mut names = client.list_group_positions(&positions.group).await?;
-    names.retain(|name| {
-        let is_meant = positions.partition.is_none_or(|partition| partition == name.partition);
-        is_meant && positions.streams.contains(&name.stream)
-    });
-    if names.is_empty() {
-        return Err(Failure::NoPositions { group: positions.group.clone() });
+    for name in positions.places(&meant, client).await? {
+        if positions.partition.is_none_or(|it| it == name.partition) && positions.streams.contains(&name.stream) {
+            moves.push(Move { from: positions.find(&meant, &name, client).await?, name, to: None });
+        }
     }
-    let moves = positions.find(names, client).await?.into_iter().map(|(name, from)| Move { name, from, to: None });
-    positions.carry_out(moves.collect(), client, output).await
+    if moves.is_empty() {
+        return Err(Failure::NoPositions { group: positions.named.group.clone() });
+    }
+    positions.carry_out(&meant, moves, client, output).await
 }
 
 impl PositionArguments {
-    /// The partitions to change, with the group's position in each of them. Returns an error if the group has
-    /// members.
-    async fn present(&self, client: &Client) -> Result<Vec<(PartitionName, Option<Offset>)>, Failure> {
-        self.refuse_members(client).await?;
-        self.want_streams(client).await?;
+    /// Finds the group. Refuses one with members, because they would not notice a change. If the user named no stream,
+    /// the error has the possible ones. So a user cannot change the positions in all streams by mistake.
+    async fn check(&self, client: &Client) -> Result<Meant, Failure> {
+        let (group, meant) = (&self.named.group, self.named.meant(client).await?);
+        let count = match &meant {
+            Meant::Own => client.describe_group(group).await?.map(|(it, _)| it.member_count),
+            Meant::Kafka(found) => found.as_ref().map(|it| it.member_count),
+        };
+        if let Some(count) = count.filter(|count| *count > 0) {
+            return Err(Failure::GroupHasMembers { group: group.clone(), count });
+        }
+        if !self.streams.is_empty() {
+            return Ok(meant);
+        }
+        let streams: BTreeSet<String> = self.places(&meant, client).await?.into_iter().map(|it| it.stream).collect();
+        let where_it_is = match streams.is_empty() {
+            true => "no positions".to_owned(),
+            false => format!("positions in {}", Vec::from_iter(streams).join(", ")),
+        };
+        Err(Failure::Usage(format!("name streams with --stream: group `{group}` has {where_it_is}")))
+    }
+
+    /// The partitions that the user has named.
+    async fn partitions(&self, client: &Client) -> Result<Vec<PartitionName>, Failure> {
         let mut all = of_streams(client, &self.streams).await?;
         if let Some(partition) = self.partition {
             all.retain(|name| name.partition == partition);
@@ -102,44 +124,25 @@ impl PositionArguments {
                 return Err(Failure::NoSuchPartition { partition });
             }
         }
-        self.find(all, client).await
+        Ok(all)
     }
 
-    async fn refuse_members(&self, client: &Client) -> Result<(), Failure> {
-        match client.describe_group(&self.group).await? {
-            Some((group, _)) => Err(Failure::GroupHasMembers { group: group.id, count: group.member_count }),
-            None => Ok(()),
-        }
+    /// The partitions in which the group has a position.
+    async fn places(&self, meant: &Meant, client: &Client) -> Result<Vec<PartitionName>, Failure> {
+        Ok(match meant {
+            Meant::Own => client.list_group_positions(&self.named.group).await?,
+            Meant::Kafka(found) => found.iter().flat_map(|it| &it.offsets).map(|(name, _)| name.clone()).collect(),
+        })
     }
 
-    /// Returns an error with the possible streams if the user named none. So a user cannot change the positions in
-    /// all streams by mistake.
-    async fn want_streams(&self, client: &Client) -> Result<(), Failure> {
-        if !self.streams.is_empty() {
-            return Ok(());
-        }
-        let group = &self.group;
-        let positions = client.list_group_positions(group).await?;
-        let streams: BTreeSet<String> = positions.into_iter().map(|name| name.stream).collect();
-        let where_it_is = match streams.is_empty() {
-            true => "no positions".to_owned(),
-            false => format!("positions in {}", Vec::from_iter(streams).join(", ")),
-        };
-        Err(Failure::Usage(format!("name streams with --stream: group `{group}` has {where_it_is}")))
-    }
-
-    /// The group's position in each of these partitions.
-    async fn find(
-        &self,
-        names: Vec<PartitionName>,
-        client: &Client,
-    ) -> Result<Vec<(PartitionName, Option<Offset>)>, Failure> {
-        let mut present = Vec::new();
-        for name in names {
-            let from = client.fetch_group_position(&self.group, &name.stream, name.partition).await?;
-            present.push((name, from));
-        }
-        Ok(present)
+    /// The group's position in a partition.
+    async fn find(&self, meant: &Meant, name: &PartitionName, client: &Client) -> Result<Option<Offset>, Failure> {
+        Ok(match meant {
+            Meant::Own => client.fetch_group_position(&self.named.group, &name.stream, name.partition).await?,
+            Meant::Kafka(found) => {
+                found.iter().flat_map(|it| &it.offsets).find(|(of, _)| of == name).map(|(_, at)| *at)
+            }
+        })
     }
 
     /// The offset of the first message after the requested position. A dry run does not resume paused partitions.
@@ -175,11 +178,28 @@ impl PositionArguments {
     }
 
     /// Changes all positions, after the checks have passed for every one of them.
-    async fn carry_out(&self, moves: Vec<Move>, client: &Client, output: &mut Output) -> Result<(), Failure> {
-        for Move { name: PartitionName { stream, partition }, to, .. } in moves.iter().filter(|_| !self.dry_run) {
-            match to {
-                Some(to) => client.set_group_position(&self.group, stream, *partition, *to).await?,
-                None => client.delete_group_position(&self.group, stream, *partition).await?,
+    async fn carry_out(
+        &self,
+        meant: &Meant,
+        moves: Vec<Move>,
+        client: &Client,
+        output: &mut Output,
+    ) -> Result<(), Failure> {
+        let group = &self.named.group;
+        match meant {
+            _ if self.dry_run => {}
+            Meant::Kafka(_) => {
+                client
+                    .move_kafka_group(group, &Vec::from_iter(moves.iter().map(|it| (it.name.clone(), it.to))))
+                    .await?;
+            }
+            Meant::Own => {
+                for Move { name: PartitionName { stream, partition }, to, .. } in &moves {
+                    match to {
+                        Some(to) => client.set_group_position(group, stream, *partition, *to).await?,
+                        None => client.delete_group_position(group, stream, *partition).await?,
+                    }
+                }
             }
         }
         report(&moves.into_iter().map(MoveRow::of).collect::<Vec<_>>(), output)

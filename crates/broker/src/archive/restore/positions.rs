@@ -1,7 +1,9 @@
 //! Restores cursors and the positions of groups. Their records name a stream by its id, so they are stored anew.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -11,13 +13,18 @@ use liftbridge_types::{AckPolicy, KAFKA_GROUPS, Message, Offset, PartitionId, St
 use super::plan::{Plan, Planned};
 use crate::broker::Broker;
 use crate::errors::ArchiveCallError;
-use crate::kafka_groups::RestoredPartition;
+use crate::kafka::GroupLogError;
+use crate::kafka_groups::{
+    KafkaGroups, KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges, partition_of_kafka_group,
+};
 use crate::node::Node;
 use crate::read::{CursorName, stored_cursor};
 use crate::streams::CURSORS;
 
 /// So many positions are on their way at once.
 const STORED_TOGETHER: usize = 256;
+/// How long a restore looks for the coordinator of Kafka's groups.
+const COORDINATOR_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The newest value of each key.
 type Table = BTreeMap<Bytes, Bytes>;
@@ -28,6 +35,15 @@ pub(super) struct Positions {
     /// Each with the id of its stream, if it has one.
     cursors: Vec<(CataloguedCursor, Option<StreamId>)>,
     kafka: Table,
+}
+
+/// A partition that was just restored.
+struct RestoredPartition {
+    /// The new name of its stream.
+    stream: String,
+    stream_id: StreamId,
+    /// The offset after its last message.
+    end: Offset,
 }
 
 pub(super) async fn read(plan: &Plan) -> Result<Positions, ArchiveCallError> {
@@ -93,27 +109,68 @@ impl Positions {
             None => notes
                 .push(format!("{} positions are left out: set `cursors.stream.partitions` above 0", restored.len())),
         }
-        match node.kafka_groups.get() {
-            _ if self.kafka.is_empty() => {}
-            None => {
-                notes.push("the offsets of Kafka's groups are left out: this server has no `kafka.listen`".to_owned())
-            }
-            Some(groups) => {
-                let was_in_use = broker.kafka().groups_stream().is_some();
-                let made = broker.kafka().make_groups_stream().await;
-                let stream = made.map_err(|error| ArchiveCallError::Unavailable(error.to_string()))?;
-                let records = self.kafka.iter().filter_map(|(key, value)| groups.restored(key, value, &stream, &find));
-                let records: Vec<_> = records.collect();
-                if was_in_use && !records.is_empty() {
-                    notes.push(
-                        "Kafka's groups get their restored offsets when their coordinator has restarted".to_owned(),
-                    );
-                }
-                publish(&broker, KAFKA_GROUPS, records).await?;
-            }
+        if !self.kafka.is_empty() {
+            let groups = node.kafka_groups.get().ok_or_else(|| unfinished(&"this server is starting"))?;
+            let restored = self.kafka.iter().filter_map(|(key, value)| {
+                let old = groups.decode(key, value)?;
+                let RestoredPartition { stream, stream_id, end } =
+                    find(&old.stream, Some(old.stream_id), old.partition)?;
+                let offset = old.offset.map(|offset| offset.min(i64::try_from(end.get()).unwrap_or(i64::MAX)));
+                Some(KafkaOffsetChange { stream, stream_id, offset, ..old })
+            });
+            let restored = Vec::from_iter(restored);
+            notes.extend(store_for_kafka(&broker, &**groups, restored).await?);
         }
         Ok(notes)
     }
+}
+
+/// Hands the offsets of Kafka's groups to their coordinators. Returns a note for the operator.
+async fn store_for_kafka(
+    broker: &Broker,
+    groups: &dyn KafkaGroups,
+    offsets: Vec<KafkaOffsetChange>,
+) -> Result<Option<String>, ArchiveCallError> {
+    if offsets.is_empty() {
+        return Ok(None);
+    }
+    let stream = match broker.kafka().make_groups_stream().await {
+        Err(error @ GroupLogError::Taken) => {
+            return Ok(Some(format!("the offsets of Kafka's groups are left out: {error}")));
+        }
+        made => made.map_err(|error| unfinished(&error))?,
+    };
+    let (mut by_partition, mut note) = (BTreeMap::<i32, Vec<_>>::new(), None);
+    for offset in offsets {
+        by_partition.entry(partition_of_kafka_group(&offset.group, &stream)).or_default().push(offset);
+    }
+    for (groups_partition, offsets) in by_partition {
+        for some in offsets.chunks(STORED_TOGETHER) {
+            let changes = KafkaOffsetChanges { groups_partition, is_restored: true, changes: some.to_vec() };
+            match broker.kafka().change_offsets(&changes, COORDINATOR_PATIENCE).await {
+                // Such a coordinator finds the records when it reads its log again.
+                Err(KafkaGroupsError::OldCoordinator) => {
+                    let (home, now) =
+                        (PartitionId::from_wire(groups_partition).unwrap_or_default(), broker.kafka().now());
+                    let records = changes.changes.into_iter().map(|change| (home, groups.encode(change, now)));
+                    publish(broker, KAFKA_GROUPS, records.collect()).await?;
+                    note = Some(
+                        "servers of an older release coordinate some of Kafka's groups. Restart these servers before the \
+                         consumers start, or the groups lose their restored offsets"
+                            .to_owned(),
+                    );
+                }
+                changed => changed.map_err(|error| unfinished(&error))?,
+            }
+        }
+    }
+    Ok(note)
+}
+
+fn unfinished(reason: &dyn Display) -> ArchiveCallError {
+    ArchiveCallError::Refused(format!(
+        "the restore has stopped at the positions of groups: {reason}. Repeat the command"
+    ))
 }
 
 /// The position, set back to the end of the restored partition. That of a group is its last processed message.
@@ -127,9 +184,7 @@ async fn publish(broker: &Broker, stream: &str, records: Vec<(PartitionId, Messa
     for some in records.chunks(STORED_TOGETHER) {
         let stored =
             some.iter().map(|(partition, it)| broker.publish_own(stream, *partition, it.clone(), AckPolicy::All));
-        try_join_all(Vec::from_iter(stored)).await.map_err(|error| {
-            ArchiveCallError::Refused(format!("the streams are restored, but not all positions of groups: {error}"))
-        })?;
+        try_join_all(Vec::from_iter(stored)).await.map_err(|error| unfinished(&error))?;
     }
     Ok(())
 }

@@ -223,6 +223,20 @@ impl Peers for Wire {
         Box::pin(std::future::ready(self.to(to).map(|inbox| inbox.committed(asked))))
     }
 
+    fn group_streams(&self, to: &BrokerId) -> PeerCall<'_, Vec<crate::GroupStream>> {
+        let inbox = self.to(to);
+        Box::pin(async move { Ok(inbox?.group_streams().await) })
+    }
+
+    fn change_kafka_offsets(
+        &self,
+        to: &BrokerId,
+        changes: crate::KafkaOffsetChanges,
+    ) -> PeerCall<'_, Result<(), crate::KafkaGroupsError>> {
+        let inbox = self.to(to);
+        Box::pin(async move { Ok(inbox?.change_kafka_offsets(changes).await) })
+    }
+
     fn report(&self, to: &BrokerId, with_use: bool) -> PeerCall<'_, Option<crate::ServerReport>> {
         let inbox = self.to(to);
         Box::pin(async move { Ok(inbox?.report(with_use).await) })

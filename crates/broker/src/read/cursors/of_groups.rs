@@ -26,6 +26,29 @@ const NOTHING: PartitionExtent = PartitionExtent { log_end: Offset::ZERO, given:
 /// How long a position waits until this server knows its stream.
 pub(super) const CATCHING_UP_PATIENCE: Duration = Duration::from_millis(500);
 
+/// The positions of groups that one broker keeps.
+#[derive(Debug, Default)]
+pub(crate) struct KeptPositions {
+    /// Each is the offset of the next message.
+    pub(crate) positions: Vec<(String, GroupPlace, Offset)>,
+    /// For each partition of `__cursors`, whether all its positions are among them.
+    is_read: Vec<bool>,
+}
+
+impl KeptPositions {
+    /// Whether this broker knows any position at all, or that there is none.
+    pub(crate) fn covers_any(&self) -> bool {
+        self.is_read.contains(&true)
+    }
+
+    /// Whether the group's position in this partition would be among the positions, if it had one.
+    pub(crate) fn covers(&self, group: &str, stream: &str, partition: PartitionId) -> bool {
+        let name =
+            CursorName { cursor: cursor_of_group(group), stream: stream.to_owned(), partition: partition.to_wire() };
+        self.is_read.get(name.kept_in(self.is_read.len())) == Some(&true)
+    }
+}
+
 impl CursorCalls<'_> {
     /// Waits a moment until this server knows the metadata that the client of `set` knows. Returns the extent of
     /// the partition that the position is in, if the position is one of a group and the partition's leader answers.
@@ -78,18 +101,22 @@ impl CursorCalls<'_> {
         Ok(places.into_iter().take(count_max).collect())
     }
 
-    /// The positions of groups in existing streams that this broker keeps, `count_max` at most. Each is the offset of
-    /// the next message.
-    pub(crate) async fn positions_of_groups(self, count_max: usize) -> Vec<(String, GroupPlace, Offset)> {
-        let (streams, mut positions) = (&self.node.replicas.streams, Vec::new());
-        let Some(cursors) = streams.get(CURSORS) else { return positions };
-        for led in cursors.partitions.iter().filter(|partition| partition.leading_replica().is_some()) {
+    /// The positions of groups in existing streams that this broker keeps, `count_max` at most.
+    pub(crate) async fn positions_of_groups(self, count_max: usize) -> KeptPositions {
+        let (streams, mut kept) = (&self.node.replicas.streams, KeptPositions::default());
+        let Some(cursors) = streams.get(CURSORS) else { return kept };
+        kept.is_read = vec![false; cursors.partitions.len()];
+        for (led, is_read) in cursors.partitions.iter().zip(&mut kept.is_read) {
+            if led.leading_replica().is_none() {
+                continue;
+            }
             let Ok(place) = self.place_numbered(led.route().partition).await else { continue };
             let keeper = place.cursors.keeper();
             let found = keeper.positions(|name| streams.get(name).map(|stream| stream.id));
-            positions.extend(found.take(count_max - positions.len()));
+            kept.positions.extend(found.take(count_max - kept.positions.len()));
+            *is_read = kept.positions.len() < count_max;
         }
-        positions
+        kept
     }
 
     /// This partition of `__cursors`, with all committed records taken in.

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use liftbridge_auth::Action;
-use liftbridge_broker::{CursorName, Fetch, FetchCursor, FetchGoal, SetCursor, StartPosition};
+use liftbridge_broker::{
+    CursorName, Fetch, FetchCursor, FetchGoal, KafkaMove, MoveKafkaGroup, SetCursor, StartPosition,
+};
 use liftbridge_gate::Need;
-use liftbridge_types::{PartitionId, cursor_of_group, parse_time};
+use liftbridge_types::{Offset, PartitionId, StreamId, cursor_of_group, parse_time};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -36,16 +38,17 @@ pub(super) async fn list(call: &Call<'_>) -> Result<Value, Refusal> {
     for group in &with_members {
         groups.entry((group.id.as_str(), "liftbridge")).or_default().members = group.member_count;
     }
+    for group in reports.iter().flat_map(|report| &report.kafka_groups).filter(|group| is_wanted(&group.id)) {
+        groups.entry((&group.id, "kafka")).or_default().members = group.member_count;
+    }
     for lag in reports.iter().flat_map(|report| &report.lags).filter(|lag| is_wanted(&lag.group)) {
         let summary = groups.entry((&lag.group, lag.protocol())).or_default();
         summary.messages += lag.messages();
         summary.behind_for = summary.behind_for.max(lag.behind_for);
     }
     let rows = call.page(&groups)?.map(|((id, protocol), summary)| {
-        // Only the coordinator of a Kafka group knows its members.
-        let members = (*protocol != "kafka").then_some(summary.members);
         let (lag, seconds) = (summary.messages.to_string(), summary.behind_for.as_secs());
-        json!({ "id": id, "protocol": protocol, "members": members, "lag": lag, "seconds": seconds })
+        json!({ "id": id, "protocol": protocol, "members": summary.members, "lag": lag, "seconds": seconds })
     });
     Ok(json!({ "count": groups.len(), "rows": Vec::from_iter(rows), "missing": missing }))
 }
@@ -58,11 +61,11 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
         reports.iter().flat_map(|it| &it.lags).filter(|lag| lag.group == id && lag.is_kafka == is_kafka).collect();
     lags.sort_by_key(|lag| (&lag.stream, lag.partition));
     let rows = call.page(&lags)?.map(|lag| {
-        let [position, end, messages] = [lag.position.get(), lag.end.get(), lag.messages()].map(|it| it.to_string());
+        let [end, messages] = [lag.end.get(), lag.messages()].map(|it| it.to_string());
         json!({
             "stream": lag.stream.as_str(),
             "partition": lag.partition.get(),
-            "position": position,
+            "position": lag.position.map(|it| it.to_string()),
             "end": end,
             "lag": messages,
             "seconds": lag.behind_for.as_secs(),
@@ -70,16 +73,21 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
     });
     let members =
         call.broker.groups().describe_members(&question, id).filter(|_| !is_kafka).map(|(_, members)| members);
+    let member_count = match is_kafka {
+        true => reports.iter().flat_map(|it| &it.kafka_groups).find(|it| it.id == id).map_or(0, |it| it.member_count),
+        false => members.as_ref().map_or(0, Vec::len),
+    };
     let members = members.iter().flatten().take(ROWS_MAX).map(|member| {
         let reads =
             member.partitions.iter().flat_map(|(stream, ids)| ids.iter().map(move |id| format!("{stream}/{id}")));
         json!({ "id": member.id.as_str(), "reads": Vec::from_iter(reads.take(ROWS_MAX)) })
     });
-    let may_move = !is_kafka && call.caller.may(Need::on(Action::JoinConsumerGroup, id));
+    let may_move = call.caller.may(Need::on(Action::JoinConsumerGroup, id));
     Ok(json!({
         "count": lags.len(),
         "rows": Vec::from_iter(rows),
         "members": Vec::from_iter(members),
+        "member_count": member_count,
         "may_move": may_move,
         "missing": missing,
     }))
@@ -89,13 +97,16 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
 #[derive(Deserialize)]
 pub(super) struct Move {
     group: String,
+    /// `kafka` for a group of Kafka's clients.
+    protocol: Option<String>,
     stream: String,
     /// `start`, `end`, an offset or a time.
     to: String,
     preview: bool,
 }
 
-pub(super) async fn move_group(Call { broker, caller, .. }: &Call<'_>, wanted: Move) -> Result<Value, Refusal> {
+pub(super) async fn move_group(call: &Call<'_>, wanted: Move) -> Result<Value, Refusal> {
+    let Call { broker, caller, .. } = call;
     let start = match wanted.to.trim() {
         "start" => StartPosition::Earliest,
         "end" => StartPosition::NewOnly,
@@ -114,32 +125,65 @@ pub(super) async fn move_group(Call { broker, caller, .. }: &Call<'_>, wanted: M
     if broker.describe_stream(&question, &wanted.stream).is_some_and(|it| it.partitions.iter().any(|it| it.paused)) {
         return Err(failed("the stream is paused: resume it by a search in its messages, and try again"));
     }
-    let (mut moves, mut rows) = (Vec::new(), Vec::new());
+    let mut targets = BTreeMap::new();
     for partition in (0..stream.partition_count).filter_map(PartitionId::new) {
+        let fetch =
+            Fetch { stream: stream.name.clone(), stream_id: stream.id, partition, start, goal: FetchGoal::Position };
+        targets.insert(partition, broker.fetch(caller.admit(fetch)?).await.map_err(failed)?.start);
+    }
+    let before = match wanted.protocol.as_deref() {
+        Some("kafka") => move_kafka_group(call, &wanted, &targets).await?,
+        _ => move_own_group(call, &wanted, stream.id, &targets).await?,
+    };
+    let rows = targets.iter().map(|(partition, to)| {
+        let from = before.get(partition).map(Offset::to_string);
+        json!({ "partition": partition.get(), "from": from, "to": to.to_string() })
+    });
+    Ok(json!({ "rows": Vec::from_iter(rows) }))
+}
+
+/// The next message of a group in each partition of one stream.
+type Positions = BTreeMap<PartitionId, Offset>;
+
+/// Returns the positions before the move.
+async fn move_own_group(
+    Call { broker, caller, .. }: &Call<'_>,
+    wanted: &Move,
+    stream: StreamId,
+    targets: &Positions,
+) -> Result<Positions, Refusal> {
+    let (mut moves, mut before) = (Vec::new(), Positions::new());
+    for (partition, to) in targets {
         let name = CursorName {
             cursor: cursor_of_group(&wanted.group),
             stream: wanted.stream.clone(),
             partition: partition.to_wire(),
         };
         let cursor = caller.admit(FetchCursor { name: name.clone(), reader: None, connection_id: None })?;
-        let from = broker.cursors().fetch_cursor(cursor).await.map_err(failed)?.position;
-        let fetch =
-            Fetch { stream: stream.name.clone(), stream_id: stream.id, partition, start, goal: FetchGoal::Position };
-        let to = broker.fetch(caller.admit(fetch)?).await.map_err(failed)?.start;
-        let from = (from != -1).then(|| from.saturating_add(1).max(0).to_string());
-        rows.push(json!({ "partition": partition.get(), "from": from, "to": to.to_string() }));
+        let last = broker.cursors().fetch_cursor(cursor).await.map_err(failed)?.position;
+        before.extend((last != -1).then(|| (*partition, Offset::new(last.saturating_add(1).max(0).cast_unsigned()))));
         let position = to.previous().map_or(BEFORE_THE_FIRST, |last| last.get().cast_signed());
-        moves.push(SetCursor {
-            name,
-            position,
-            stream: Some(stream.id),
-            reset: true,
-            member: None,
-            connection_id: None,
-        });
+        moves.push(SetCursor { name, position, stream: Some(stream), reset: true, member: None, connection_id: None });
     }
     for set in moves.into_iter().filter(|_| !wanted.preview) {
         broker.cursors().set_cursor(caller.admit(set)?).await.map_err(failed)?;
     }
-    Ok(json!({ "rows": rows }))
+    Ok(before)
+}
+
+/// Returns the positions before the move, as the group's page shows them.
+async fn move_kafka_group(call: &Call<'_>, wanted: &Move, targets: &Positions) -> Result<Positions, Refusal> {
+    let moves = targets.iter().map(|(partition, to)| KafkaMove {
+        stream: wanted.stream.clone(),
+        partition: partition.to_wire(),
+        offset: Some(*to),
+    });
+    let request = call.caller.admit(MoveKafkaGroup { group: wanted.group.clone(), moves: moves.collect() })?;
+    let (reports, _) = call.reports(&call.caller.ask(Need::on(Action::DescribeConsumerGroups, &wanted.group))?).await;
+    if !wanted.preview {
+        call.broker.kafka().move_group(request).await.map_err(failed)?;
+    }
+    let lags = reports.iter().flat_map(|report| &report.lags);
+    let own = lags.filter(|lag| lag.is_kafka && lag.group == wanted.group && lag.stream.as_str() == wanted.stream);
+    Ok(own.filter_map(|lag| Some((lag.partition, lag.position?))).collect())
 }

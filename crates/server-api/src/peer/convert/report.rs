@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use liftbridge_broker::{CommittedRanges, GroupLag, ServerReport, StreamUse, TrafficRates};
+use liftbridge_broker::{CommittedRanges, GroupLag, KafkaGroupSize, ServerReport, StreamUse, TrafficRates};
 use liftbridge_proto::v1;
 use liftbridge_types::{BrokerIncarnation, Offset, PartitionId, StreamId, StreamName};
 
@@ -48,10 +48,15 @@ pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
         kafka: lag.is_kafka,
         stream: lag.stream.to_string(),
         partition: lag.partition.get(),
-        position: lag.position.get(),
+        position: lag.position.unwrap_or_default().get(),
+        uncommitted: lag.position.is_none(),
         start: lag.start.get(),
         end: lag.end.get(),
         behind_seconds: lag.behind_for.as_secs(),
+    };
+    let size = |KafkaGroupSize { id, member_count }| v1::KafkaGroupSize {
+        id,
+        member_count: u32::try_from(member_count).unwrap_or(u32::MAX),
     };
     v1::ServerReport {
         release,
@@ -63,6 +68,7 @@ pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
         rates: report.rates.into_iter().map(rates).collect(),
         streams: report.streams.into_iter().map(stream).collect(),
         lags: report.lags.into_iter().map(lag).collect(),
+        kafka_groups: report.kafka_groups.into_iter().map(size).collect(),
     }
 }
 
@@ -86,12 +92,13 @@ pub(crate) fn report(wire: v1::ServerReport) -> ServerReport {
             is_kafka: lag.kafka,
             stream: StreamName::new(&lag.stream).ok()?,
             partition: PartitionId::new(lag.partition)?,
-            position: Offset::new(lag.position),
+            position: (!lag.uncommitted).then(|| Offset::new(lag.position)),
             start: Offset::new(lag.start),
             end: Offset::new(lag.end),
             behind_for: Duration::from_secs(lag.behind_seconds),
         })
     };
+    let size = |v1::KafkaGroupSize { id, member_count }| KafkaGroupSize { id, member_count: member_count as usize };
     ServerReport {
         release,
         feature_level_max,
@@ -102,5 +109,6 @@ pub(crate) fn report(wire: v1::ServerReport) -> ServerReport {
         rates: wire.rates.into_iter().map(rates).collect(),
         streams: wire.streams.into_iter().filter_map(stream).collect(),
         lags: wire.lags.into_iter().filter_map(lag).collect(),
+        kafka_groups: wire.kafka_groups.into_iter().map(size).collect(),
     }
 }

@@ -35,9 +35,9 @@ const GROUPS = [
 
 /** @type {import("./dom.js").Column[]} */
 const POSITIONS = [
-  ["Stream", ({ stream, partition, position }) => link(stream, "stream", { stream, partition, at: position })],
+  ["Stream", ({ stream, partition, position }) => link(stream, "stream", { stream, partition, at: position ?? 0 })],
   ["Partition", (it) => it.partition, "number"],
-  ["Reads next", (it) => it.position, "number"],
+  ["Reads next", (it) => it.position ?? "no position", "number"],
   ["End", (it) => it.end, "number"],
   ...LAG,
 ];
@@ -63,16 +63,17 @@ export function groups(visit) {
 
 /** @param {import("./app.js").Visit} visit */
 export function group(visit) {
-  const { group: id, protocol } = visit.parameters;
+  const id = visit.parameters.group;
   const draw = async () => {
     const it = await get("group", visit.parameters);
-    const none =
-      protocol === "kafka" ? "`liftbridge-admin groups describe` shows the members of a Kafka group." : "No members.";
+    const none = it.member_count
+      ? `Members: ${count(it.member_count)}. The command "liftbridge-admin groups describe --kafka" names them.`
+      : "No members.";
     return [
       paged(visit, "Positions", POSITIONS, it, "The group has committed no position."),
       it.may_move &&
-        it.members.length === 0 &&
-        row(button("Move the position", () => move(visit, id, it.rows[0]?.stream))),
+        it.member_count === 0 &&
+        row(button("Move the position", () => move(visit, it.rows[0]?.stream))),
       heading("Members"),
       it.members.length ? table("Members", MEMBERS, it.members) : note(none),
     ];
@@ -80,10 +81,11 @@ export function group(visit) {
   return [element("h1", {}, id), visit.refreshing(draw)];
 }
 
-function move(visit, id, stream) {
+function move(visit, stream) {
+  const { group: id, protocol } = visit.parameters;
   const outcome = element("div");
   const preview = async (wanted) => {
-    const send = (isPreview) => post("move", { ...wanted, group: id, preview: isPreview });
+    const send = (isPreview) => post("move", { ...wanted, group: id, protocol, preview: isPreview });
     const apply = async () => {
       await send(false);
       made.close();

@@ -1,0 +1,65 @@
+//! Converts the streams of groups, and changes of the offsets of Kafka's groups.
+
+use liftbridge_broker::{GroupStream, KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges};
+use liftbridge_proto::v1;
+use liftbridge_proto::v1::kafka_offset_changes_answer::Outcome;
+use liftbridge_types::StreamId;
+
+pub(crate) fn wire_group_streams(streams: Vec<GroupStream>) -> v1::GroupStreamsAnswer {
+    let stream = |GroupStream { group, stream }| v1::GroupStream { group, stream_id: stream.get() };
+    v1::GroupStreamsAnswer { streams: streams.into_iter().map(stream).collect() }
+}
+
+pub(crate) fn group_streams(wire: v1::GroupStreamsAnswer) -> Vec<GroupStream> {
+    let stream = |v1::GroupStream { group, stream_id }| GroupStream { group, stream: StreamId::new(stream_id) };
+    wire.streams.into_iter().map(stream).collect()
+}
+
+pub(crate) fn wire_offset_changes(changes: KafkaOffsetChanges) -> v1::KafkaOffsetChanges {
+    let KafkaOffsetChanges { groups_partition, is_restored, changes } = changes;
+    let change = |KafkaOffsetChange { group, stream, stream_id, partition, offset, metadata }| v1::KafkaOffsetChange {
+        group,
+        stream,
+        stream_id: stream_id.get(),
+        partition,
+        offset,
+        metadata,
+    };
+    v1::KafkaOffsetChanges {
+        groups_partition,
+        restored: is_restored,
+        changes: changes.into_iter().map(change).collect(),
+    }
+}
+
+pub(crate) fn offset_changes(wire: v1::KafkaOffsetChanges) -> KafkaOffsetChanges {
+    let v1::KafkaOffsetChanges { groups_partition, restored, changes } = wire;
+    let change = |v1::KafkaOffsetChange { group, stream, stream_id, partition, offset, metadata }| KafkaOffsetChange {
+        group,
+        stream,
+        stream_id: StreamId::new(stream_id),
+        partition,
+        offset,
+        metadata,
+    };
+    KafkaOffsetChanges { groups_partition, is_restored: restored, changes: changes.into_iter().map(change).collect() }
+}
+
+pub(crate) fn wire_offsets_changed(changed: Result<(), KafkaGroupsError>) -> v1::KafkaOffsetChangesAnswer {
+    let outcome = match changed {
+        Ok(()) => Outcome::Committed,
+        Err(KafkaGroupsError::HasMembers) => Outcome::HasMembers,
+        Err(KafkaGroupsError::Full) => Outcome::Full,
+        Err(_) => Outcome::NoCoordinator,
+    };
+    v1::KafkaOffsetChangesAnswer { outcome: outcome.into() }
+}
+
+pub(crate) fn offsets_changed(wire: v1::KafkaOffsetChangesAnswer) -> Result<(), KafkaGroupsError> {
+    match wire.outcome() {
+        Outcome::Committed => Ok(()),
+        Outcome::HasMembers => Err(KafkaGroupsError::HasMembers),
+        Outcome::Full => Err(KafkaGroupsError::Full),
+        Outcome::NoCoordinator => Err(KafkaGroupsError::NotLeader),
+    }
+}

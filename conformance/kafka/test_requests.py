@@ -61,10 +61,22 @@ def test_a_partition_that_is_named_again_is_committed_and_read_once(server):
         return call(server, 8, 2, text(group) + struct.pack(">i", -1) + text("") + bytes(8) + topics)
 
     codes = lambda response: [code for _, code in struct.iter_unpack(">ih", response[11:])]  # noqa: E731
-    wait_until(lambda: codes(commit("g")) == [0] + 999 * [42], "the coordinator")
+    wait_until(lambda: codes(commit("g")) == 1000 * [0], "the coordinator")
     assert set(codes(commit("g" * 2000))) == {24}
     topics = array([text("t") + array([struct.pack(">iqi", 0, 0, 10_000)] * 1000)])
     assert call(server, 1, 4, struct.pack(">iiiib", -1, 0, 0, 1 << 24, 0) + topics).count(b"v" * 1000) == 1
+
+
+def test_the_last_valid_entry_of_a_commit_counts_and_each_entry_of_a_question_is_answered(server):
+    Admin(server).create("t", 2)
+    call(server, 10, 0, text("g"))
+    entries = [(0, 9, ""), (1, 2, ""), (0, 5, ""), (0, 7, "m" * 5000)]
+    topics = array([text("t") + array([struct.pack(">iq", *it[:2]) + text(it[2])]) for it in entries])
+    body = text("g") + struct.pack(">i", -1) + text("") + bytes(8) + topics
+    codes = lambda: [code for *_, code in struct.iter_unpack(">3siih", call(server, 8, 2, body)[4:])]  # noqa: E731
+    wait_until(lambda: codes() == [0, 0, 0, 12], "the coordinator")
+    answer = call(server, 9, 1, text("g") + array([text("t") + array([struct.pack(">i", it)]) for it in [0, 1, 0]]))
+    assert list(struct.iter_unpack(">iqhh", answer[11:])) == [(0, 5, 0, 0), (1, 2, 0, 0)]
 
 
 def test_huge_requests_that_never_come_delay_no_producer(server, cleanup):

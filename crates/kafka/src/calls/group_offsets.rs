@@ -1,6 +1,8 @@
 //! `OffsetCommit`, `OffsetFetch` and `OffsetDelete`.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
 use std::sync::Arc;
 
 use liftbridge_auth::Action;
@@ -16,7 +18,7 @@ use liftbridge_types::PartitionId;
 
 use super::distinct;
 use super::group_members::{admit_member, admit_question};
-use crate::groups::{Committed, Committer};
+use crate::groups::{Committed, Committer, METADATA_BYTES_MAX};
 use crate::session::Client;
 
 /// From this version on, `OffsetFetch` has a list of groups.
@@ -50,25 +52,34 @@ fn fill_in<'a>(codes: impl Iterator<Item = &'a mut ErrorCode>, outcome: Result<V
     }
 }
 
+/// As in Kafka, the last entry for a partition counts. Only that one is written, and all get its outcome.
 pub(super) async fn commit(client: &Client, request: offset_commit::Request, version: i16) -> offset_commit::Response {
     let (group, admitted) = (&request.group_id, admit_member(client, &request.group_id));
-    let (mut topics, mut offsets, mut named) = (Vec::new(), Vec::new(), HashSet::new());
+    let (mut topics, mut offsets) = (Vec::new(), Vec::new());
+    // The index in `offsets` of each partition, and of each entry that has no error so far.
+    let (mut by_partition, mut by_entry) = (HashMap::new(), Vec::new());
     for topic in request.topics {
         let id = (version >= IDS_VERSION).then_some(topic.topic_id);
         let (stream, mut partitions) = (admitted.and_then(|()| readable_topic(client, &topic.name, id)), Vec::new());
         for asked in topic.partitions {
-            let place = place_in(&stream, asked.partition_index).and_then(|(stream, place)| {
-                named.insert((stream.id, place.1)).then_some((stream, place)).ok_or(ErrorCode::INVALID_REQUEST)
-            });
-            partitions.push(OffsetCommitResponsePartition {
-                partition_index: asked.partition_index,
-                error_code: ErrorCode::of(&place),
-            });
             let (offset, leader_epoch, metadata) =
                 (asked.committed_offset, asked.committed_leader_epoch, asked.committed_metadata.unwrap_or_default());
-            offsets.extend(place.map(|(stream, place)| {
-                (place, Committed { stream_id: stream.id.get().cast_signed(), offset, leader_epoch, metadata, at: 0 })
-            }));
+            // An entry that the coordinator would refuse must not replace an earlier one.
+            let fits = |place| {
+                (metadata.len() <= METADATA_BYTES_MAX).then_some(place).ok_or(ErrorCode::OFFSET_METADATA_TOO_LARGE)
+            };
+            let place = place_in(&stream, asked.partition_index).and_then(fits);
+            let (partition_index, error_code) = (asked.partition_index, ErrorCode::of(&place));
+            partitions.push(OffsetCommitResponsePartition { partition_index, error_code });
+            let Ok((stream, place)) = place else { continue };
+            let stream_id = stream.id.get().cast_signed();
+            let committed = (place, Committed { stream_id, offset, leader_epoch, metadata, at: 0 });
+            let index = *by_partition.entry((stream_id, partition_index)).or_insert(offsets.len());
+            match offsets.get_mut(index) {
+                Some(earlier) => *earlier = committed,
+                None => offsets.push(committed),
+            }
+            by_entry.push(index);
         }
         topics.push(OffsetCommitResponseTopic { name: topic.name, topic_id: topic.topic_id, partitions });
     }
@@ -78,7 +89,7 @@ pub(super) async fn commit(client: &Client, request: offset_commit::Request, ver
         let outcome = client.context.coordinator.with(group, |groups| groups.commit(group, committer, offsets)).await;
         fill_in(
             topics.iter_mut().flat_map(|topic| &mut topic.partitions).map(|it| &mut it.error_code),
-            outcome.flatten(),
+            outcome.flatten().map(|codes| by_entry.iter().filter_map(|index| codes.get(*index).copied()).collect()),
         );
     }
     offset_commit::Response { topics, throttle_time_ms: 0 }
@@ -112,8 +123,14 @@ pub(super) async fn delete(client: &Client, request: offset_delete::Request, _ve
 pub(super) async fn fetch(client: &Client, request: offset_fetch::Request, version: i16) -> offset_fetch::Response {
     if version >= GROUPS_VERSION {
         let mut groups = Vec::new();
-        for OffsetFetchRequestGroup { group_id, topics, .. } in distinct(request.groups, |group| group.group_id.clone())
-        {
+        let join = |first: &mut OffsetFetchRequestGroup, later: OffsetFetchRequestGroup| {
+            // `None` asks for all topics.
+            first.topics = first.topics.take().zip(later.topics).map(|(mut first, later)| {
+                first.extend(later);
+                first
+            });
+        };
+        for OffsetFetchRequestGroup { group_id, topics, .. } in joined(request.groups, |it| it.group_id.clone(), join) {
             let found = offsets_of(client, &group_id, topics, version).await;
             groups.push(OffsetFetchResponseGroup {
                 group_id,
@@ -161,10 +178,36 @@ async fn offsets_of(
                 Ok(offsets.get(&(stream.name.as_str().to_owned(), index)).filter(|it| it.counts_for(Some(&stream))))
             })
         };
-        let asked = asked.map(|topics| distinct(topics, |topic| (topic.name.clone(), topic.topic_id)));
-        asked.unwrap_or_else(|| all_topics(client, offsets)).into_iter().map(answer).collect()
+        let Some(asked) = asked else { return Ok(all_topics(client, offsets).into_iter().map(answer).collect()) };
+        let asked = joined(
+            asked,
+            |it| (it.name.clone(), it.topic_id),
+            |first, later| first.partition_indexes.extend(later.partition_indexes),
+        );
+        // Clients ask again after this code. "No offset" would make them skip their backlog.
+        let awaits_offsets = |stream: Arc<AgreedStream>| client.broker().kafka().awaits_offsets(&stream);
+        if asked.iter().filter_map(|topic| stream_of(topic).ok()?).any(awaits_offsets) {
+            return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+        }
+        Ok(asked.into_iter().map(answer).collect())
     });
-    reading.await
+    reading.await?
+}
+
+/// Joins each item to the first one with its key. So a request cannot multiply the answer by repeating a name, and all
+/// that it asks for is answered.
+fn joined<T, K: Eq + Hash>(items: Vec<T>, key: impl Fn(&T) -> K, join: impl Fn(&mut T, T)) -> Vec<T> {
+    let (mut firsts, mut indexes) = (Vec::new(), HashMap::<K, usize>::new());
+    for item in items {
+        match indexes.entry(key(&item)) {
+            Entry::Occupied(known) => join(&mut firsts[*known.get()], item),
+            Entry::Vacant(free) => {
+                free.insert(firsts.len());
+                firsts.push(item);
+            }
+        }
+    }
+    firsts
 }
 
 /// The partitions with offsets, as far as their topics exist and the client may see them.

@@ -123,7 +123,10 @@ impl ArchiveCalls<'_> {
         let request =
             wire::ImportBatchesRequest { stream: stream.to_owned(), partition: partition.to_wire(), batches, start };
         let call = |mut it: ArchiveClient, request| async move { it.import_batches(request).await };
-        Ok(Offset::new(self.0.router().call_leader((stream, partition), Patience::Full, request, call).await?.end))
+        // With small segments, the leader creates and syncs a file for each batch. That can take minutes.
+        let answer =
+            self.0.router().call_leader_within((stream, partition), Patience::Full, Some(WORK_TIME_MAX), request, call);
+        Ok(Offset::new(answer.await?.end))
     }
 
     /// Opens an imported stream to publishers.

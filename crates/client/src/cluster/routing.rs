@@ -290,13 +290,32 @@ impl Router {
         R: Send,
         F: Future<Output = Result<Response<R>, Status>> + Send,
     {
+        self.call_leader_within((stream, partition), patience, None, request, call).await
+    }
+
+    /// The same. If `answer_time` is given, each try may take so long, and `patience` is only for finding the leader.
+    pub(crate) async fn call_leader_within<S, Q, R, F>(
+        &self,
+        (stream, partition): (&str, PartitionId),
+        patience: Patience,
+        answer_time: Option<Duration>,
+        request: Q,
+        call: impl Fn(S, Request<Q>) -> F + Send + Sync,
+    ) -> Result<R, CallError>
+    where
+        S: Service,
+        Q: Clone + Send + Sync,
+        R: Send,
+        F: Future<Output = Result<Response<R>, Status>> + Send,
+    {
         let mut tries = self.limits.tries(patience);
         loop {
             // Without a known leader, ask any broker. It refuses if it does not lead the partition, but it may have
             // become the leader.
             let leader = self.read_address(stream, partition, Read::Leader).await;
             let address = leader.unwrap_or_else(|_| self.any_address(tries.number()).0);
-            let error = match self.call_within(tries.time_left(), &address, request.clone(), &call).await {
+            let time = answer_time.unwrap_or_else(|| tries.time_left());
+            let error = match self.call_within(time, &address, request.clone(), &call).await {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };

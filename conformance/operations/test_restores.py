@@ -1,6 +1,7 @@
 """Backups, restores, mounts, and imports from the Go server."""
 
 import json
+import struct
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from pathlib import Path
@@ -71,7 +72,8 @@ def test_a_backup_outlives_its_stream(folder, old):
     for _ in range(4):
         old.admin("archive", "sweep")
     old.admin("restore", "--from", folder.url, "--backup", "monday", "--as", "old-%", "--yes")
-    old.admin("restore", "--from", folder.url, "--backup", "monday", "--at", between, "--yes")
+    [restored] = old.shown("restore", "--from", folder.url, "--backup", "monday", "--at", between, "--yes")["streams"]
+    assert restored["messages"] == 61
     old.admin("backup", "delete", "monday", "--yes")
     for _ in range(4):
         old.admin("archive", "sweep")
@@ -247,6 +249,21 @@ def test_an_import_into_a_running_server(new_server):
     server.kill()
     server.start()
     check_imported(server)
+
+
+def test_an_import_into_tiny_segments_may_take_longer_than_a_request(new_server, tmp_path):
+    source = tmp_path / "go"
+    (source / "streams" / "weather" / "0").mkdir(parents=True)
+    (source / "liftbridge").write_bytes((FIXTURE / "data" / "liftbridge").read_bytes())
+    first = (FIXTURE / "data" / "streams" / "orders" / "0" / f"{0:020}.log").read_bytes()
+    _, time, epoch, size = struct.unpack_from(">qqQI", first)
+    frames = (struct.pack(">qqQI", it, time + it, epoch, size) + first[28 : 28 + size] for it in range(400))
+    (source / "streams" / "weather" / "0" / f"{0:020}.log").write_bytes(b"".join(frames))
+    server = new_server("server", {"streams.segment.max.bytes": 64})
+    server.start()
+
+    run(server.programs / "liftbridge-admin", "--address", server.grpc, "--timeout", "1s", "import", source)
+    assert len(server.messages()) == 400
 
 
 def test_an_import_into_an_archive(folder, new_server):

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use liftbridge_metadata_raft::{ArchiveLocation, Catalogue, CataloguedStream};
 use liftbridge_tiered_storage::{Archives, Folder, clusters_in};
-use liftbridge_types::{SettingOverrides, StreamName, Subject, Timestamp, TopicConfigs, matches_name};
+use liftbridge_types::{ArchivePointer, SettingOverrides, StreamName, Subject, Timestamp, TopicConfigs, matches_name};
 
 use super::state::{Origin, State};
 use super::{Restore, RestoreMode, Restored, RestoredStream, is_half_restored};
@@ -35,6 +35,14 @@ pub(super) struct Plan {
 pub(super) struct Planned {
     pub(super) old_name: StreamName,
     pub(super) stream: CataloguedStream,
+    amount: Amount,
+}
+
+/// How much is restored. A pointer has other figures: it counts a block whole, even if only a part of it is restored.
+#[derive(Clone, Copy, Debug, Default)]
+struct Amount {
+    messages: u64,
+    bytes: u64,
 }
 
 impl Plan {
@@ -120,21 +128,48 @@ impl Plan {
         is_named && at.is_none_or(existed)
     }
 
-    async fn add(&mut self, node: &Node, mut stream: CataloguedStream) -> Result<(), ArchiveCallError> {
-        if let Some(at) = self.request.at {
-            let mut is_incomplete = false;
-            for pointer in &mut stream.pointers {
-                if let Some(later) = self.archives.find_time(pointer, at.plus(Duration::from_nanos(1))).await? {
-                    *pointer = self.archives.narrowed(pointer, pointer.start..later).await?;
-                    pointer.newest_time = pointer.newest_time.min(at);
-                    is_incomplete |= pointer.is_compacted;
-                }
+    /// Leaves out the messages after the time of the request. Returns how much remains.
+    async fn cut(&mut self, stream: &mut CataloguedStream) -> Result<Amount, ArchiveCallError> {
+        let (mut total, mut is_incomplete) = (Amount::default(), false);
+        for pointer in &mut stream.pointers {
+            let mut surplus = Amount::default();
+            if let Some(at) = self.request.at
+                && let Some(later) = self.archives.find_time(pointer, at.plus(Duration::from_nanos(1))).await?
+            {
+                *pointer = self.archives.narrowed(pointer, pointer.start..later).await?;
+                pointer.newest_time = pointer.newest_time.min(at);
+                is_incomplete |= pointer.is_compacted;
+                surplus = self.after_the_end(pointer).await?;
             }
-            let name = &stream.definition.name;
-            self.notes.extend(
-                is_incomplete.then(|| format!("`{name}` is compacted, and may lack keys that were changed later")),
-            );
+            // The first block may begin before the start.
+            total.messages += pointer.messages.saturating_sub(surplus.messages).min(pointer.end.since(pointer.start));
+            total.bytes += pointer.bytes.saturating_sub(surplus.bytes);
         }
+        let name = &stream.definition.name;
+        self.notes
+            .extend(is_incomplete.then(|| format!("`{name}` is compacted, and may lack keys that were changed later")));
+        Ok(total)
+    }
+
+    /// What the last block of a pointer has after the pointer's end. The bytes are those of whole batches.
+    async fn after_the_end(&self, pointer: &ArchivePointer) -> Result<Amount, ArchiveCallError> {
+        let Some(last) = pointer.end.previous().filter(|last| *last >= pointer.start) else {
+            return Ok(Amount::default());
+        };
+        let mut after = Amount::default();
+        for batch in self.archives.block(pointer, last, 0).await?.batches.iter() {
+            if batch.header().end_offset() > pointer.end {
+                after.messages += batch.records().flatten().filter(|it| it.offset >= pointer.end).count() as u64;
+            }
+            if batch.header().base_offset >= pointer.end {
+                after.bytes += batch.bytes().len() as u64;
+            }
+        }
+        Ok(after)
+    }
+
+    async fn add(&mut self, node: &Node, mut stream: CataloguedStream) -> Result<(), ArchiveCallError> {
+        let amount = self.cut(&mut stream).await?;
         let (old_name, definition) = (stream.definition.name.clone(), &mut stream.definition);
         if let Some(rename) = &self.request.rename {
             let name = rename.replace('%', old_name.as_str());
@@ -174,7 +209,7 @@ impl Plan {
                 }
             }
         }
-        self.streams.push(Planned { old_name, stream });
+        self.streams.push(Planned { old_name, stream, amount });
         Ok(())
     }
 
@@ -216,11 +251,11 @@ impl Plan {
     }
 
     pub(super) fn described(&self) -> Restored {
-        let described = |Planned { stream, .. }: &Planned| RestoredStream {
+        let described = |Planned { stream, amount, .. }: &Planned| RestoredStream {
             name: stream.definition.name.to_string(),
             partitions: stream.definition.partitions,
-            messages: stream.pointers.iter().map(|pointer| pointer.messages).sum(),
-            bytes: stream.pointers.iter().map(|pointer| pointer.bytes).sum(),
+            messages: amount.messages,
+            bytes: amount.bytes,
             newest_time: stream.pointers.iter().filter(|it| it.manifest.is_some()).map(|it| it.newest_time).max(),
         };
         Restored {

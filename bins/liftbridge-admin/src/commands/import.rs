@@ -22,7 +22,7 @@ pub(crate) struct ImportArguments {
     #[arg(required = true, value_name = "DIR")]
     directories: Vec<PathBuf>,
     /// Write an archive for `restore` to this store, as in `s3://bucket/prefix`. Then no server is needed.
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_parser = super::restore::store_url, value_name = "URL")]
     to: Option<String>,
     /// Leave out the messages that the Go server had not noted as committed. It notes them every 5 s.
     #[arg(long)]

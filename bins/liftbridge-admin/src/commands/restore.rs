@@ -1,5 +1,7 @@
 //! `restore` and `streams mount`: create streams from an archive. The server reads the store, not this program.
 
+use std::path::Path;
+
 use liftbridge_client::archive::{RestoreMode, RestoreRequest, Restored, RestoredStream};
 use liftbridge_client::{Client, Timestamp};
 use liftbridge_types::readable_size;
@@ -12,8 +14,9 @@ use crate::values;
 
 #[derive(Debug, clap::Args)]
 struct SourceArguments {
-    /// The store: `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix` or `file:///path`.
-    #[arg(long, value_name = "URL")]
+    /// The store: `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix` or `file:///path`. A path
+    /// alone is a folder too.
+    #[arg(long, value_parser = store_url, value_name = "URL")]
     from: String,
     /// Id of the cluster that wrote the archive. Needed if the store has several.
     #[arg(long, value_name = "ID")]
@@ -112,6 +115,22 @@ pub(super) async fn mount(arguments: MountArguments, client: &Client, output: &m
     output.result(&mounted, || mounted.text("mounted"))
 }
 
+/// The URL of a store. A path stands for a folder. `name` or `name/prefix` may be a bucket without its scheme, so it
+/// counts as a path only if that folder exists.
+pub(super) fn store_url(text: &str) -> Result<String, std::io::Error> {
+    let path = Path::new(text);
+    if text.contains("://") || !(path.is_absolute() || text.starts_with('.') || path.is_dir()) {
+        return Ok(text.to_owned());
+    }
+    // The servers may see an absolute path that this machine does not have.
+    let folder = if path.is_absolute() {
+        path.to_owned()
+    } else {
+        path.canonicalize().or_else(|_| std::path::absolute(path))?
+    };
+    Ok(format!("file://{}", folder.display()))
+}
+
 impl SourceArguments {
     fn request(self, mode: RestoreMode) -> RestoreRequest {
         RestoreRequest { url: self.from, cluster_id: self.cluster, mode: mode.into(), ..RestoreRequest::default() }
@@ -151,5 +170,20 @@ impl RestoredView {
             self.time,
             notes.concat()
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_a_folder_and_a_bare_name_is_not() {
+        let here = std::env::current_dir().unwrap().canonicalize().unwrap();
+        assert_eq!(store_url("/a/folder").unwrap(), "file:///a/folder");
+        assert_eq!(store_url(".").unwrap(), format!("file://{}", here.display()));
+        for unchanged in ["s3://bucket/prefix", "file:///a", "bucket/prefix"] {
+            assert_eq!(store_url(unchanged).unwrap(), unchanged);
+        }
     }
 }

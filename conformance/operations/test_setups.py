@@ -1,4 +1,4 @@
-"""Usual set-ups: a store with a private authority, a collector with a path of its own, and the first lines of a start."""
+"""Usual set-ups: a store with a private authority, a collector with its own path, and the console's address."""
 
 import queue
 import ssl

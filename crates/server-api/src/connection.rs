@@ -21,9 +21,11 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::lifetime::FAREWELL_TIME_MAX;
+use crate::ping_watch::PingWatch;
 
 /// How many bytes a client must send within [`OPENING_TIME_MAX`]. This is the length of the HTTP/2 preface.
-const OPENING_BYTES: usize = 24;
+const OPENING_BYTES: usize = HTTP2_PREFACE.len();
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// How long a connection may stay open before the client has sent [`OPENING_BYTES`].
 const OPENING_TIME_MAX: Duration = Duration::from_secs(10);
 /// How many bytes are discarded at once when a client sends data after the end.
@@ -53,6 +55,8 @@ pub(crate) struct Connection {
     opening: Option<Opening>,
     /// The time that the client has to close its end. Set once the server has sent everything.
     farewell: Option<Pin<Box<Sleep>>>,
+    /// `None` once the first bytes show that the client does not speak HTTP/2.
+    pings: Option<PingWatch>,
 }
 
 struct Opening {
@@ -92,7 +96,14 @@ impl Connection {
         let deadline = Box::pin(tokio::time::sleep(OPENING_TIME_MAX));
         let stopping = Box::pin(stopping.cancelled_owned());
         let opening = Some(Opening { bytes_missing: OPENING_BYTES, deadline, stopping });
-        Self { transport, opening, farewell: None }
+        Self { transport, opening, farewell: None, pings: Some(PingWatch::new()) }
+    }
+
+    fn note_written(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let (Some(pings), Poll::Ready(Ok(bytes))) = (&mut self.pings, &written) {
+            pings.on_written(*bytes);
+        }
+        written
     }
 
     /// Tells the client that the server sends nothing more.
@@ -144,6 +155,9 @@ impl AsyncRead for Connection {
         let filled_before = buffer.filled().len();
         let read = on_stream!(&mut this.transport, |stream| Pin::new(stream).poll_read(context, buffer));
         if let Some(opening) = &mut this.opening {
+            let expected = &HTTP2_PREFACE[OPENING_BYTES - opening.bytes_missing..];
+            this.pings
+                .take_if(|_| buffer.filled()[filled_before..].iter().zip(expected).any(|(is, ought)| is != ought));
             opening.bytes_missing = opening.bytes_missing.saturating_sub(buffer.filled().len() - filled_before);
             if opening.bytes_missing == 0 {
                 this.opening = None;
@@ -153,13 +167,22 @@ impl AsyncRead for Connection {
                 return Poll::Ready(Err(error));
             }
         }
+        if let Some(pings) = &mut this.pings {
+            if read.is_ready() {
+                pings.on_read();
+            } else if pings.poll_silence(context).is_ready() {
+                return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client answers no ping")));
+            }
+        }
         read
     }
 }
 
 impl AsyncWrite for Connection {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        on_stream!(&mut self.get_mut().transport, |stream| Pin::new(stream).poll_write(context, bytes))
+        let this = self.get_mut();
+        let written = on_stream!(&mut this.transport, |stream| Pin::new(stream).poll_write(context, bytes));
+        this.note_written(written)
     }
 
     fn poll_write_vectored(
@@ -167,7 +190,9 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        on_stream!(&mut self.get_mut().transport, |stream| Pin::new(stream).poll_write_vectored(context, slices))
+        let this = self.get_mut();
+        let written = on_stream!(&mut this.transport, |stream| Pin::new(stream).poll_write_vectored(context, slices));
+        this.note_written(written)
     }
 
     fn is_write_vectored(&self) -> bool {

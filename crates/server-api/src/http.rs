@@ -41,6 +41,7 @@ use crate::diagnostics::Inspector;
 use crate::http2::Http2Bounds;
 use crate::lifetime::Lifetime;
 use crate::listener::Serve;
+use crate::ping_watch::{PING_INTERVAL, PING_TIME_MAX};
 pub use browsers::{InvalidOrigin, Origin};
 pub(crate) use console::Console;
 pub use console::ConsoleConfig;
@@ -67,8 +68,8 @@ const BOUNDS: Http2Bounds = Http2Bounds {
     stream_window_bytes: 256 * 1024,
     connection_window_bytes: 2 * 1024 * 1024,
     send_buffer_bytes_max: 128 * 1024,
-    keepalive_interval: Duration::from_secs(20),
-    keepalive_timeout: Duration::from_secs(20),
+    keepalive_interval: PING_INTERVAL,
+    keepalive_timeout: PING_TIME_MAX,
 };
 
 /// How the HTTP listener uses the server's certificates.

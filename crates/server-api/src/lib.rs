@@ -16,6 +16,7 @@ mod local_socket;
 mod metrics;
 mod metrics_page;
 mod peer;
+mod ping_watch;
 mod server;
 #[cfg(test)]
 mod testing;

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
@@ -45,6 +44,7 @@ use crate::connection::Connection;
 use crate::http2::Http2Bounds;
 use crate::lifetime::Lifetime;
 use crate::listener::Serve;
+use crate::ping_watch::{PING_INTERVAL, PING_TIME_MAX};
 
 /// How many calls one connection may have at the same time. A Go client has one connection to a server, and calls
 /// above this limit silently wait. So the limit allows all subscriptions that a server accepts by default, and other
@@ -56,8 +56,8 @@ pub(super) const BOUNDS: Http2Bounds = Http2Bounds {
     stream_window_bytes: 1024 * 1024,
     connection_window_bytes: 4 * 1024 * 1024,
     send_buffer_bytes_max: 256 * 1024,
-    keepalive_interval: Duration::from_secs(20),
-    keepalive_timeout: Duration::from_secs(20),
+    keepalive_interval: PING_INTERVAL,
+    keepalive_timeout: PING_TIME_MAX,
 };
 /// How many bytes a request may have in addition to its message: the stream's name, the lengths of headers, an id. If
 /// a message exceeds its own limit by less than this, the broker refuses it. A larger message is not even read.

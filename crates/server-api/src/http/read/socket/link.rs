@@ -10,13 +10,16 @@ use bytes::Bytes;
 use futures_util::{FutureExt as _, SinkExt as _};
 use serde::Serialize;
 use serde_json::value::RawValue;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::http::refusal::{Code, Refusal, Stored};
 use crate::lifetime::FAREWELL_TIME_MAX;
+use crate::ping_watch::Backlog;
 
 /// How long a page may take nothing.
 const SEND_TIME_MAX: Duration = Duration::from_secs(60);
+/// How long a page may take for its answer once a ping has arrived.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// The most bytes of the reason in a close frame.
 const REASON_BYTES_MAX: usize = 123;
 
@@ -95,11 +98,14 @@ pub(super) struct Link {
     socket: WebSocket,
     /// Whether the page has shown since the last ping that it is there.
     is_alive: bool,
+    backlog: Backlog,
+    /// When the first unanswered ping arrives at the latest. It travels behind all earlier frames.
+    ping_arrival: Instant,
 }
 
 impl Link {
     pub(super) fn new(socket: WebSocket) -> Self {
-        Self { socket, is_alive: true }
+        Self { socket, is_alive: true, backlog: Backlog::new(), ping_arrival: Instant::now() }
     }
 
     /// The next frame. Cancel safe.
@@ -122,12 +128,15 @@ impl Link {
 
     /// Sends each JSON as a frame. Waits while the page takes nothing.
     pub(super) async fn send(&mut self, frames: Vec<Vec<u8>>) -> Result<(), Close> {
+        self.backlog.add(frames.iter().map(Vec::len).sum());
         self.send_frames(frames.into_iter().filter_map(|json| Utf8Bytes::try_from(json).ok()).map(Message::Text)).await
     }
 
-    /// Pings the page. If `expects_answer` and the page has not answered the last ping, the socket ends.
+    /// Pings the page. If `expects_answer` and the page has not answered an earlier ping in time, the socket ends.
     pub(super) async fn ping(&mut self, expects_answer: bool) -> Result<(), Close> {
-        if !std::mem::take(&mut self.is_alive) && expects_answer {
+        if std::mem::take(&mut self.is_alive) {
+            self.ping_arrival = self.backlog.delivered();
+        } else if expects_answer && self.ping_arrival.elapsed() >= ANSWER_TIME_MAX {
             return Err(Close::unheard(TOO_SLOW));
         }
         self.send_frames([Message::Ping(Bytes::new())].into_iter()).await

@@ -1,20 +1,29 @@
 //! This server's way to the archives, and its troubles with them. Partitions read through it, and `archive` uploads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_commitlog::{KeyRing, TimeGoal, TimedOffset};
 use liftbridge_metadata_raft::Metadata;
-use liftbridge_partition::{ArchiveFuture, ArchiveReads, ArchivedBlock, Clock};
+use liftbridge_partition::{
+    ArchiveFuture, ArchiveReads, ArchivedBlock, Clock, ComingBlock, ReadClient, ReturningReader,
+};
 use liftbridge_tiered_storage::metrics::WAITING_READERS;
-use liftbridge_tiered_storage::{ArchiveError, Archives, Store, Stores};
+use liftbridge_tiered_storage::{ArchiveError, Archives, Block, Holder, Store, Stores};
 use liftbridge_types::{ArchivePointer, Offset, PartitionId, StreamName, TimeText, Timestamp};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// The pause before a read is tried again.
 const READ_PAUSE: Duration = Duration::from_millis(500);
+/// How often a waiting reader asks for its block again. That renews its hold, and finds room that time has freed.
+const HOLD_INTERVAL: Duration = Duration::from_millis(250);
+/// How many blocks are fetched for the next requests of a reader that comes back.
+const BLOCKS_AHEAD: usize = 4;
+/// How long a lost block is kept for the next read.
+const LOSS_TIME_MAX: Duration = Duration::from_secs(10);
 pub(crate) const DAMAGE: &str = "an object has wrong bytes. `liftbridge-admin archive verify --read` names it";
 
 /// The settings for the archive.
@@ -96,14 +105,16 @@ pub(crate) struct ArchiveAccess {
     troubles: Mutex<BTreeMap<Task, (Timestamp, String)>>,
     /// Since when reads fail, and why.
     outage: Mutex<Option<(Timestamp, String)>>,
+    /// What readers have waited for in vain, until their next read gets it. The cache keeps no loss.
+    losses: Mutex<HashMap<Holder, (Instant, ArchivedBlock)>>,
 }
 
 impl ArchiveAccess {
     pub(crate) fn new(config: ArchiveConfig, metadata: Metadata, keys: KeyRing, clock: Arc<dyn Clock>) -> Arc<Self> {
         let cluster_id = metadata.state().cluster_id().to_owned();
         let archives = Archives::new(cluster_id, Arc::clone(&config.stores), keys, config.cache_bytes);
-        let (backlog, troubles, outage) = Default::default();
-        Arc::new(Self { config, backlog, archives, metadata, clock, troubles, outage })
+        let (backlog, troubles, outage, losses) = Default::default();
+        Arc::new(Self { config, backlog, archives, metadata, clock, troubles, outage, losses })
     }
 
     /// The archives, at the locations that the cluster has agreed on.
@@ -164,6 +175,16 @@ impl ArchiveAccess {
         Err(self.note_outage(&reason.unwrap_or_else(|| self.silence())))
     }
 
+    /// Notes what is missing in a block.
+    fn checked(&self, block: Block) -> ArchivedBlock {
+        if let Some(loss) = &block.loss {
+            self.note(Task::Loss, Some(loss.to_string()));
+        } else if !block.is_whole() {
+            self.note(Task::Damage, Some(DAMAGE.to_owned()));
+        }
+        ArchivedBlock { offsets: block.offsets, batches: block.batches }
+    }
+
     /// The reason for a reader whose time is over before its first request has ended.
     fn silence(&self) -> String {
         let state = self.metadata.state();
@@ -207,29 +228,77 @@ impl Drop for Waiting {
 #[derive(Debug)]
 pub(crate) struct ColdReads(pub(crate) Arc<ArchiveAccess>);
 
+fn holder_of(ReturningReader { client, route }: ReturningReader<'_>) -> Holder {
+    let (hasher, stream) = (BuildHasherDefault::<DefaultHasher>::default(), route.stream.as_str());
+    let may_browse = client == ReadClient::Unnamed;
+    let client = match client {
+        ReadClient::Connection(number) => number,
+        ReadClient::Unnamed => hasher.hash_one(stream),
+    };
+    Holder { client, partition: hasher.hash_one((stream, route.partition.to_wire())), may_browse }
+}
+
 impl ArchiveReads for ColdReads {
-    fn block(
-        &self,
-        pointer: Arc<ArchivePointer>,
-        offset: Offset,
-        ahead: usize,
-        patience: Option<Duration>,
-    ) -> ArchiveFuture<Option<ArchivedBlock>> {
+    fn block(&self, pointer: Arc<ArchivePointer>, offset: Offset, ahead: usize) -> ArchiveFuture<ArchivedBlock> {
         let access = Arc::clone(&self.0);
         Box::pin(async move {
             let pointer = &pointer;
-            let reading = access.patiently(|archives| async move { archives.block(pointer, offset, ahead).await });
-            let Ok(block) = timeout(patience.unwrap_or(Duration::MAX), reading).await else {
-                return access.outage.lock().as_ref().map_or(Ok(None), |(_, text)| Err(text.clone()));
-            };
-            let block = block?;
-            if let Some(loss) = &block.loss {
-                access.note(Task::Loss, Some(loss.to_string()));
-            } else if !block.is_whole() {
-                access.note(Task::Damage, Some(DAMAGE.to_owned()));
-            }
-            Ok(Some(ArchivedBlock { offsets: block.offsets, batches: block.batches }))
+            let block = access.patiently(|archives| async move { archives.block(pointer, offset, ahead).await });
+            Ok(access.checked(block.await?))
         })
+    }
+
+    fn held_block(&self, pointer: Arc<ArchivePointer>, offset: Offset, reader: ReturningReader<'_>) -> ComingBlock {
+        let (access, holder) = (Arc::clone(&self.0), holder_of(reader));
+        Box::pin(async move {
+            let lost = access.losses.lock().get(&holder).cloned();
+            if let Some((_, lost)) =
+                lost.filter(|(at, it)| at.elapsed() < LOSS_TIME_MAX && it.offsets.contains(&offset))
+            {
+                return lost;
+            }
+            let _waiting = Waiting::begin();
+            loop {
+                let archives = access.archives();
+                let room = archives.room();
+                match timeout(HOLD_INTERVAL, archives.held_block(&pointer, offset, BLOCKS_AHEAD, holder)).await {
+                    Ok(Ok(Some(block))) => {
+                        *access.outage.lock() = None;
+                        let block = access.checked(block);
+                        if block.batches.is_empty() {
+                            let mut losses = access.losses.lock();
+                            losses.retain(|_, (at, _)| at.elapsed() < LOSS_TIME_MAX);
+                            losses.insert(holder, (Instant::now(), block.clone()));
+                        }
+                        return block;
+                    }
+                    Ok(Ok(None)) => drop(timeout(HOLD_INTERVAL, room).await),
+                    Ok(Err(error)) => {
+                        access.note_outage(&error.to_string());
+                        tokio::time::sleep(READ_PAUSE).await;
+                    }
+                    Err(_) => {}
+                }
+            }
+        })
+    }
+
+    fn pass(&self, reader: ReturningReader<'_>, next: Offset) {
+        let holder = holder_of(reader);
+        self.0.archives.pass(holder, next);
+        let mut losses = self.0.losses.lock();
+        if losses.get(&holder).is_some_and(|(_, lost)| lost.offsets.end <= next) {
+            losses.remove(&holder);
+        }
+    }
+
+    fn outage(&self) -> Option<String> {
+        let access = &self.0;
+        let (noted, patience) = (access.outage.lock().clone(), access.config.read_timeout);
+        let is_silent = access.archives.silence() >= patience;
+        let Some((since, text)) = noted else { return is_silent.then(|| access.note_outage(&access.silence())) };
+        let nanos = access.clock.now().as_nanos().saturating_sub(since.as_nanos());
+        (is_silent || Duration::from_nanos(nanos.try_into().unwrap_or_default()) >= patience).then_some(text)
     }
 
     fn find_time(&self, pointer: ArchivePointer, time: Timestamp) -> ArchiveFuture<Option<Offset>> {

@@ -5,6 +5,7 @@ mod sasl;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use liftbridge_auth::{AccessMode, Action, Authorized, Limit, Resource};
 use liftbridge_broker::{AgreedStream, Broker};
@@ -56,6 +57,8 @@ pub(crate) struct Client {
     /// No request is read until it is over.
     delay: Option<Delay>,
     pub(crate) sequences: Sequences,
+    /// Tells it from other clients in the cache of the archive.
+    pub(crate) number: u64,
 }
 
 #[derive(Debug)]
@@ -111,7 +114,9 @@ impl Session {
 
     fn client_of(&self, caller: Caller) -> Client {
         let mut pass = caller.pass();
+        static CLIENT_COUNT: AtomicU64 = AtomicU64::new(0);
         Client {
+            number: CLIENT_COUNT.fetch_add(1, Ordering::Relaxed),
             context: Arc::clone(&self.context),
             listener: self.listener,
             delay: pass.first_delay(),

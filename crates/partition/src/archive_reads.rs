@@ -4,31 +4,56 @@ use std::fmt::Debug;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use liftbridge_commitlog::{Batch, TimeGoal, TimedOffset};
 use liftbridge_types::{ArchivePointer, Offset, Timestamp};
 
+use crate::requests::PartitionRoute;
+
 /// The result of a read. The error says why the store does not answer.
 pub type ArchiveFuture<T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send>>;
+
+/// A block on its way. Failed downloads are repeated until this is dropped.
+pub type ComingBlock = Pin<Box<dyn Future<Output = ArchivedBlock> + Send>>;
 
 /// Reads the archive. No call blocks a thread, and each is cancel safe.
 pub trait ArchiveReads: Debug + Send + Sync {
     /// The block with `offset`, which the pointer must have. The next `ahead` blocks are fetched in the background.
-    /// With `patience`, the result is `None` if the block takes longer, and the fetch goes on.
-    fn block(
-        &self,
-        pointer: Arc<ArchivePointer>,
-        offset: Offset,
-        ahead: usize,
-        patience: Option<Duration>,
-    ) -> ArchiveFuture<Option<ArchivedBlock>>;
+    fn block(&self, pointer: Arc<ArchivePointer>, offset: Offset, ahead: usize) -> ArchiveFuture<ArchivedBlock>;
+
+    /// The same for a reader that does not keep the block. The first poll begins the next step of the download. The
+    /// block then stays in memory until the reader has passed it, even if the future is dropped.
+    fn held_block(&self, pointer: Arc<ArchivePointer>, offset: Offset, reader: ReturningReader<'_>) -> ComingBlock;
+
+    /// The reader needs no offset before `next` any more.
+    fn pass(&self, reader: ReturningReader<'_>, next: Offset);
+
+    /// Why the store has failed for longer than a reader waits, if it has.
+    fn outage(&self) -> Option<String>;
 
     /// The first offset whose message was stored at or after `time`.
     fn find_time(&self, pointer: ArchivePointer, time: Timestamp) -> ArchiveFuture<Option<Offset>>;
 
     /// Finds a message by the time that Kafka's consumers see.
     fn find_client_time(&self, pointer: ArchivePointer, goal: TimeGoal) -> ArchiveFuture<Option<TimedOffset>>;
+}
+
+/// A client that names an offset with every request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ReadClient {
+    /// The connection with this number.
+    Connection(u64),
+    /// Its requests have no common mark. All such clients of a stream count as one.
+    Unnamed,
+}
+
+/// Such a client, and the partition that it reads.
+#[derive(Clone, Copy, Debug)]
+pub struct ReturningReader<'a> {
+    /// The client.
+    pub client: ReadClient,
+    /// The partition.
+    pub route: &'a PartitionRoute,
 }
 
 /// The batches of some offsets. An offset that no batch covers is lost.

@@ -45,7 +45,7 @@ mod traffic;
 mod turn;
 mod write;
 
-pub use archive_reads::{ArchiveFuture, ArchiveReads, ArchivedBlock};
+pub use archive_reads::{ArchiveFuture, ArchiveReads, ArchivedBlock, ComingBlock, ReadClient, ReturningReader};
 pub use clock::{Clock, SystemClock};
 pub use errors::{
     AckRefusal, DamagedTier, GoOn, MetadataUnavailable, NoMajority, PublishError, SubscribeError, SubscriptionEnd,

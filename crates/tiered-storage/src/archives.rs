@@ -2,22 +2,26 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_commitlog::{Batch, KeyRing};
 use liftbridge_metadata_raft::ArchiveLocation;
 use liftbridge_types::{ArchiveId, Place};
-use parking_lot::RwLock;
-use tokio::sync::Semaphore;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::Instant;
 
 use crate::cache::Cache;
 use crate::error::ArchiveError;
 use crate::folder::Folder;
 use crate::format::{Span, Table};
+use crate::holds::Holds;
 use crate::metrics::READ_BYTES;
+use crate::reading::HeldBlock;
 use crate::store::Stores;
 
-/// The most downloads at once.
+/// The most downloads of blocks at once. The same number holds for manifests.
 pub(crate) const DOWNLOADS_MAX: usize = 16;
 /// The memory for manifests. It holds those of 10,000 small partitions.
 const MANIFEST_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -36,9 +40,43 @@ pub(crate) struct Parts {
     pub(crate) blocks: Arc<Cache<Arc<[Batch]>>>,
     pub(crate) manifests: Arc<Cache<Arc<[Span]>>>,
     pub(crate) tables: Arc<Cache<Arc<Table>>>,
+    pub(crate) holds: Mutex<Holds<HeldBlock>>,
+    /// Tells waiting readers that a hold has ended.
+    pub(crate) room: Notify,
     stores: Arc<dyn Stores>,
     folders: RwLock<BTreeMap<ArchiveId, Folder>>,
-    downloads: Semaphore,
+    pub(crate) block_turns: Semaphore,
+    /// Apart from those of blocks, so that the first blocks of a reader do not wait for all its manifests.
+    pub(crate) manifest_turns: Semaphore,
+    unanswered: Mutex<Unanswered>,
+}
+
+/// The downloads under way.
+#[derive(Debug)]
+struct Unanswered {
+    count: usize,
+    /// When the first of them began, or the last answer came.
+    since: Instant,
+}
+
+/// Counts a download until it is dropped.
+struct UnderWay<'a>(&'a Mutex<Unanswered>);
+
+impl<'a> UnderWay<'a> {
+    fn begin(counter: &'a Mutex<Unanswered>) -> Self {
+        let mut unanswered = counter.lock();
+        if unanswered.count == 0 {
+            unanswered.since = Instant::now();
+        }
+        unanswered.count += 1;
+        Self(counter)
+    }
+}
+
+impl Drop for UnderWay<'_> {
+    fn drop(&mut self) {
+        self.0.lock().count -= 1;
+    }
 }
 
 impl Archives {
@@ -52,7 +90,11 @@ impl Archives {
             tables: Cache::new(TABLE_BYTES_MAX),
             stores,
             folders: RwLock::default(),
-            downloads: Semaphore::new(DOWNLOADS_MAX),
+            holds: Mutex::new(Holds::new(cache_bytes)),
+            room: Notify::new(),
+            block_turns: Semaphore::new(DOWNLOADS_MAX),
+            manifest_turns: Semaphore::new(DOWNLOADS_MAX),
+            unanswered: Mutex::new(Unanswered { count: 0, since: Instant::now() }),
         }))
     }
 
@@ -88,10 +130,18 @@ impl Archives {
         self.0.folders.read().values().map(Folder::location).collect()
     }
 
+    /// For how long downloads have been under way, and none has succeeded.
+    pub fn silence(&self) -> Duration {
+        let unanswered = self.0.unanswered.lock();
+        if unanswered.count == 0 { Duration::ZERO } else { unanswered.since.elapsed() }
+    }
+
     /// The bytes at `place`. There are fewer if the object is too short.
-    pub(crate) async fn download(&self, place: Place) -> Result<Bytes, ArchiveError> {
-        let (folder, _permit) = (self.folder(place.object.archive)?, self.0.downloads.acquire().await);
+    pub(crate) async fn download(&self, place: Place, turns: &Semaphore) -> Result<Bytes, ArchiveError> {
+        let (folder, _under_way) = (self.folder(place.object.archive)?, UnderWay::begin(&self.0.unanswered));
+        let _turn = turns.acquire().await;
         let bytes = folder.get(&Folder::data_name(place.object), Some(place.range())).await?;
+        self.0.unanswered.lock().since = Instant::now();
         metrics::counter!(READ_BYTES).increment(bytes.len() as u64);
         Ok(bytes)
     }

@@ -37,6 +37,8 @@ struct State<T> {
     entries: HashMap<Place, Entry<T>>,
     /// The finished entries with their sizes, in the order of eviction.
     finished: BTreeMap<(Uses, u64), (Place, usize)>,
+    /// The places that are not evicted, with the number of their pins.
+    pinned: HashMap<Place, usize>,
     bytes: usize,
     /// The bytes of the values that were asked for often.
     shared_bytes: usize,
@@ -49,14 +51,49 @@ struct Entry<T> {
     rank: (Uses, u64),
 }
 
+/// Keeps the value at a place from eviction until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Pinned<T> {
+    cache: Arc<Cache<T>>,
+    place: Place,
+}
+
+impl<T> Drop for Pinned<T> {
+    fn drop(&mut self) {
+        let state = &mut *self.cache.state.lock();
+        if let Some(count) = state.pinned.remove(&self.place).filter(|count| *count > 1) {
+            state.pinned.insert(self.place, count - 1);
+        }
+        state.evict(self.cache.bytes_max);
+    }
+}
+
 impl<T: Clone + Send + Sync + 'static> Cache<T> {
     pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
-        let state = State { entries: HashMap::new(), finished: BTreeMap::new(), bytes: 0, shared_bytes: 0, ticks: 0 };
+        let state = State {
+            entries: HashMap::new(),
+            finished: BTreeMap::new(),
+            pinned: HashMap::new(),
+            bytes: 0,
+            shared_bytes: 0,
+            ticks: 0,
+        };
         Arc::new(Self { bytes_max, state: Mutex::new(state) })
     }
 
     pub(crate) fn bytes_max(&self) -> usize {
         self.bytes_max
+    }
+
+    /// The caller bounds the bytes that it pins.
+    pub(crate) fn pin(self: &Arc<Self>, place: Place) -> Pinned<T> {
+        *self.state.lock().pinned.entry(place).or_default() += 1;
+        Pinned { cache: Arc::clone(self), place }
+    }
+
+    /// The value at `place`, if it is known or on its way.
+    pub(crate) fn peek(&self, place: Place) -> Option<Download<T>> {
+        self.state.lock().entries.get(&place).map(|entry| entry.download.clone())
     }
 
     /// The number of downloads under way.
@@ -109,14 +146,22 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
         state.bytes += bytes;
         state.shared_bytes += if rank.0 == Uses::Often { bytes } else { 0 };
         state.finished.insert(*rank, (place, bytes));
-        while state.bytes > self.bytes_max {
+        state.evict(self.bytes_max);
+    }
+}
+
+impl<T> State<T> {
+    fn evict(&mut self, bytes_max: usize) {
+        while self.bytes > bytes_max {
             // Values that were shared long ago must leave room for new ones.
-            let from = if state.shared_bytes > self.bytes_max / 2 { Uses::Often } else { Uses::Once };
-            let Some((&rank, &(place, bytes))) = state.finished.range((from, 0)..).next() else { break };
-            state.finished.remove(&rank);
-            state.entries.remove(&place);
-            state.bytes -= bytes;
-            state.shared_bytes -= if rank.0 == Uses::Often { bytes } else { 0 };
+            let from = if self.shared_bytes > bytes_max / 2 { Uses::Often } else { Uses::Once };
+            let mut in_order = self.finished.range((from, 0)..).chain(self.finished.range(..(from, 0)));
+            let unpinned = in_order.find(|(_, (place, _))| !self.pinned.contains_key(place));
+            let Some((&rank, &(place, bytes))) = unpinned else { break };
+            self.finished.remove(&rank);
+            self.entries.remove(&place);
+            self.bytes -= bytes;
+            self.shared_bytes -= if rank.0 == Uses::Often { bytes } else { 0 };
         }
     }
 }
@@ -138,5 +183,18 @@ mod tests {
             assert!(!is_known(position).await);
         }
         assert_eq!((is_known(0).await, is_known(19).await, is_known(16).await), (true, true, false));
+    }
+
+    #[tokio::test]
+    async fn a_pinned_value_stays_and_counts() {
+        let (cache, place) = (Cache::new(2 * (1000 + ENTRY_BYTES)), |position| Place { position, ..Place::default() });
+        let pinned = cache.pin(place(0));
+        for position in 0..5 {
+            cache.get(place(position), false, async { Ok(((), Some(1000))) }).0.await.unwrap();
+        }
+        assert_eq!([0, 3, 4].map(|position| cache.peek(place(position)).is_some()), [true, false, true]);
+        drop(pinned);
+        cache.get(place(5), false, async { Ok(((), Some(1000))) }).0.await.unwrap();
+        assert!(cache.peek(place(0)).is_none());
     }
 }

@@ -30,7 +30,7 @@ impl Archives {
     pub(crate) async fn download_manifest(&self, place: Place) -> Result<Vec<Span>, ArchiveError> {
         // The first answer may have been damaged on its way.
         for _ in 0..2 {
-            if let Some(spans) = decode_manifest(&self.download(place).await?) {
+            if let Some(spans) = decode_manifest(&self.download(place, &self.0.manifest_turns).await?) {
                 return Ok(spans);
             }
         }

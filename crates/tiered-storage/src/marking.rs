@@ -67,7 +67,8 @@ impl Archives {
     async fn read_together(self, places: Vec<Place>) -> Vec<(Place, Result<Vec<Span>, ArchiveError>)> {
         let (Some(first), Some(last)) = (places.first().copied(), places.last()) else { return Vec::new() };
         let length = (last.position - first.position).saturating_add(last.length);
-        let (bytes, mut manifests) = (self.download(Place { length, ..first }).await, Vec::new());
+        let (bytes, mut manifests) =
+            (self.download(Place { length, ..first }, &self.0.manifest_turns).await, Vec::new());
         for place in places {
             let at = (place.position - first.position) as usize;
             let decoded =

@@ -6,11 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use liftbridge_commitlog::{Batch, BatchHeader, KeyError, TimeGoal, TimedOffset};
 use liftbridge_types::{ArchivePointer, LeaderEpoch, Offset, Timestamp};
+use tokio::sync::futures::Notified;
+use tokio::time::Instant;
 
 use crate::archives::{Archives, DOWNLOADS_MAX};
-use crate::cache::Download;
+use crate::cache::{Download, Pinned};
 use crate::error::ArchiveError;
 use crate::format::{Span, sealing_place};
+use crate::holds::{Holder, Stage, Want};
 use crate::metrics::{CACHE_HITS, CACHE_MISSES};
 
 /// The most bytes that are fetched ahead for one reader.
@@ -38,9 +41,37 @@ impl Block {
         self.batches.iter().fold(self.offsets.start, follow) >= self.offsets.end
     }
 
+    fn of(offsets: Range<Offset>, downloaded: Result<Arc<[Batch]>, ArchiveError>) -> Result<Self, ArchiveError> {
+        match downloaded {
+            Ok(batches) => Ok(Self { offsets, batches, loss: None }),
+            Err(error) => Self::lost(offsets, error),
+        }
+    }
+
     fn lost(offsets: Range<Offset>, error: ArchiveError) -> Result<Self, ArchiveError> {
         if error.is_loss() { Ok(Self { offsets, batches: Arc::default(), loss: Some(error) }) } else { Err(error) }
     }
+}
+
+type BlockDownload = Download<Arc<[Batch]>>;
+
+/// A block that stays in the cache, or the error of its download until the reader has seen it.
+#[derive(Debug)]
+pub(crate) struct HeldBlock {
+    download: BlockDownload,
+    /// The offset that the reader asked for first. `None` = the block was fetched ahead.
+    asked: Option<Offset>,
+    _pinned: Pinned<Arc<[Batch]>>,
+}
+
+/// Where the manifest has an offset.
+enum Listed {
+    /// In `block`. The spans after it are `later`.
+    At {
+        block: Span,
+        later: Vec<Span>,
+    },
+    Lost(Block),
 }
 
 impl Archives {
@@ -49,29 +80,102 @@ impl Archives {
     /// # Errors
     /// When the store does not answer, or a master key is missing. Lost messages are no error.
     pub async fn block(&self, pointer: &ArchivePointer, offset: Offset, ahead: usize) -> Result<Block, ArchiveError> {
-        let wanted = offset..pointer.end;
-        let spans = match self.spans(&pointer.starting_at(offset)).await {
-            Ok(spans) => spans,
-            Err(error) => return Block::lost(pointer.offsets(), error),
+        let (block, later) = match self.list(pointer, offset, ahead).await? {
+            Listed::At { block, later } => (block, later),
+            Listed::Lost(lost) => return Ok(lost),
         };
-        let unlisted = || ArchiveError::Other(format!("the manifest does not list offset {offset}"));
-        let (first, later) = spans.split_first().ok_or_else(unlisted)?;
-        let mut blocks = match self.blocks_of(first, &wanted).await {
-            Ok(blocks) => blocks,
-            Err(error) => return Block::lost(first.offsets.start..first.offsets.end.min(pointer.end), error),
-        };
-        let block = blocks.first().filter(|block| block.offsets.contains(&offset)).cloned().ok_or_else(unlisted)?;
         let download = self.fetch(&block, false);
-        blocks.extend(later.iter().take(ahead).cloned());
-        self.fetch_ahead(blocks.into_iter().skip(1).take(ahead).collect(), wanted);
-        match download.await {
-            Ok(batches) => Ok(Block { offsets: block.offsets, batches, loss: None }),
-            Err(error) => Block::lost(block.offsets, error),
+        // This reader keeps its block itself. Only the blocks ahead of it need a hold.
+        let holder = Holder { client: u64::MAX, partition: 0, may_browse: false };
+        self.end_holds(holder, |want| want.place == block.place);
+        self.fetch_ahead(later, offset..pointer.end, holder);
+        Block::of(block.offsets, download.await)
+    }
+
+    /// The same for a reader that does not keep the block. The cache keeps it until [`Self::pass`], even if this call
+    /// is cancelled. `None` = the cache has no room yet, see [`Self::room`].
+    ///
+    /// # Errors
+    /// As [`Self::block`].
+    pub async fn held_block(
+        &self,
+        pointer: &ArchivePointer,
+        offset: Offset,
+        ahead: usize,
+        holder: Holder,
+    ) -> Result<Option<Block>, ArchiveError> {
+        self.pass(holder, offset);
+        let (block, later) = match self.list(pointer, offset, ahead).await? {
+            Listed::At { block, later } => (block, later),
+            Listed::Lost(lost) => return Ok(Some(lost)),
+        };
+        let want = want_of(&block, holder, Stage::Unread);
+        let held = self.hold(&block, want, Some(offset));
+        let Some((download, asked)) = held.or_else(|| Some((self.0.blocks.peek(block.place)?, None))) else {
+            return Ok(None);
+        };
+        let downloaded = download.await;
+        match &downloaded {
+            Ok(batches) => {
+                let read = Want { stage: Stage::Read, bytes: memory_of(&block, batches), ..want };
+                if self.0.holds.lock().renew(read, Instant::now()) && !(holder.may_browse && asked == Some(offset)) {
+                    self.fetch_ahead(later, offset..pointer.end, holder);
+                }
+            }
+            Err(_) => self.end_holds(holder, |want| want.place == block.place),
+        }
+        Block::of(block.offsets, downloaded).map(Some)
+    }
+
+    /// The reader needs no offset before `next` any more.
+    pub fn pass(&self, holder: Holder, next: Offset) {
+        self.end_holds(holder, |want| want.end <= next);
+    }
+
+    /// Becomes ready when a reader has passed a block. Holds also end with time, which this does not report.
+    pub fn room(&self) -> Notified<'_> {
+        self.0.room.notified()
+    }
+
+    fn end_holds(&self, holder: Holder, is_over: impl Fn(&Want) -> bool) {
+        let mut holds = self.0.holds.lock();
+        holds.pass_time(Instant::now());
+        if holds.end(holder, is_over) {
+            self.0.room.notify_waiters();
         }
     }
 
-    /// Begins the downloads of the next blocks. A reader meets their errors when it gets there.
-    fn fetch_ahead(&self, spans: Vec<Span>, offsets: Range<Offset>) {
+    /// The download of the held block, and [`HeldBlock::asked`]. `None` = there is no room.
+    fn hold(&self, block: &Span, want: Want, asked: Option<Offset>) -> Option<(BlockDownload, Option<Offset>)> {
+        let begin = || HeldBlock {
+            asked,
+            _pinned: self.0.blocks.pin(block.place),
+            download: self.fetch(block, want.stage == Stage::Ahead),
+        };
+        self.0.holds.lock().ask(want, Instant::now(), begin).map(|held| (held.download.clone(), held.asked))
+    }
+
+    /// Finds the block with `offset`, and up to `ahead` spans after it.
+    async fn list(&self, pointer: &ArchivePointer, offset: Offset, ahead: usize) -> Result<Listed, ArchiveError> {
+        let spans = match self.spans(&pointer.starting_at(offset)).await {
+            Ok(spans) => spans,
+            Err(error) => return Block::lost(pointer.offsets(), error).map(Listed::Lost),
+        };
+        let unlisted = || ArchiveError::Other(format!("the manifest does not list offset {offset}"));
+        let (first, later) = spans.split_first().ok_or_else(unlisted)?;
+        let mut blocks = match self.blocks_of(first, &(offset..pointer.end)).await {
+            Ok(blocks) => blocks.into_iter(),
+            Err(error) => {
+                return Block::lost(first.offsets.start..first.offsets.end.min(pointer.end), error).map(Listed::Lost);
+            }
+        };
+        let block = blocks.next().filter(|block| block.offsets.contains(&offset)).ok_or_else(unlisted)?;
+        Ok(Listed::At { block, later: blocks.chain(later.iter().cloned()).take(ahead).collect() })
+    }
+
+    /// Begins the downloads of the next blocks, as far as the cache can hold them. A reader meets their errors when it
+    /// gets there.
+    fn fetch_ahead(&self, spans: Vec<Span>, offsets: Range<Offset>, holder: Holder) {
         if spans.is_empty() {
             return;
         }
@@ -83,18 +187,18 @@ impl Archives {
                 for block in archives.blocks_of(span, &offsets).await.ok()? {
                     (count, room) = (count.checked_sub(1)?, room.checked_sub(block.place.length.into())?);
                     (cache.download_count() < DOWNLOADS_MAX - DOWNLOADS_RESERVED).then_some(())?;
-                    drop(archives.fetch(&block, true));
+                    drop(archives.hold(&block, want_of(&block, holder, Stage::Ahead), None)?);
                 }
             }
             Some(())
         });
     }
 
-    fn fetch(&self, block: &Span, is_ahead: bool) -> Download<Arc<[Batch]>> {
+    fn fetch(&self, block: &Span, is_ahead: bool) -> BlockDownload {
         let (archives, span) = (self.clone(), block.clone());
         let download = async move {
             let batches = archives.download_block(&span).await?;
-            let bytes = span.place.length as usize + batches.len() * size_of::<Batch>();
+            let bytes = memory_of(&span, &batches);
             Ok((batches, Some(bytes)))
         };
         let (download, is_known) = self.0.blocks.get(block.place, is_ahead, download);
@@ -109,7 +213,7 @@ impl Archives {
         let mut batches = Vec::new();
         // The first answer may have been damaged on its way.
         for _ in 0..2 {
-            let bytes = self.download(block.place).await?;
+            let bytes = self.download(block.place, &self.0.block_turns).await?;
             let is_whole;
             (batches, is_whole) = self.decode_block(block, bytes)?;
             if is_whole {
@@ -215,4 +319,12 @@ impl Archives {
         }
         Ok(None)
     }
+}
+
+fn want_of(block: &Span, holder: Holder, stage: Stage) -> Want {
+    Want { holder, place: block.place, end: block.offsets.end, bytes: memory_of(block, &[]), stage }
+}
+
+fn memory_of(block: &Span, batches: &[Batch]) -> usize {
+    block.place.length as usize + size_of_val(batches)
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::{TimeGoal, TimedOffset};
-use liftbridge_partition::{Partition, PartitionStatus, PublishError, ReadBatches, ReadFailure, SubscribeError};
+use liftbridge_partition::{
+    Partition, PartitionStatus, PublishError, ReadBatches, ReadClient, ReadFailure, SubscribeError,
+};
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId};
 use tokio::sync::futures::Notified;
 
@@ -86,9 +88,24 @@ impl LedPartition {
     ///
     /// # Errors
     /// When the log cannot be read here.
-    pub async fn read(&self, start: Offset, bytes_max: usize) -> Result<ReadBatches, ReadFailure> {
+    pub async fn read(&self, start: Offset, bytes_max: usize, connection: u64) -> Result<ReadBatches, ReadFailure> {
         self.resume().await?;
-        self.replica.read_batches(start, bytes_max).await
+        self.replica.read_batches(start, bytes_max, ReadClient::Connection(connection)).await
+    }
+
+    /// See [`Partition::wait_for_block`].
+    pub async fn wait_for_block(&self, offset: Offset, connection: u64) {
+        self.replica.wait_for_block(offset, ReadClient::Connection(connection)).await;
+    }
+
+    /// See [`Partition::pass_blocks`].
+    pub fn pass_blocks(&self, next: Offset, connection: u64) {
+        self.replica.pass_blocks(next, ReadClient::Connection(connection));
+    }
+
+    /// See [`Partition::archive_outage`].
+    pub fn archive_outage(&self) -> Option<String> {
+        self.replica.archive_outage()
     }
 
     /// Counts messages that a client gets.

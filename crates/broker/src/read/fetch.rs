@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
-use liftbridge_partition::{GoOn, PublishError, StopPosition, Subscription, SubscriptionEnd, record_bytes};
+use liftbridge_partition::{GoOn, PublishError, ReadClient, StopPosition, Subscription, SubscriptionEnd, record_bytes};
 
 use super::fetching::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 use crate::broker::Broker;
@@ -104,6 +104,7 @@ impl Broker {
         // The stream may have been deleted and created again meanwhile.
         is_known().then_some(()).ok_or_else(unknown)?;
         let reader = subscription.reader();
+        reader.serve_one_request(ReadClient::Unnamed);
         let start = reader.next_offset().unwrap_or_default();
         let mut fetched = Fetched { start, next: start, ..Fetched::default() };
         let done = match goal {
@@ -114,6 +115,12 @@ impl Broker {
             }
         };
         fetched.high_watermark = reader.partition().published_state().seen().high_watermark;
+        if goal == FetchGoal::Records {
+            // A page may have no room for all the records, and the next page then needs the same block. But a reader
+            // that has reached the end may never come back.
+            let passed = if fetched.next >= fetched.high_watermark { fetched.next } else { start };
+            reader.partition().pass_blocks(passed, ReadClient::Unnamed);
+        }
         done.map(|()| fetched).map_err(|end| FetchError::unavailable(&end))
     }
 }

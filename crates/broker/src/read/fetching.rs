@@ -55,9 +55,9 @@ pub struct Fetch {
 pub enum FetchGoal {
     /// Find the offset of the start.
     Position,
-    /// Read some committed records, if there are any.
+    /// Read some committed records, if there are any. There are none while they are on their way from the archive.
     Records,
-    /// Wait at most this long until something is committed at or after the start.
+    /// Wait at most this long until something is committed at or after the start, and has come from the archive.
     Wait(Duration),
 }
 

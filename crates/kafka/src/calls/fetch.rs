@@ -3,10 +3,11 @@
 //! There are no fetch sessions. Every response has the session id 0 and all requested partitions, which every client
 //! accepts.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::time::Duration;
 
 use futures_util::future::select_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use liftbridge_auth::Action;
 use liftbridge_broker::{LedPartition, ReadBatches, ReadFailure, SubscribeError};
 use liftbridge_commitlog::kafka::KafkaBatch;
@@ -28,6 +29,8 @@ const RESPONSE_BYTES_MAX: usize = 50 * 1024 * 1024;
 /// The most bytes of one read.
 const READ_BYTES_MAX: usize = 8 * 1024 * 1024;
 const WAIT_MS_MAX: i32 = 5 * 60 * 1000;
+/// How much longer a response with nothing but gaps waits. Clients round their time down to milliseconds.
+const GAP_DELAY: Duration = Duration::from_millis(5);
 /// From this version on, topics are named by their ids.
 const IDS_VERSION: i16 = 13;
 /// Older consumers cannot read Zstandard.
@@ -43,7 +46,13 @@ struct Reading {
     next: Offset,
     /// How many more bytes it may add. 0 = it is complete.
     room: usize,
+    /// Only batches with records.
     batches: Vec<KafkaBatch>,
+    /// The last batch, if it has no records. It leads the consumer over the offsets before its end. A consumer needs no
+    /// other empty batch, and kafka-go crashes on two in a row.
+    gap: Option<KafkaBatch>,
+    /// Whether its next batches are on their way from the archive.
+    waits_for_archive: bool,
 }
 
 /// What the whole response has so far.
@@ -54,19 +63,18 @@ struct Gathered {
     reads: Vec<ReadBatches>,
 }
 
-pub(super) async fn fetch(client: &mut Client, request: Request, version: i16) -> (Response, Vec<ReadBatches>) {
+pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i16) -> (Response, Vec<ReadBatches>) {
     if request.session_epoch > 0 {
         return (Response { error_code: ErrorCode::FETCH_SESSION_ID_NOT_FOUND, ..Response::default() }, Vec::new());
     }
     let (mut names, mut readings, mut leaders) = (Vec::new(), Vec::new(), Vec::new());
-    let mut named = HashSet::new();
+    merge_repeated(&mut request.topics);
     for (position, topic) in request.topics.iter().enumerate() {
         let admitted =
             name_of(client, topic, version).and_then(|name| Ok((client.ask(Action::Subscribe, &name)?, name)));
         for partition in &topic.partitions {
             let led = admitted.as_ref().map_err(|code| *code).and_then(|(admitted, name)| {
-                let led = led_under(client, admitted, (name, partition.partition), partition.current_leader_epoch)?;
-                named.insert(led.id()).then_some(led).ok_or(ErrorCode::INVALID_REQUEST)
+                led_under(client, admitted, (name, partition.partition), partition.current_leader_epoch)
             });
             readings.push(Reading::new(position, partition, &led));
             leaders.push(led.ok());
@@ -90,6 +98,24 @@ pub(super) async fn fetch(client: &mut Client, request: Request, version: i16) -
     (Response { throttle_time_ms, responses, ..Response::default() }, gathered.reads)
 }
 
+/// Leaves one entry for each partition. As in Kafka, it has the place of the first entry and the values of the last.
+fn merge_repeated(topics: &mut Vec<FetchTopic>) {
+    let (mut topic_numbers, mut places) = (HashMap::new(), HashMap::new());
+    for position in 0..topics.len() {
+        let topic = &mut topics[position];
+        let number = *topic_numbers.entry((topic.topic.clone(), topic.topic_id)).or_insert(position);
+        for partition in std::mem::take(&mut topic.partitions) {
+            let next = (position, topics[position].partitions.len());
+            let (topic, index) = *places.entry((number, partition.partition)).or_insert(next);
+            match topics[topic].partitions.get_mut(index) {
+                Some(first) => *first = partition,
+                None => topics[topic].partitions.push(partition),
+            }
+        }
+    }
+    topics.retain(|topic| !topic.partitions.is_empty());
+}
+
 fn name_of(client: &Client, topic: &FetchTopic, version: i16) -> Result<String, ErrorCode> {
     match version >= IDS_VERSION {
         true => client.topic_by_id(topic.topic_id).map(|stream| stream.name.as_str().to_owned()),
@@ -97,7 +123,8 @@ fn name_of(client: &Client, topic: &FetchTopic, version: i16) -> Result<String, 
     }
 }
 
-/// Reads until there are `min_bytes`, a partition has an error, nothing more fits, or the time is over.
+/// Reads until there are `min_bytes`, a partition has an error, nothing more fits, or the time is over. No read waits for
+/// the archive: all partitions wait together, for commits and for blocks alike.
 async fn gather(
     client: &Client,
     request: &Request,
@@ -109,29 +136,57 @@ async fn gather(
     loop {
         // Made before the partitions are looked at, so that no commit in between is missed.
         let changes = Vec::from_iter(leaders.iter().flatten().map(|led| Box::pin(led.changed())));
-        let bytes_before = gathered.bytes;
+        let mut has_moved = false;
         for (reading, led) in readings.iter_mut().zip(leaders) {
             // The client may have lost its right while it waited.
             let may_read =
                 || names.get(reading.topic).is_some_and(|name| client.caller.may(Need::on(Action::Subscribe, name)));
             if let (Some(led), ErrorCode::NONE) = (led, reading.error) {
                 let is_allowed = led.status().high_watermark <= reading.next || may_read();
+                let before = reading.next;
                 let read = if is_allowed {
-                    reading.read(led, &mut gathered).await
+                    reading.read(led, client.number, &mut gathered).await
                 } else {
                     Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
                 };
                 reading.error = ErrorCode::of(&read);
+                if reading.next > before {
+                    led.pass_blocks(reading.next, client.number);
+                    has_moved = true;
+                }
             }
         }
         let is_full = gathered.room == 0 || readings.iter().all(|reading| reading.room == 0);
         let has_error = readings.iter().any(|reading| reading.error != ErrorCode::NONE);
-        if gathered.bytes >= size(request.min_bytes) || is_full || has_error || Instant::now() >= end {
+        // kafka-go goes back to the start of the partition if it gets no record but a gap before its time is over.
+        let has_only_gaps = gathered.bytes == 0 && readings.iter().any(|reading| reading.gap.is_some());
+        let end = if has_only_gaps { end + GAP_DELAY } else { end };
+        let is_enough = gathered.bytes >= size(request.min_bytes) && !has_only_gaps;
+        if is_enough || is_full || has_error || Instant::now() >= end {
             return gathered;
         }
-        let waited = client.context.stopping.run_until_cancelled(timeout_at(end, select_all(changes)));
-        if gathered.bytes == bytes_before && !matches!(waited.await, Some(Ok(_))) {
-            return gathered;
+        if has_moved {
+            // Reads from memory do not yield.
+            tokio::task::consume_budget().await;
+            continue;
+        }
+        let cold = readings.iter().zip(leaders).filter(|(reading, _)| reading.waits_for_archive);
+        let cold = cold.filter_map(|(reading, led)| Some((reading.next, led.as_ref()?)));
+        let mut blocks = FuturesUnordered::from_iter(cold.map(|(next, led)| led.wait_for_block(next, client.number)));
+        let news = async move {
+            tokio::select! {
+                _ = select_all(changes) => {}
+                Some(()) = blocks.next() => {}
+            }
+        };
+        let waited = client.context.stopping.run_until_cancelled(timeout_at(end, news)).await;
+        match waited {
+            Some(Ok(())) => {}
+            Some(Err(_)) => return gathered,
+            None => {
+                readings.iter_mut().for_each(|reading| reading.gap = None);
+                return gathered;
+            }
         }
     }
 }
@@ -145,10 +200,20 @@ impl Reading {
         // A negative offset lies beyond the end of every log.
         let next = Offset::new(partition.fetch_offset.cast_unsigned());
         let room = size(partition.partition_max_bytes).max(1);
-        Self { index: partition.partition, topic, error: ErrorCode::of(led), next, room, batches: Vec::new() }
+        Self {
+            index: partition.partition,
+            topic,
+            error: ErrorCode::of(led),
+            next,
+            room,
+            batches: Vec::new(),
+            gap: None,
+            waits_for_archive: false,
+        }
     }
 
-    async fn read(&mut self, led: &LedPartition, gathered: &mut Gathered) -> Result<(), ErrorCode> {
+    async fn read(&mut self, led: &LedPartition, connection: u64, gathered: &mut Gathered) -> Result<(), ErrorCode> {
+        self.waits_for_archive = false;
         let status = led.status();
         // Only a leader that is certain of its log may say that an offset is not in it: the client then resets.
         if !led.is_still_led() {
@@ -160,13 +225,17 @@ impl Reading {
         if self.next >= status.high_watermark || self.room == 0 || gathered.room == 0 {
             return Ok(());
         }
-        let mut read = match led.read(self.next, self.room.min(gathered.room).min(READ_BYTES_MAX)).await {
+        let mut read = match led.read(self.next, self.room.min(gathered.room).min(READ_BYTES_MAX), connection).await {
             Err(ReadFailure::Closed(SubscribeError::Paused)) => return Ok(()),
             // The client gets the batches before the damage, and the error with its next request.
             Err(_) if !self.batches.is_empty() => Default::default(),
             read => read.map_err(Failure::from)?,
         };
-        let stored = std::mem::take(&mut read.batches);
+        if read.is_on_its_way {
+            self.waits_for_archive = true;
+            return Ok(());
+        }
+        let (stored, bytes_before) = (std::mem::take(&mut read.batches), gathered.bytes);
         // Retention has removed the records meanwhile. The client must not skip them without a word.
         if self.next < led.status().log_start
             && stored.first().is_none_or(|first| first.header().base_offset > self.next)
@@ -183,10 +252,12 @@ impl Reading {
                 .into_iter()
                 .for_each(|batch| self.add(batch, gathered));
         }
-        if !read.had_room() {
-            gathered.room = 0;
+        if gathered.bytes > bytes_before {
+            if !read.had_room() {
+                gathered.room = 0;
+            }
+            gathered.reads.push(read);
         }
-        gathered.reads.push(read);
         Ok(())
     }
 
@@ -196,6 +267,10 @@ impl Reading {
         if end <= self.next {
             return;
         }
+        if batch.head().record_count == 0 {
+            (self.next, self.gap) = (end, Some(batch));
+            return;
+        }
         if gathered.bytes > 0 && bytes > self.room.min(gathered.room) {
             self.room = 0;
             return;
@@ -203,9 +278,17 @@ impl Reading {
         (self.next, self.room) = (end, self.room.saturating_sub(bytes));
         (gathered.bytes, gathered.room) = (gathered.bytes + bytes, gathered.room.saturating_sub(bytes));
         self.batches.push(batch);
+        self.gap = None;
     }
 
-    fn into_data(self, led: Option<&LedPartition>, version: i16) -> PartitionData {
+    fn into_data(mut self, led: Option<&LedPartition>, version: i16) -> PartitionData {
+        self.batches.extend(self.gap.take());
+        // Reported only now: an error that ended the wait would make the client ask without a pause.
+        if let Some(outage) =
+            led.filter(|_| self.waits_for_archive && self.batches.is_empty()).and_then(LedPartition::archive_outage)
+        {
+            self.error = Failure::from(ReadFailure::Storage(outage)).into();
+        }
         let is_unreadable =
             version < ZSTD_VERSION && self.batches.iter().any(|batch| batch.head().codec == Codec::Zstd);
         let error_code = if is_unreadable { ErrorCode::UNSUPPORTED_COMPRESSION_TYPE } else { self.error };
@@ -224,5 +307,48 @@ impl Reading {
             records: Records::Batches(batches),
             ..data
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_commitlog::kafka::{KafkaHead, KafkaWriter};
+
+    use super::*;
+
+    #[test]
+    fn a_partition_that_is_named_twice_is_read_once_at_its_last_offset() {
+        let topic = |name: &str, partitions: &[(i32, i64)]| {
+            let partition =
+                |&(partition, fetch_offset): &_| FetchPartition { partition, fetch_offset, ..Default::default() };
+            FetchTopic {
+                topic: name.to_owned(),
+                partitions: partitions.iter().map(partition).collect(),
+                ..Default::default()
+            }
+        };
+        let mut topics = vec![
+            topic("a", &[(0, 1), (1, 2), (0, 3)]),
+            topic("b", &[(0, 4)]),
+            topic("a", &[(1, 5)]),
+            topic("a", &[(2, 6)]),
+        ];
+        merge_repeated(&mut topics);
+        assert_eq!(topics, [topic("a", &[(0, 3), (1, 5)]), topic("b", &[(0, 4)]), topic("a", &[(2, 6)])]);
+    }
+
+    #[test]
+    fn only_the_last_batch_of_a_partition_may_be_empty() {
+        let partition = FetchPartition { partition_max_bytes: 1000, ..Default::default() };
+        let mut reading = Reading::new(0, &partition, &Err(ErrorCode::NONE));
+        let mut gathered = Gathered { room: 1000, ..Gathered::default() };
+        for offset in 0..9 {
+            let mut writer = KafkaWriter::default();
+            if offset == 2 || offset == 5 {
+                writer.push((0, 0), (None, Some(b"value".as_slice())), std::iter::empty());
+            }
+            reading.add(writer.finish(offset, 0, KafkaHead::default()), &mut gathered);
+        }
+        assert_eq!(Vec::from_iter(reading.batches.iter().chain(&reading.gap).map(|it| it.base_offset)), [2, 5, 8]);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use futures_util::stream::{self, StreamExt};
 use liftbridge_auth::{Action, Authorized};
 use liftbridge_broker::LedPartition;
 use liftbridge_commitlog::{TimeGoal, TimedOffset, kafka_epoch, kafka_offset};
@@ -26,6 +27,8 @@ const EARLIEST_LOCAL: i64 = -4;
 const NOT_AVAILABLE_VERSION: i16 = 5;
 /// How long a lookup by time may read. The client then asks again, and the lookup goes on where it was.
 const LOOKUP_PATIENCE: std::time::Duration = std::time::Duration::from_secs(10);
+/// How many partitions of a topic are looked up at once. A lookup by time may wait for the archive.
+const LOOKUPS_AT_ONCE: usize = 16;
 
 /// The partition, if this server leads it under the epoch that the client knows. -1 = the client knows none.
 pub(super) fn led_under(
@@ -50,8 +53,9 @@ pub(super) async fn list_offsets(client: &Client, request: Request, version: i16
     let (mut topics, end) = (Vec::new(), tokio::time::Instant::now() + LOOKUP_PATIENCE);
     for topic in request.topics {
         let mut partitions = Vec::new();
-        for partition in &topic.partitions {
-            let found = tokio::time::timeout_at(end, find(client, &topic.name, partition)).await;
+        let lookups = topic.partitions.iter().map(|it| tokio::time::timeout_at(end, find(client, &topic.name, it)));
+        let answers: Vec<_> = stream::iter(Vec::from_iter(lookups)).buffered(LOOKUPS_AT_ONCE).collect().await;
+        for (partition, found) in topic.partitions.iter().zip(answers) {
             let found = found.unwrap_or(Err(ErrorCode::OFFSET_NOT_AVAILABLE)).map_err(|code| match code {
                 ErrorCode::OFFSET_NOT_AVAILABLE if version < NOT_AVAILABLE_VERSION => ErrorCode::LEADER_NOT_AVAILABLE,
                 code => code,

@@ -2,28 +2,25 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use liftbridge_commitlog::{Batch, ClientTimes, LogView, ReadError, TimeGoal, TimeSearch, TimedOffset};
 use liftbridge_types::{LeaderEpoch, Offset};
 use parking_lot::Mutex;
 
+use crate::archive_reads::ReadClient;
 use crate::errors::SubscribeError;
 use crate::partition::Partition;
 use crate::read::delivery::READ_BYTES_MODEST;
 use crate::read::read_budget::ReadShare;
 use crate::turn::PeerEvent;
 
-/// How long a request waits for a block of the archive. It may also ask for partitions whose messages are at hand.
-const ARCHIVE_PATIENCE: Duration = Duration::from_millis(200);
-/// How many blocks are fetched for the next requests.
-const BLOCKS_AHEAD: usize = 4;
-
 /// Committed batches. They count against the server's memory for reads until this is dropped.
 #[derive(Debug, Default)]
 pub struct ReadBatches {
     /// Whole batches as they are stored, without expired records. The first may begin before the requested offset.
     pub batches: Vec<Batch>,
+    /// Whether there are none because they are on their way from the archive. See [`Partition::wait_for_block`].
+    pub is_on_its_way: bool,
     share: Option<ReadShare>,
 }
 
@@ -56,8 +53,14 @@ pub(crate) type TimeNotes = Option<((u64, u64), Arc<Mutex<ClientTimes>>)>;
 
 impl Partition {
     /// Committed batches from the one that has `start` on: at least one if there is any, and up to about `bytes_max`
-    /// bytes. Never waits for new ones. There are none, too, while they are on their way from the archive.
-    pub async fn read_batches(self: &Arc<Self>, start: Offset, bytes_max: usize) -> Result<ReadBatches, ReadFailure> {
+    /// bytes. Waits neither for new ones nor for the archive. The caller reports how far it got with
+    /// [`Self::pass_blocks`].
+    pub async fn read_batches(
+        self: &Arc<Self>,
+        start: Offset,
+        bytes_max: usize,
+        client: ReadClient,
+    ) -> Result<ReadBatches, ReadFailure> {
         let (seen, view) = self.readable()?;
         let tombstones_from = self.tombstones_from(&view);
         let (mut end, server) = (seen.high_watermark, &self.context.server);
@@ -68,23 +71,31 @@ impl Partition {
         } else {
             let share = server.read_budget.share(bytes_max);
             let bytes = if share.is_some() { bytes_max } else { READ_BYTES_MODEST };
-            (self.read_either_tier(&view, start, &mut end, bytes).await?, share)
+            let Some(batches) = self.read_either_tier(&view, start, &mut end, bytes, client).await? else {
+                return Ok(ReadBatches { is_on_its_way: true, ..ReadBatches::default() });
+            };
+            (batches, share)
         };
         let hidden = self.hidden(&view, tombstones_from);
         let visible =
             |batch: Batch| batch.part(&(Offset::ZERO..end))?.map(|part| hidden.taken_out_of(part)).transpose();
         let batches: Result<Vec<_>, _> = batches.into_iter().map(visible).filter_map(Result::transpose).collect();
-        Ok(ReadBatches { batches: batches.map_err(|error| ReadFailure::Storage(error.to_string()))?, share })
+        Ok(ReadBatches {
+            batches: batches.map_err(|error| ReadFailure::Storage(error.to_string()))?,
+            is_on_its_way: false,
+            share,
+        })
     }
 
-    /// Reads the files, or else the archive. Lowers `end` to the end of an archived block.
+    /// Reads the files, or else the archive. Lowers `end` to the end of an archived block. `None` = it is on its way.
     async fn read_either_tier(
         self: &Arc<Self>,
         view: &LogView,
         start: Offset,
         end: &mut Offset,
         bytes_max: usize,
-    ) -> Result<Vec<Batch>, ReadFailure> {
+        client: ReadClient,
+    ) -> Result<Option<Vec<Batch>>, ReadFailure> {
         let local = match start < view.log_start() && self.archive_with(view, start).is_some() {
             true => Ok(Vec::new()),
             false => self.read_stored(view, start..*end, bytes_max).await,
@@ -92,11 +103,12 @@ impl Partition {
         // The files may have been removed during the read, and then the reader has skipped their records.
         let is_missing =
             start < view.log_start() || matches!(local, Err(ReadFailure::Damaged(_) | ReadFailure::Healing));
-        let Some((pointer, archive)) = self.archive_with(view, start).filter(|_| is_missing) else { return local };
-        let block = archive.block(pointer, start, BLOCKS_AHEAD, Some(ARCHIVE_PATIENCE)).await;
-        let Some(block) = block.map_err(ReadFailure::Storage)? else { return Ok(Vec::new()) };
+        if !is_missing || self.archive_with(view, start).is_none() {
+            return local.map(Some);
+        }
+        let Some(block) = self.block_at_hand(view, start, client) else { return Ok(None) };
         *end = block.offsets.end.min(*end);
-        block.take(start, false, bytes_max).map_err(ReadFailure::Damaged)
+        block.take(start, false, bytes_max).map(Some).map_err(ReadFailure::Damaged)
     }
 
     /// Batches from the local files as they are stored, with their expired records. See `ForwardReader::read`.

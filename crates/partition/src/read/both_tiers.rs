@@ -3,11 +3,12 @@
 use std::cell::Cell;
 use std::ops::Range;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
 use liftbridge_commitlog::{LogView, TimeLookupError};
 use liftbridge_types::{ArchivePointer, Offset, Timestamp};
 
-use crate::archive_reads::ArchiveReads;
+use crate::archive_reads::{ArchiveReads, ArchivedBlock, ComingBlock, ReadClient, ReturningReader};
 use crate::errors::SubscribeError;
 use crate::partition::Partition;
 use crate::read::position::TimeIndex;
@@ -48,6 +49,44 @@ impl Partition {
         let pointer = self.published_state().archived()?;
         let has_it = pointer.offsets().contains(&offset) && pointer.log_start(view.log_start()) <= offset;
         has_it.then_some((pointer, self.context.server.archive.as_deref()?))
+    }
+
+    /// The archived block with `offset`, if it is in memory. Otherwise its download goes on, and the client can wait
+    /// with [`Self::wait_for_block`].
+    pub(super) fn block_at_hand(&self, view: &LogView, offset: Offset, client: ReadClient) -> Option<ArchivedBlock> {
+        // Without `unconstrained`, a task that has used up its turn would find no block at hand.
+        let block = std::pin::pin!(tokio::task::unconstrained(self.held_block(view, offset, client)?));
+        let Poll::Ready(block) = block.poll(&mut Context::from_waker(Waker::noop())) else { return None };
+        if block.batches.is_empty() {
+            // The block is lost. The next read asks the store again, because its object may be brought back.
+            self.pass_blocks(block.offsets.end, client);
+        }
+        Some(block)
+    }
+
+    /// Waits until the archived block with `offset` is in memory. The caller limits the time, and then asks for
+    /// [`Self::archive_outage`]. Cancel safe.
+    pub async fn wait_for_block(&self, offset: Offset, client: ReadClient) {
+        if let Some(block) = self.readable().ok().and_then(|(_, view)| self.held_block(&view, offset, client)) {
+            block.await;
+        }
+    }
+
+    /// Why the store has failed for longer than a reader waits, if it has.
+    pub fn archive_outage(&self) -> Option<String> {
+        self.context.server.archive.as_ref()?.outage()
+    }
+
+    /// Frees the archived blocks before `next` that are held for this client.
+    pub fn pass_blocks(&self, next: Offset, client: ReadClient) {
+        if let Some(archive) = self.published_state().archived().and(self.context.server.archive.as_ref()) {
+            archive.pass(ReturningReader { client, route: self.route() }, next);
+        }
+    }
+
+    fn held_block(&self, view: &LogView, offset: Offset, client: ReadClient) -> Option<ComingBlock> {
+        let (pointer, archive) = self.archive_with(view, offset)?;
+        Some(archive.held_block(pointer, offset, ReturningReader { client, route: self.route() }))
     }
 
     /// The messages that only the archive has, if there are any.

@@ -32,6 +32,7 @@ impl Partition {
     /// The first committed offset at or after `start`, or the high watermark if there is none.
     pub async fn find(self: &Arc<Self>, start: StartPosition) -> Result<Offset, SubscribeError> {
         let (seen, view) = self.readable()?;
+        let start = self.with_newest(start, &seen, &view).await;
         match self.lookup(start, StopPosition::OnCancel, false, self.bounds(&seen, &view), view).await? {
             ReadRange::Forward { next, .. } => Ok(next),
             ReadRange::Reverse { lowest, .. } => Ok(lowest),
@@ -59,6 +60,7 @@ impl Partition {
         if !reverse && start.is_beyond(seen.log_end) && !self.knows_log_end(&seen) {
             return Err(SubscribeError::NotLeader);
         }
+        let start = if reverse { start } else { self.with_newest(start, &seen, &view).await };
         let range = if needs_lookup(start, stop) {
             let found = self.lookup(start, stop, reverse, bounds, view.clone()).await;
             // The log may have been closed meanwhile, and another one opened. Then the offsets found are of no use.
@@ -71,6 +73,23 @@ impl Partition {
             resolve(start, stop, reverse, bounds, &LogByClock { view: &view, now: self.context.server.now() })?
         };
         Ok(Subscription::new(Arc::clone(self), view, seen.generation, range, permit))
+    }
+
+    /// Turns `Latest` into the offset of the newest message. While the last records are not committed, a reader begins
+    /// with them.
+    async fn with_newest(
+        self: &Arc<Self>,
+        start: StartPosition,
+        seen: &StateSnapshot,
+        view: &LogView,
+    ) -> StartPosition {
+        if !matches!(start, StartPosition::Latest) || seen.high_watermark < seen.log_end {
+            return start;
+        }
+        let all = ReadRange::Reverse { end: seen.high_watermark, lowest: self.log_start(view) };
+        let newest =
+            Subscription::new(Arc::clone(self), view.clone(), seen.generation, all, None).newest_offset().await;
+        newest.and_then(|offset| i64::try_from(offset.get()).ok()).map_or(start, StartPosition::Offset)
     }
 
     /// Whether there are certainly no records beyond the end of its log. A replica that is cut off may believe for

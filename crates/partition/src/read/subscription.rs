@@ -5,6 +5,8 @@
 //! it from the segment files. The server bounds how many of these reads run at once.
 
 mod from_archive;
+mod newest;
+mod slow_start;
 
 use std::ops::Range;
 use std::pin::pin;
@@ -23,6 +25,7 @@ use crate::read::position::ReadRange;
 use crate::read::read_budget::ReadShare;
 use crate::requests::{BatchDelivery, Delivery, PartitionRoute};
 use from_archive::ColdRead;
+use slow_start::SlowStart;
 
 /// A running subscription. Dropping it leaves nothing behind.
 #[derive(Debug)]
@@ -45,6 +48,7 @@ pub struct Subscription {
     reading: Option<Reading>,
     /// Its use of the archive.
     cold: ColdRead,
+    slow_start: SlowStart,
     /// Why it ended.
     end: Option<SubscriptionEnd>,
     /// The permit under the limit on subscriptions; `None` = a subscription of the server itself.
@@ -122,6 +126,7 @@ impl Subscription {
             reader: None,
             reading: None,
             cold: ColdRead::default(),
+            slow_start: SlowStart::default(),
             end: None,
             _permit: permit,
         }
@@ -145,6 +150,7 @@ impl Subscription {
         self.chunk = None;
         self.reader = None;
         self.cold = ColdRead::default();
+        self.slow_start.waiting.clear();
         self.end = Some(end);
     }
 
@@ -178,7 +184,10 @@ impl Subscription {
             let mut changed = pin!(self.partition.published_state().changed());
             changed.as_mut().enable();
             match self.range.step(&self.partition.published_state().seen()) {
-                Step::Read(_) => return Ok(()),
+                Step::Read(span) => {
+                    self.wait_for_archive(&span).await;
+                    return Ok(());
+                }
                 // A read-only partition can become writable again.
                 Step::Wait | Step::End(SubscriptionEnd::ReadonlyEnd) => changed.await,
                 Step::End(end) => return Err(end),
@@ -237,7 +246,8 @@ impl Subscription {
     }
 
     fn is_at_end(&self) -> bool {
-        self.reading.is_none() && self.range.step(&self.partition.published_state().seen()) == Step::Wait
+        self.cold.is_on_its_way
+            || self.reading.is_none() && self.range.step(&self.partition.published_state().seen()) == Step::Wait
     }
 
     /// Takes one step when the chunk is used up: reads the next one, or waits for records. Cancel safe.
@@ -273,7 +283,10 @@ impl Subscription {
     /// The next batches of the chunk; empty when there is none. The chunk and its memory are only released with the
     /// next call, when these batches have been sent.
     fn deliver_batches(&mut self) -> Result<Vec<Batch>, SubscriptionEnd> {
-        self.deliver_with(Chunk::deliver_batches)
+        if self.slow_start.waiting.is_empty() {
+            self.slow_start.waiting = self.deliver_with(Chunk::deliver_batches)?.into();
+        }
+        self.slow_start.take().map_err(|error| SubscriptionEnd::Storage { reason: error.to_string() })
     }
 
     fn deliver_with<T>(

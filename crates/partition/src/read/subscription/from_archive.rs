@@ -5,7 +5,7 @@ use std::ops::Range;
 use liftbridge_types::Offset;
 
 use super::{Subscription, bytes_of, fetched};
-use crate::archive_reads::ArchivedBlock;
+use crate::archive_reads::{ArchivedBlock, ReadClient};
 use crate::errors::SubscriptionEnd;
 use crate::read::position::ReadRange;
 
@@ -21,6 +21,10 @@ pub(super) struct ColdRead {
     ahead: usize,
     /// Offsets that are damaged in the local files.
     pub(super) damaged_here: Range<Offset>,
+    /// Set if the subscription lasts only for one request of this client.
+    client: Option<ReadClient>,
+    /// Whether the block of that request is not in memory yet.
+    pub(super) is_on_its_way: bool,
 }
 
 impl ColdRead {
@@ -31,6 +35,33 @@ impl ColdRead {
 }
 
 impl Subscription {
+    /// Makes it one request of a client that comes back. [`Self::next_committed`] then does not wait for the archive,
+    /// and [`Self::committed`] does.
+    pub fn serve_one_request(&mut self, client: ReadClient) {
+        self.cold.client = Some(client);
+    }
+
+    /// Waits until the start of `span` can be read without waiting for the archive.
+    pub(super) async fn wait_for_archive(&self, span: &Range<Offset>) {
+        if let Some((offset, client)) = self.next_in_archive(span).zip(self.cold.client) {
+            self.partition.wait_for_block(offset, client).await;
+        }
+    }
+
+    /// Gets the block that has `offset`, unless a single request would have to wait for it.
+    async fn fetch_block(&mut self, offset: Offset, reverse: bool) -> Result<(), String> {
+        // The client's next request would not know of damage in the local files, so it could not wait for this block.
+        if let Some(client) = self.cold.client.filter(|_| offset < self.view.log_start()) {
+            self.cold.block = self.partition.block_at_hand(&self.view, offset, client);
+            self.cold.is_on_its_way = self.cold.block.is_none();
+            return self.partition.archive_outage().filter(|_| self.cold.is_on_its_way).map_or(Ok(()), Err);
+        }
+        let Some((pointer, archive)) = self.partition.archive_with(&self.view, offset) else { return Ok(()) };
+        self.cold.block = Some(archive.block(pointer, offset, if reverse { 0 } else { self.cold.ahead }).await?);
+        self.cold.ahead = (2 * self.cold.ahead).clamp(2, AHEAD_MAX);
+        Ok(())
+    }
+
     /// The next offset of `span`, if it has to be read from the archive.
     pub(super) fn next_in_archive(&self, span: &Range<Offset>) -> Option<Offset> {
         let is_missing_here =
@@ -49,14 +80,10 @@ impl Subscription {
         self.reader = None;
         self.cold.block.take_if(|block| !block.offsets.contains(&offset));
         let Some(block) = &self.cold.block else {
-            let Some((pointer, archive)) = self.partition.archive_with(&self.view, offset) else { return Ok(()) };
-            let fetching = archive.block(pointer, offset, if reverse { 0 } else { self.cold.ahead }, None);
-            self.cold.block = fetching.await.map_err(|reason| SubscriptionEnd::Archive {
+            // Retention may move on meanwhile, so the caller looks again.
+            return self.fetch_block(offset, reverse).await.map_err(|reason| SubscriptionEnd::Archive {
                 reason: format!("{reason}. This server has the messages from offset {} on", self.view.log_start()),
-            })?;
-            self.cold.ahead = (2 * self.cold.ahead).clamp(2, AHEAD_MAX);
-            // Retention may have moved on meanwhile, so the caller looks again.
-            return Ok(());
+            });
         };
         let span = span.start.max(block.offsets.start)..span.end.min(block.offsets.end);
         match block.take(offset, reverse, self.form.read_bytes_target()) {

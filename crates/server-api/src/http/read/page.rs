@@ -1,6 +1,7 @@
 //! Reads that end: a page of JSON, and an export of NDJSON.
 
 use std::io;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::header;
@@ -17,6 +18,10 @@ use crate::http::refusal::Refusal;
 
 /// A page is full at this size.
 const PAGE_BYTES_TARGET: usize = 1024 * 1024;
+/// How long a page that has messages waits for more of them from the archive.
+const ARCHIVE_PATIENCE: Duration = Duration::from_secs(1);
+/// The same for an empty page. A store that fails is reported earlier, after `storage.tiered.read.timeout`.
+const ARCHIVE_WAIT_MAX: Duration = Duration::from_secs(300);
 /// An export is sent in pieces of about this size.
 const PIECE_BYTES_TARGET: usize = 64 * 1024;
 
@@ -25,12 +30,22 @@ pub(super) async fn page(api: &Api, request: &ReadRequest) -> Result<Response, R
     let (begun, stopping) = (Instant::now(), &api.lifetime.stopping);
     let (mut json, mut gaps, mut count) = (br#"{"messages":["#.to_vec(), Vec::new(), 0);
     while count < request.limit && json.len() < PAGE_BYTES_TARGET {
-        if reader.fill().await? {
+        if reader.fill_without_archive().await? {
             let is_gap = reader.is_gap_next() == Some(true);
             count += u64::from(!is_gap);
             let list = if is_gap { &mut gaps } else { &mut json };
             list.extend((list.last() == Some(&b'}')).then_some(b','));
             reader.take(list);
+            continue;
+        }
+        if reader.waits_for_archive() {
+            let patience = if count > 0 || !gaps.is_empty() { ARCHIVE_PATIENCE } else { ARCHIVE_WAIT_MAX };
+            match stopping.run_until_cancelled(timeout_at(begun + patience, reader.wait_for_news())).await {
+                Some(Ok(news)) => news?,
+                _ if count > 0 || !gaps.is_empty() => break,
+                Some(Err(_)) => return Err(Refusal::unavailable("archived messages have not come yet: try again")),
+                None => return Err(Refusal::stopping()),
+            }
             continue;
         }
         let deadline = begun + if reader.trouble().is_some() { request.wait.max(PATIENCE) } else { request.wait };

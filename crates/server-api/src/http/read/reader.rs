@@ -3,7 +3,7 @@
 //! It holds the messages of one read at a time, however many partitions there are. It reads again only when these are
 //! taken, so a slow client slows only its own reads.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, Fuse, OptionFuture};
@@ -47,6 +47,8 @@ pub(in crate::http) struct Reader {
     due: VecDeque<usize>,
     fetching: Option<(usize, BoxFuture<'static, Result<Fetched, Refusal>>)>,
     waiting: FuturesUnordered<BoxFuture<'static, Result<usize, Refusal>>>,
+    /// The waiting partitions whose next messages are on their way from the archive.
+    arriving: BTreeSet<usize>,
     /// Why partitions could not be read when they were last tried.
     troubles: BTreeMap<usize, Refusal>,
     /// For a read that ends: where each partition ended when it was first read.
@@ -102,6 +104,7 @@ impl Reader {
             due,
             fetching: None,
             waiting: FuturesUnordered::new(),
+            arriving: BTreeSet::new(),
             troubles: BTreeMap::new(),
             ends: None,
         })
@@ -161,8 +164,30 @@ impl Reader {
 
     /// Reads until an item is at hand. `false` if all partitions are read to their end, or cannot be read.
     pub(in crate::http) async fn fill(&mut self) -> Result<bool, Refusal> {
+        while !self.fill_without_archive().await? {
+            if !self.waits_for_archive() {
+                return Ok(false);
+            }
+            self.wait_for_news().await?;
+        }
+        Ok(true)
+    }
+
+    /// Whether messages are on their way from the archive.
+    pub(super) fn waits_for_archive(&self) -> bool {
+        !self.arriving.is_empty()
+    }
+
+    /// Like [`Self::fill`], but does not wait for such messages.
+    pub(super) async fn fill_without_archive(&mut self) -> Result<bool, Refusal> {
         while self.at_hand.is_empty() {
             if self.fetching.is_none() {
+                // The cache holds a block that has come for a limited time only.
+                while self.waits_for_archive()
+                    && let Some(Some(index)) = self.waiting.next().now_or_never()
+                {
+                    self.due.push_back(index?);
+                }
                 let Some(index) = self.due.pop_front() else { return Ok(false) };
                 let (source, partition, start) =
                     (Arc::clone(&self.source), self.partition(index), at(self.position.offsets[index]));
@@ -176,6 +201,7 @@ impl Reader {
             let Some((index, fetching)) = &mut self.fetching else { continue };
             let (index, fetched) = (*index, fetching.await);
             self.fetching = None;
+            self.arriving.remove(&index);
             match fetched {
                 Ok(fetched) => self.take_in(index, fetched),
                 Err(refusal) if refusal.code == Code::Unavailable => {
@@ -238,6 +264,13 @@ impl Reader {
             (index, Item::Message(record), after)
         }));
         *self.at_hand.back_mut().map_or(&mut self.position.offsets[index], |(.., after)| after) = next;
+        if next == asked && next < high_watermark {
+            let arrival = Arc::clone(&self.source).wait_for_archive(self.partition(index), next);
+            self.waiting.push(arrival.map(move |()| Ok(index)).boxed());
+            self.arriving.insert(index);
+            self.ends.iter_mut().for_each(|ends| _ = ends.entry(index).or_insert(high_watermark));
+            return;
+        }
         match &mut self.ends {
             Some(ends) => {
                 let end = high_watermark.min(*ends.entry(index).or_insert(high_watermark));

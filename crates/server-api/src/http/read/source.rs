@@ -18,6 +18,8 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// How long one request to a leader waits for a message.
 const WAIT_TIME: Duration = Duration::from_secs(20);
+/// The same for archived messages. After it the reader learns whether the store has failed.
+const ARCHIVE_WAIT_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Source {
@@ -58,6 +60,13 @@ impl Source {
                 }
                 found => return found.map(|fetched| fetched.start),
             }
+        }
+    }
+
+    /// Waits for a while for the archived messages at `next`. The next read meets any error again.
+    pub(super) async fn wait_for_archive(self: Arc<Self>, partition: u32, next: Offset) {
+        if self.fetch(partition, at(next), FetchGoal::Wait(ARCHIVE_WAIT_TIME)).await.is_err() {
+            sleep(RETRY_PAUSE).await;
         }
     }
 

@@ -61,7 +61,7 @@ impl Client {
     }
 
     /// Moves a group of Kafka's clients that has no members. In each partition it goes on at the offset, and `None`
-    /// deletes its offset there. A group that does not exist is created, and one that is left without offsets is deleted.
+    /// deletes its offset there. A new id makes a group, and a group that is left without offsets is deleted.
     ///
     /// # Errors
     /// When the group has members, a partition does not exist, or the coordinator does not answer.

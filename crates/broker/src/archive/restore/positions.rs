@@ -155,8 +155,8 @@ async fn store_for_kafka(
                     let records = changes.changes.into_iter().map(|change| (home, groups.encode(change, now)));
                     publish(broker, KAFKA_GROUPS, records.collect()).await?;
                     note = Some(
-                        "servers of an older release coordinate some of Kafka's groups. Restart these servers before the \
-                         consumers start, or the groups lose their restored offsets"
+                        "servers of an older release coordinate some of Kafka's groups. Restart these servers before \
+                         the consumers start, or the groups lose their restored offsets"
                             .to_owned(),
                     );
                 }

@@ -267,16 +267,7 @@ impl Failure {
             Self::Subscribe(SubscribeError::DataLoss { go_on: Some(_), .. }) => {
                 Some("this command does that by itself")
             }
-            Self::NotAcknowledged { first: PublishError::Readonly { .. }, .. } => Some(READONLY_ADVICE),
-            Self::NotAcknowledged { first: PublishError::AckTimeout { .. }, .. } => Some("--timeout waits longer"),
-            Self::NotAcknowledged { first: PublishError::Internal { message }, .. }
-                if message.contains(TOO_FEW_IN_SYNC) =>
-            {
-                Some("--timeout waits longer; `--ack leader` stores with fewer copies, which a failure can lose")
-            }
-            Self::NotAcknowledged { first: PublishError::OutcomeUnknown { .. }, .. } => {
-                Some("`publish --ack all` publishes such messages again, and stores each only once")
-            }
+            Self::NotAcknowledged { first, .. } => publish_advice(first),
             Self::LogKeys(KeyFileError::Key { .. }) | Self::OpenLog(OpenError::Key(_)) | Self::Locked { .. } => {
                 Some("--key-file names the file with the master keys; --stored-as says where a copy was made")
             }
@@ -287,6 +278,21 @@ impl Failure {
             Self::Damaged { .. } => Some("a replica or a backup has the data; the rest of the log can be served"),
             _ => None,
         }
+    }
+}
+
+/// Advice for a message without an ack.
+fn publish_advice(error: &PublishError) -> Option<&'static str> {
+    match error {
+        PublishError::Readonly { .. } => Some(READONLY_ADVICE),
+        PublishError::AckTimeout { .. } => Some("--timeout waits longer"),
+        PublishError::Internal { message } if message.contains(TOO_FEW_IN_SYNC) => {
+            Some("--timeout waits longer; `--ack leader` stores with fewer copies, which a failure can lose")
+        }
+        PublishError::OutcomeUnknown { .. } => {
+            Some("`publish --ack all` publishes such messages again, and stores each only once")
+        }
+        _ => None,
     }
 }
 

@@ -1,6 +1,8 @@
 //! Tests messages that a broker did not take. They wait or go to another broker. If there is none in time, the
 //! publisher learns that they were certainly not stored.
 
+use liftbridge_proto::api::publish_async_error::Code as AsyncCode;
+
 use super::*;
 use crate::testing::Wire;
 

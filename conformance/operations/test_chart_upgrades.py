@@ -7,7 +7,6 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
 import pytest
-
 from server import run, wait_until
 from test_packages import CHART, by_kind, template
 

@@ -7,7 +7,6 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
-
 from server import DEADLINE, run, wait_until
 from stores import PROFILE, bucket
 

@@ -9,4 +9,5 @@ mod reading;
 mod replicas;
 mod scrubbing;
 mod syncing;
+mod tiers;
 mod upkeep;

@@ -12,7 +12,11 @@ use crate::errors::SubscribeError;
 use crate::partition::Partition;
 use crate::read::delivery::READ_BYTES_MODEST;
 use crate::read::read_budget::ReadShare;
+use crate::state::StateSnapshot;
 use crate::turn::PeerEvent;
+
+/// How often a search by time begins anew because the border between the tiers has moved.
+const SEARCHES_MAX: usize = 8;
 
 /// Committed batches. They count against the server's memory for reads until this is dropped.
 #[derive(Debug, Default)]
@@ -123,8 +127,25 @@ impl Partition {
 
     /// Finds a committed record by the time that Kafka's consumers see. Cancel safe: the next lookup goes on.
     pub async fn find_by_client_time(self: &Arc<Self>, goal: TimeGoal) -> Result<Option<TimedOffset>, ReadFailure> {
-        let (seen, view) = self.readable()?;
-        let cold = match self.before_files(&view) {
+        for _ in 0..SEARCHES_MAX {
+            let (seen, view) = self.readable()?;
+            let local_start = view.log_start();
+            let found = self.search_both_tiers(&seen, &view, goal).await?;
+            // Neither search has seen the records of files that left the disk in between.
+            if view.log_start() == local_start || self.before_files(&view).is_none() {
+                return Ok(found);
+            }
+        }
+        Err(ReadFailure::Storage("files have left the disk during each search by time: try again".to_owned()))
+    }
+
+    async fn search_both_tiers(
+        self: &Arc<Self>,
+        seen: &StateSnapshot,
+        view: &LogView,
+        goal: TimeGoal,
+    ) -> Result<Option<TimedOffset>, ReadFailure> {
+        let cold = match self.before_files(view) {
             Some((pointer, archive)) => archive.find_client_time(pointer, goal).await.map_err(ReadFailure::Storage)?,
             None => None,
         };
@@ -132,7 +153,7 @@ impl Partition {
             return Ok(cold);
         }
         // Only another leader can replace committed records.
-        let about = (seen.generation, seen.leadership);
+        let (about, end) = ((seen.generation, seen.leadership), seen.high_watermark);
         let notes = {
             let mut noted = self.time_notes.lock();
             noted.take_if(|(known, _)| *known != about);
@@ -140,7 +161,7 @@ impl Partition {
         };
         loop {
             let notes = Arc::clone(&notes);
-            let step = self.read_files(&view, move |view| notes.lock().search(view, goal, seen.high_watermark));
+            let step = self.read_files(view, move |view| notes.lock().search(view, goal, end));
             if let TimeSearch::Done(found) = step.await? {
                 return Ok(cold.filter(|cold| found.is_none_or(|found| found.time <= cold.time)).or(found));
             }

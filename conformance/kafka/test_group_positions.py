@@ -7,11 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 
 import httpx
-from confluent_kafka import KafkaException, TopicPartition
-from confluent_kafka.admin import NewTopic
-
 from brokers import Cluster
 from clients import Admin, commit, committed, consumer, numbered, produce
+from confluent_kafka import KafkaException, TopicPartition
+from confluent_kafka.admin import NewTopic
 from server import DEADLINE, wait_until
 
 # Their coordinators are on all servers of a cluster.
@@ -35,7 +34,8 @@ def positions(server, group, *flags):
 def metric(servers, name, group):
     """The sum over all servers."""
     pages = "".join(HTTP.get(f"{server.url}/metrics").text for server in servers)
-    return sum(map(float, re.findall(rf'^liftbridge_consumer_group_{name}\{{group="{group}".* (\S+)$', pages, re.M)))
+    line = rf'^liftbridge_consumer_group_{name}\{{group="{group}".* (\S+)$'
+    return sum(map(float, re.findall(line, pages, re.MULTILINE)))
 
 
 def console(server, page, **parameters):

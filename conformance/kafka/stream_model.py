@@ -79,14 +79,16 @@ class Stream:
         """What is wrong with a whole read of a partition. `start` is the start of its log after the read."""
         partition = self.partitions[number]
         offsets, newest = [it.offset for it in seen], partition.newest_offsets()
-        if not partition.start_min <= start <= partition.start_max:
-            yield f"the log starts at {start}, and not between {partition.start_min} and {partition.start_max}"
+        # Retention also passes offsets that compaction has emptied. So `start` is too late if a message is missing.
+        if not partition.start_min <= start <= len(partition.log):
+            yield f"the log starts at {start}, and not between {partition.start_min} and {len(partition.log)}"
         if offsets != sorted(set(offsets)) or not set(offsets) <= set(range(partition.start_min, len(partition.log))):
             yield f"the offsets {offsets} do not ascend from {partition.start_min} to before {len(partition.log)}"
             return
         for it in seen:
             yield from self.changes(it, partition.log[it.offset], began, ended)
-        for offset in sorted(set(range(start, len(partition.log))) - set(offsets)):
+        kept = {offset for offset in offsets if offset >= start}
+        for offset in sorted(set(range(min(start, partition.start_max), len(partition.log))) - kept):
             stored = partition.log[offset]
             is_replaced = self.was_compacted and stored.message.key is not None and newest[stored.message.key] > offset
             if not is_replaced and stored.expires(stored.sent) > ended:

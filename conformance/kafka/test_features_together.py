@@ -12,9 +12,8 @@ from contextlib import closing
 
 import httpx
 import pytest
-from confluent_kafka import TIMESTAMP_CREATE_TIME, KafkaError, KafkaException, TopicPartition
-
 from clients import consumer, produce
+from confluent_kafka import TIMESTAMP_CREATE_TIME, KafkaError, KafkaException, TopicPartition
 from server import DEADLINE, wait_until
 from stream_model import Message, Partition, Seen, Stored, Stream
 
@@ -142,7 +141,9 @@ class World:
         if messages[0].created is None:
             first = self.post(stream.name, number, messages)
         else:
-            records = [dict(key=it.key, value=it.value, timestamp=it.created, partition=number) for it in messages]
+            records = [
+                {"key": it.key, "value": it.value, "timestamp": it.created, "partition": number} for it in messages
+            ]
             # An idempotent producer needs half a second for its start, so few are.
             options = {"enable_idempotence": len(records) == 1, "compression_type": CODECS[len(log) % len(CODECS)]}
             first = produce(self.server, stream.name, records, **options)[0].offset()

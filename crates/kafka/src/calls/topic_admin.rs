@@ -80,10 +80,11 @@ async fn trim(
     asked: &DeleteRecordsPartition,
 ) -> Result<Offset, Failure> {
     let admitted = client.ask(Action::TrimPartition, topic)?;
-    if is_only_compacted(&client.topic(topic)?.overrides, broker.kafka().stream_defaults()) {
+    let stream = client.topic(topic)?;
+    let status = broker.kafka().led(&admitted, topic, asked.partition_index)?.status();
+    if is_only_compacted(&stream.overrides, broker.kafka().stream_defaults()) {
         return Err(ErrorCode::POLICY_VIOLATION.into());
     }
-    let status = broker.kafka().led(&admitted, topic, asked.partition_index)?.status();
     let before =
         if asked.offset == HIGH_WATERMARK { status.high_watermark } else { Offset::new(asked.offset.cast_unsigned()) };
     // Kafka Streams asks again and again, and each change would be an entry in the metadata log.

@@ -43,10 +43,10 @@ fn a_seed_is_one_run_and_another_seed_another() {
 }
 
 /// The same for clusters. The bugs were a snapshot that was there for one start only, a server that was never heard
-/// again, a failed sync that a restart forgot, a file `producers` that was never written after a read error, and
-/// one that was given up after a single read error.
+/// again, a failed sync that a restart forgot, a file `producers` that was never written after a read error, one
+/// that was given up after a single read error, and a reset of a log that cut committed records before it failed.
 const CLUSTERS_ONCE_BROKEN: &[(u64, u64)] =
-    &[(3_000_504, 293), (3_000_259, 600), (14_000_540, 505), (100_341, 457), (300_409, 316)];
+    &[(3_000_504, 293), (3_000_259, 600), (14_000_540, 505), (100_341, 457), (300_409, 316), (31_000_050, 448)];
 
 #[test]
 fn cluster_seeds_that_once_broke_a_rule_break_none_now() {

@@ -119,7 +119,7 @@ impl CommitLog {
     }
 
     /// Moves the log start to `log_start`. Returns how many segments were removed.
-    fn let_go_before(&mut self, log_start: Offset, high_watermark: Offset) -> Result<usize, AppendError> {
+    pub(super) fn let_go_before(&mut self, log_start: Offset, high_watermark: Offset) -> Result<usize, AppendError> {
         let segments = self.shared.segments();
         let count =
             segments.windows(2).take_while(|pair| matches!(pair, [_, next] if next.base() <= log_start)).count();

@@ -1,8 +1,8 @@
 //! Empties a log and lets it continue at a later offset.
 //!
-//! First the log is truncated to nothing. Then a checkpoint states that an empty log begins at the new start. After
-//! that, the old files, which are empty, are removed. A crash before the checkpoint leaves a shorter or empty log. A
-//! crash after it leaves an empty log that ends at the new start.
+//! Records that are not committed are cut off. Committed ones go as by retention, so the end of the log never falls
+//! below the high watermark: a replica that failed in between would give those offsets again. Then a checkpoint states
+//! that an empty log begins at the new start, and the empty file is removed.
 
 use liftbridge_types::Offset;
 
@@ -20,8 +20,12 @@ impl CommitLog {
     /// When the storage fails. The log is then read-only until it is opened again.
     pub fn reset(&mut self, start: Offset) -> Result<(), AppendError> {
         // After a trim, the log may start inside its first segment.
-        self.truncate(self.shared.segments().first().map_or(self.log_start(), |first| first.base()))?;
-        if start <= self.log_end() {
+        let first = self.shared.segments().first().map_or(self.log_start(), |first| first.base());
+        self.truncate(self.high_watermark().min(start).max(first))?;
+        let end = self.log_end();
+        if end > first {
+            self.remove_all_records()?;
+        } else if start <= end {
             return Ok(());
         }
         let result = self.begin_at(start);
@@ -29,6 +33,19 @@ impl CommitLog {
             AppendError::Storage(error) => self.fail(error),
             other => other,
         })
+    }
+
+    /// Leaves one empty segment at the log end.
+    fn remove_all_records(&mut self) -> Result<(), AppendError> {
+        let end = self.log_end();
+        self.trim(end, end)?;
+        self.remove_released()?;
+        // A full disk has room for the empty segment only now.
+        if self.shared.segments().last().is_some_and(|newest| newest.base() < end) {
+            self.roll()?;
+        }
+        self.let_go_before(end, end)?;
+        Ok(self.remove_released().map(drop)?)
     }
 
     fn begin_at(&mut self, start: Offset) -> Result<(), AppendError> {
@@ -123,9 +140,8 @@ mod tests {
     }
 
     #[test]
-    fn a_power_cut_at_any_operation_leaves_an_empty_or_a_shorter_log_and_never_records_of_the_old_one_after_the_new_start()
-     {
-        for after in 0..40 {
+    fn after_a_power_cut_at_any_operation_the_log_ends_at_its_high_watermark_or_at_the_new_start() {
+        for after in 0..80 {
             let volume = FaultyVolume::new(after);
             let mut log = open(&volume);
             for value in ["a", "b", "c"] {
@@ -138,7 +154,7 @@ mod tests {
             volume.crash();
             let log = open(&volume);
             let end = log.log_end().get();
-            assert!(end <= 3 || end == 100, "after {after}: ends at {end}");
+            assert!(end == 3 || end == 100, "after {after}: ends at {end}");
             assert!(!done || (log.log_start(), end) == (Offset::new(100), 100), "after {after}");
         }
     }

@@ -10,7 +10,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import pytest
-
 from server import DEADLINE, MIB, wait_until
 from tiers import create
 
@@ -95,11 +94,11 @@ def by_many_consumers(server):
 
 
 def by_pages(server):
-    got, query = [], {"from": "earliest"}
+    got, query = [], {"from": "earliest", "limit": 1}
     with httpx.Client(base_url=server.url, timeout=DEADLINE) as client:
         while (page := client.get("/v1/streams/old/messages", params=query).raise_for_status().json())["messages"]:
             got += [(message["partition"], message["offset"]) for message in page["messages"]]
-            query = {"from": page["next"]}
+            query["from"] = page["next"]
     return got
 
 

@@ -127,9 +127,10 @@ impl Archives {
         Block::of(block.offsets, downloaded).map(Some)
     }
 
-    /// The reader needs no offset before `next` any more.
+    /// The reader needs no offset before `next` any more. A holder that browses passes only the block that ends there,
+    /// because its earlier blocks may be those of another reader.
     pub fn pass(&self, holder: Holder, next: Offset) {
-        self.end_holds(holder, |want| want.end <= next);
+        self.end_holds(holder, |want| want.end == next || want.end < next && !holder.may_browse);
     }
 
     /// Becomes ready when a reader has passed a block. Holds also end with time, which this does not report.

@@ -106,6 +106,8 @@ impl Broker {
         let reader = subscription.reader();
         reader.serve_one_request(ReadClient::Unnamed);
         let start = reader.next_offset().unwrap_or_default();
+        // A page may have no room for all records of a fetch. So only the next fetch shows that a block is passed.
+        reader.partition().pass_blocks(start, ReadClient::Unnamed);
         let mut fetched = Fetched { start, next: start, ..Fetched::default() };
         let done = match goal {
             FetchGoal::Position => Ok(()),
@@ -115,12 +117,6 @@ impl Broker {
             }
         };
         fetched.high_watermark = reader.partition().published_state().seen().high_watermark;
-        if goal == FetchGoal::Records {
-            // A page may have no room for all the records, and the next page then needs the same block. But a reader
-            // that has reached the end may never come back.
-            let passed = if fetched.next >= fetched.high_watermark { fetched.next } else { start };
-            reader.partition().pass_blocks(passed, ReadClient::Unnamed);
-        }
         done.map(|()| fetched).map_err(|end| FetchError::unavailable(&end))
     }
 }

@@ -123,8 +123,8 @@ fn name_of(client: &Client, topic: &FetchTopic, version: i16) -> Result<String, 
     }
 }
 
-/// Reads until there are `min_bytes`, a partition has an error, nothing more fits, or the time is over. No read waits for
-/// the archive: all partitions wait together, for commits and for blocks alike.
+/// Reads until there are `min_bytes`, a partition has an error, nothing more fits, or the time is over. No read waits
+/// for the archive: all partitions wait together, for commits and for blocks alike.
 async fn gather(
     client: &Client,
     request: &Request,

@@ -246,7 +246,7 @@ impl Subscription {
     }
 
     fn is_at_end(&self) -> bool {
-        self.cold.is_on_its_way
+        self.is_request_served()
             || self.reading.is_none() && self.range.step(&self.partition.published_state().seen()) == Step::Wait
     }
 

@@ -155,7 +155,16 @@ impl PositionArguments {
                 _ => Ok(offset),
             },
             Start::NewOnly => end().await,
-            Start::Latest => Ok(end().await?.previous().unwrap_or_default()),
+            Start::Latest => {
+                // The last offsets may have no message. Only the leader of a running partition can tell.
+                let Some(last) = end().await?.previous() else { return Ok(Offset::ZERO) };
+                let newest = Subscribe::new(name.stream.clone()).partition(name.partition).start(to);
+                match client.subscribe(newest.stop(Stop::Offset(last))).await {
+                    Ok(mut messages) => Ok(messages.next().await.transpose()?.map_or(last, |message| message.offset)),
+                    Err(SubscribeError::NothingToRead { .. } | SubscribeError::Paused(_)) => Ok(last),
+                    Err(error) => Err(error.into()),
+                }
+            }
             Start::Time(_) => {
                 let PartitionName { stream, partition } = name;
                 let mut subscribe = Subscribe::new(stream.clone()).partition(*partition).start(to).stop(Stop::Latest);

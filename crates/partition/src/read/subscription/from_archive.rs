@@ -24,7 +24,7 @@ pub(super) struct ColdRead {
     /// Set if the subscription lasts only for one request of this client.
     client: Option<ReadClient>,
     /// Whether the block of that request is not in memory yet.
-    pub(super) is_on_its_way: bool,
+    is_on_its_way: bool,
 }
 
 impl ColdRead {
@@ -39,6 +39,12 @@ impl Subscription {
     /// and [`Self::committed`] does.
     pub fn serve_one_request(&mut self, client: ReadClient) {
         self.cold.client = Some(client);
+    }
+
+    /// Whether a single request has to end here: its block is on its way, or read to its end.
+    pub(super) fn is_request_served(&self) -> bool {
+        let is_read = |block: &ArchivedBlock| self.next_offset().is_some_and(|next| next >= block.offsets.end);
+        self.cold.client.is_some() && (self.cold.is_on_its_way || self.cold.block.as_ref().is_some_and(is_read))
     }
 
     /// Waits until the start of `span` can be read without waiting for the archive.

@@ -275,6 +275,11 @@ impl Reader {
             Some(ends) => {
                 let end = high_watermark.min(*ends.entry(index).or_insert(high_watermark));
                 self.due.extend((next < end).then_some(index));
+                if next >= end && next > asked && self.position.offsets.len() > 1 {
+                    // No later read tells the leader that its cache can have the last block back for other partitions.
+                    let (source, partition) = (Arc::clone(&self.source), self.partition(index));
+                    tokio::spawn(async move { source.fetch(partition, at(next), FetchGoal::Position).await });
+                }
             }
             None if next < high_watermark => self.due.push_back(index),
             None => {

@@ -22,7 +22,6 @@ use std::sync::{Arc, Weak};
 
 pub use calls::{Backup, ChangeArchive};
 pub use imports::{BeginImport, ImportBatches};
-pub(crate) use restore::is_half_restored;
 pub use restore::{Restore, RestoreMode, Restored, RestoredStream};
 pub use status::{ArchiveStatus, LaggingPartition};
 

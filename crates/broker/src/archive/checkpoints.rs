@@ -10,10 +10,10 @@ use liftbridge_tiered_storage::metrics::LAST_CATALOGUE;
 use liftbridge_types::{ObjectId, Timestamp};
 use tokio::time::Instant;
 
-use super::inflows::Inflow;
 use crate::archive_access::Task;
 use crate::errors::ArchiveCallError;
 use crate::node::Node;
+use crate::streams::Inflow;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// A regular catalogue waits so long for the slowest server.

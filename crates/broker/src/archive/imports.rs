@@ -10,10 +10,10 @@ use liftbridge_metadata_raft::{self as metadata, ARCHIVE_LEVEL, Command, Partiti
 use liftbridge_types::{Offset, PartitionId, StreamName, Timestamp};
 
 use super::calls::ChangeArchive;
-use super::inflows::Inflow;
 use crate::broker::AdminCalls;
 use crate::errors::ArchiveCallError;
 use crate::requests::{CreateStream, ReplicationFactor};
+use crate::streams::Inflow;
 use crate::streams::is_reserved;
 
 /// How long a request waits for the commit of an earlier one.

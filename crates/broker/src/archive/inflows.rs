@@ -12,7 +12,7 @@ use liftbridge_metadata_raft::{
 };
 use liftbridge_tiered_storage::ArchiveError;
 use liftbridge_types::{
-    AckPolicy, ArchiveId, ArchivePointer, PartitionId, SettingOverrides, StreamId, StreamName, Timestamp, TopicConfigs,
+    AckPolicy, ArchivePointer, PartitionId, SettingOverrides, StreamId, StreamName, Timestamp, TopicConfigs,
     duration_text,
 };
 use tokio::time::Instant;
@@ -22,6 +22,7 @@ use crate::broker::Broker;
 use crate::errors::ArchiveCallError;
 use crate::node::Node;
 use crate::requests::AppendBatches;
+use crate::streams::Inflow;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest time between two looks at the catalogues of mounted clusters.
@@ -30,48 +31,6 @@ const BLOCKS_AHEAD: usize = 4;
 /// A stream in use has messages that are slightly past its retention, because whole blocks are removed. They may be
 /// older by this fraction of the limit.
 const RETENTION_SLACK_DIVISOR: u32 = 10;
-
-/// Why the servers write to a stream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Inflow {
-    /// A restore is giving it its pointers.
-    Restore,
-    /// Its leaders copy restored messages into their logs.
-    Copy,
-    /// An import sends it batches.
-    Import,
-    /// It is a fixed state of another stream.
-    Pinned,
-    /// It follows this stream in this archive.
-    Mount(ArchiveId, StreamId),
-}
-
-impl Inflow {
-    pub(super) fn of(configs: &TopicConfigs) -> Option<Self> {
-        let text: String = configs.get(TopicConfigs::INFLOW)?;
-        if let ["mount", archive, stream] = text.split(' ').collect::<Vec<_>>()[..] {
-            return Some(Self::Mount(ArchiveId(archive.parse().ok()?), StreamId::new(stream.parse().ok()?)));
-        }
-        [Self::Restore, Self::Copy, Self::Import, Self::Pinned].into_iter().find(|inflow| inflow.to_string() == text)
-    }
-
-    pub(super) fn is_mount(self) -> bool {
-        matches!(self, Self::Pinned | Self::Mount(..))
-    }
-}
-
-/// The text in the metadata. Never reuse one.
-impl fmt::Display for Inflow {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Restore => f.write_str("restore"),
-            Self::Copy => f.write_str("copy"),
-            Self::Import => f.write_str("import"),
-            Self::Pinned => f.write_str("pinned"),
-            Self::Mount(archive, stream) => write!(f, "mount {} {}", archive.0, stream.get()),
-        }
-    }
-}
 
 fn set_inflow(configs: &mut TopicConfigs, inflow: Option<Inflow>) {
     configs.set(TopicConfigs::MIRROR, if inflow.is_some() { "true" } else { "" });

@@ -11,8 +11,8 @@ use liftbridge_partition::{Partition, ReadFailure, RunState, retention_limits};
 use liftbridge_tiered_storage::{ArchiveError, Job, LeaderLog, LogRead, Round};
 use liftbridge_types::{ObjectId, Offset};
 
-use super::inflows::Inflow;
 use crate::node::Node;
+use crate::streams::Inflow;
 use crate::streams::LocalStream;
 
 const READ_BYTES: usize = 1024 * 1024;

@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
-use liftbridge_metadata_raft::{ARCHIVE_LEVEL, CataloguedStream, Command, DeleteStream, SetReadonly, Stream};
+use liftbridge_metadata_raft::{ARCHIVE_LEVEL, CataloguedStream, Command, DeleteStream, SetReadonly};
 use liftbridge_types::{StreamId, Timestamp};
 use tokio::time::Instant;
 
-use super::inflows::Inflow;
 use crate::broker::AdminCalls;
 use crate::errors::ArchiveCallError;
 use crate::node::Node;
+use crate::streams::{Inflow, is_half_restored};
 use plan::{Plan, Planned};
 
 /// How long the answer waits for copies. They go on afterwards.
@@ -169,12 +169,6 @@ async fn create(node: &Node, plan: &Plan, stream: &CataloguedStream) -> Result<S
 /// Compaction needs the whole log on the disk. A mount only reads from the store.
 fn is_copied(mode: RestoreMode, stream: &CataloguedStream) -> bool {
     mode == RestoreMode::Copy || !mode.is_mount() && stream.pointers.iter().any(|pointer| pointer.is_compacted)
-}
-
-/// Whether the restore of the stream is under way, or was interrupted. The stream has never taken a publish, and may
-/// lack the positions of its groups.
-pub(crate) fn is_half_restored(stream: &Stream) -> bool {
-    Inflow::of(&stream.overrides.topic_configs) == Some(Inflow::Restore)
 }
 
 /// Waits for the copy of a stream, and makes its partitions read-only that were.

@@ -7,10 +7,10 @@ use liftbridge_metadata_raft::Partition as AgreedPartition;
 use liftbridge_tiered_storage::Size;
 use liftbridge_types::{ArchivePointer, Offset, PartitionId, StreamName, StreamSettings, duration_text, readable_size};
 
-use super::inflows::Inflow;
 use super::jobs::lack_of_key;
 use crate::archive_access::time_text;
 use crate::broker::AdminCalls;
+use crate::streams::Inflow;
 
 const LAGGING_MAX: usize = 10;
 

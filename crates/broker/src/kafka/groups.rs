@@ -11,13 +11,13 @@ use liftbridge_types::PartitionId;
 use tokio::time::{Instant, sleep};
 
 use super::GroupLogError;
-use crate::archive::is_half_restored;
 use crate::broker::KafkaCalls;
 use crate::kafka_groups::{
     KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError, KafkaMove, KafkaOffsetChange,
     KafkaOffsetChanges, MoveKafkaGroup, partition_of_kafka_group,
 };
 use crate::publish::CATCHING_UP_PATIENCE;
+use crate::streams::is_half_restored;
 
 /// How long a move looks for the coordinator. Its client asks again.
 const MOVE_PATIENCE: Duration = Duration::from_secs(3);

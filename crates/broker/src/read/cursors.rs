@@ -33,8 +33,8 @@ use of_groups::CATCHING_UP_PATIENCE;
 use partition::{CursorPartition, PATIENCE, Turn};
 use tokio::sync::oneshot;
 
-use crate::archive::is_half_restored;
 use crate::broker::CursorCalls;
+use crate::streams::is_half_restored;
 use crate::streams::{CURSORS, LocalPartition};
 
 pub use circumstances::Circumstances;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use crate::archive_reads::ReadClient;
 use crate::errors::SubscribeError;
 use crate::partition::Partition;
-use crate::read::delivery::READ_BYTES_MODEST;
+use crate::read::delivery::{Hidden, READ_BYTES_MODEST, tombstones_from};
 use crate::read::read_budget::ReadShare;
 use crate::state::StateSnapshot;
 use crate::turn::PeerEvent;
@@ -66,7 +66,7 @@ impl Partition {
         client: ReadClient,
     ) -> Result<ReadBatches, ReadFailure> {
         let (seen, view) = self.readable()?;
-        let tombstones_from = self.tombstones_from(&view);
+        let tombstones_from = tombstones_from(self.published_state(), &view);
         let (mut end, server) = (seen.high_watermark, &self.context.server);
         let (batches, share) = if let Some(batches) = view.read_tail(start, end, bytes_max) {
             let share = server.read_budget.share(batches.iter().map(|batch| batch.bytes().len()).sum());
@@ -80,7 +80,7 @@ impl Partition {
             };
             (batches, share)
         };
-        let hidden = self.hidden(&view, tombstones_from);
+        let hidden = Hidden::now(&self.context, &view, tombstones_from);
         let visible =
             |batch: Batch| batch.part(&(Offset::ZERO..end))?.map(|part| hidden.taken_out_of(part)).transpose();
         let batches: Result<Vec<_>, _> = batches.into_iter().map(visible).filter_map(Result::transpose).collect();

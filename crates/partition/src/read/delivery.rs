@@ -9,12 +9,12 @@ use bytes::Bytes;
 use liftbridge_commitlog::{Batch, BatchError, LogView, Record, Records};
 use liftbridge_types::{Header, Offset, Timestamp};
 
+use crate::context::PartitionContext;
 use crate::errors::{GoOn, SubscriptionEnd};
-use crate::partition::Partition;
 use crate::read::position::ReadRange;
 use crate::read::read_budget::ReadShare;
 use crate::requests::Delivery;
-use crate::state::{RunState, StateSnapshot};
+use crate::state::{PublishedState, RunState, StateSnapshot};
 
 /// Most records in one delivery.
 const DELIVERY_RECORDS_MAX: usize = 1024;
@@ -100,38 +100,35 @@ impl ReadRange {
 /// Tells which of the stored records are not delivered.
 #[derive(Clone, Copy)]
 pub(crate) struct Hidden<'a> {
-    partition: &'a Partition,
+    state: &'a PublishedState,
     /// The log the records are in.
     view: &'a LogView,
     /// Records whose time to live has ended by now are hidden.
     now: Timestamp,
-    /// [`Partition::tombstones_from`] before the read began. The reader may have values that were removed since.
+    /// [`tombstones_from`] before the read began. The reader may have values that were removed since.
     tombstones_from: Offset,
 }
 
-impl Partition {
-    /// Tombstones from this offset on are delivered even if their time has ended, because a reader may get an older
-    /// record of their keys. The settings do not count: they can change between a value and its tombstone.
-    pub(super) fn tombstones_from(&self, view: &LogView) -> Offset {
-        // Compaction has compared only the local files. Readers get the archive's copy of the records before those
-        // files, and of damaged ones.
-        let state = self.published_state();
-        let reads_archive = state.archived().is_some_and(|pointer| {
-            let local_start = view.log_start();
-            pointer.log_start(local_start) < local_start || state.has_failed().1
-        });
-        if reads_archive { Offset::ZERO } else { view.compared_end() }
-    }
-
-    /// What is hidden now from a reader that began with this result of [`Self::tombstones_from`].
-    pub(super) fn hidden<'a>(&'a self, view: &'a LogView, tombstones_from: Offset) -> Hidden<'a> {
-        Hidden { partition: self, view, now: self.context.server.now(), tombstones_from }
-    }
+/// Tombstones from this offset on are delivered even if their time has ended, because a reader may get an older record
+/// of their keys. The settings do not count: they can change between a value and its tombstone.
+pub(super) fn tombstones_from(state: &PublishedState, view: &LogView) -> Offset {
+    // Compaction has compared only the local files. Readers get the archive's copy of the records before those files,
+    // and of damaged ones.
+    let reads_archive = state.archived().is_some_and(|pointer| {
+        let local_start = view.log_start();
+        pointer.log_start(local_start) < local_start || state.has_failed().1
+    });
+    if reads_archive { Offset::ZERO } else { view.compared_end() }
 }
 
-impl Hidden<'_> {
+impl<'a> Hidden<'a> {
+    /// What is hidden now from a reader that began with this result of [`tombstones_from`].
+    pub(super) fn now(context: &'a PartitionContext, view: &'a LogView, tombstones_from: Offset) -> Self {
+        Self { state: &context.published_state, view, now: context.server.now(), tombstones_from }
+    }
+
     fn contains(self, record: &Record) -> bool {
-        let needed_from = || self.tombstones_from.min(self.partition.tombstones_from(self.view));
+        let needed_from = || self.tombstones_from.min(tombstones_from(self.state, self.view));
         self.view.has_expired(record, self.now) && !(record.is_tombstone() && record.offset >= needed_from())
     }
 

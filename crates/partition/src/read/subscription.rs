@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use crate::errors::{DamagedTier, SubscriptionEnd};
 use crate::partition::Partition;
 use crate::read::batch_reads::ReadFailure;
-use crate::read::delivery::{Chunk, Form, Hidden, READ_BYTES_MODEST, Step, record_bytes};
+use crate::read::delivery::{Chunk, Form, Hidden, READ_BYTES_MODEST, Step, record_bytes, tombstones_from};
 use crate::read::position::ReadRange;
 use crate::read::read_budget::ReadShare;
 use crate::requests::{BatchDelivery, Delivery, PartitionRoute};
@@ -116,7 +116,7 @@ impl Subscription {
         partition.published_state().count_subscription(true);
         let form = Form::Records { reverse: matches!(range, ReadRange::Reverse { .. }) };
         Self {
-            tombstones_from: partition.tombstones_from(&view),
+            tombstones_from: tombstones_from(partition.published_state(), &view),
             partition,
             view,
             generation,
@@ -299,7 +299,7 @@ impl Subscription {
         if chunk.begins_before(self.view.log_start()) {
             chunk.let_go_before(self.partition.log_start(&self.view));
         }
-        let hidden = self.partition.hidden(&self.view, self.tombstones_from);
+        let hidden = Hidden::now(&self.partition.context, &self.view, self.tombstones_from);
         let delivery = deliver(chunk, &mut self.range, hidden);
         let delivery = delivery.map_err(|error| SubscriptionEnd::Storage { reason: error.to_string() })?;
         if delivery.is_empty() {

@@ -8,9 +8,10 @@ use liftbridge_tiered_storage::{Archives, Folder, clusters_in};
 use liftbridge_types::{ArchivePointer, SettingOverrides, StreamName, Subject, Timestamp, TopicConfigs, matches_name};
 
 use super::state::{Origin, State};
-use super::{Restore, RestoreMode, Restored, RestoredStream, is_half_restored};
+use super::{Restore, RestoreMode, Restored, RestoredStream};
 use crate::errors::ArchiveCallError::{self, Refused};
 use crate::node::Node;
+use crate::streams::is_half_restored;
 use crate::streams::is_reserved;
 
 /// The memory for the blocks that a restore itself reads.

@@ -1,0 +1,54 @@
+//! The mark of a stream that only the servers write to: a restore, an import or a mount.
+
+use std::fmt;
+
+use liftbridge_metadata_raft::Stream;
+use liftbridge_types::{ArchiveId, StreamId, TopicConfigs};
+
+/// Why the servers write to a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Inflow {
+    /// A restore is giving it its pointers.
+    Restore,
+    /// Its leaders copy restored messages into their logs.
+    Copy,
+    /// An import sends it batches.
+    Import,
+    /// It is a fixed state of another stream.
+    Pinned,
+    /// It follows this stream in this archive.
+    Mount(ArchiveId, StreamId),
+}
+
+impl Inflow {
+    pub(crate) fn of(configs: &TopicConfigs) -> Option<Self> {
+        let text: String = configs.get(TopicConfigs::INFLOW)?;
+        if let ["mount", archive, stream] = text.split(' ').collect::<Vec<_>>()[..] {
+            return Some(Self::Mount(ArchiveId(archive.parse().ok()?), StreamId::new(stream.parse().ok()?)));
+        }
+        [Self::Restore, Self::Copy, Self::Import, Self::Pinned].into_iter().find(|inflow| inflow.to_string() == text)
+    }
+
+    pub(crate) fn is_mount(self) -> bool {
+        matches!(self, Self::Pinned | Self::Mount(..))
+    }
+}
+
+/// The text in the metadata. Never reuse one.
+impl fmt::Display for Inflow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Restore => f.write_str("restore"),
+            Self::Copy => f.write_str("copy"),
+            Self::Import => f.write_str("import"),
+            Self::Pinned => f.write_str("pinned"),
+            Self::Mount(archive, stream) => write!(f, "mount {} {}", archive.0, stream.get()),
+        }
+    }
+}
+
+/// Whether the restore of the stream is under way, or was interrupted. The stream has never taken a publish, and may
+/// lack the positions of its groups.
+pub(crate) fn is_half_restored(stream: &Stream) -> bool {
+    Inflow::of(&stream.overrides.topic_configs) == Some(Inflow::Restore)
+}

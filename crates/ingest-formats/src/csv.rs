@@ -122,7 +122,7 @@ impl Csv {
         // With a single column, a value may well be the same word as the name.
         self.header = (is_header && columns.names.len() > 1).then(|| without_line_end(row).to_vec());
         self.columns = Some(columns);
-        if is_header && self.fields.iter().any(|field| field.is_quoted) {
+        if is_header && self.fields.iter().all(|field| field.is_quoted) {
             self.quoting = Quoting::Certain;
         }
         Ok(Step::Passed(if is_header { used } else { 0 }))

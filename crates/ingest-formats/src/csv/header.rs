@@ -37,31 +37,24 @@ pub(super) fn check(first: &[String], later: &[Vec<String>], names: &OptionNames
         "some columns have no name here, and all have one in the next row"
     } else if is_next_header && has_twins(first) {
         "several columns have the same name here, and none in the next row"
-    } else if !has_values(next) && has_text_above_values(next, later.get(1..).unwrap_or_default()) {
-        "the next row has text above a column of numbers, like a second header"
     } else {
         return Ok(());
     };
     Err(Fault::new(format!("{reason}: say `{skip}` if the header is further down, or `{header_first}` if this is it")))
 }
 
-/// A field that shows the row to be data. Years or dates can be names, as in `country,2023,2024`. Then there are
-/// several, and the next row has something else below them.
+/// A field that shows the row to be data. A year or several dates can be names, as in `country,2023`. Then the next
+/// row has something else below them.
 fn value_among<'a>(first: &'a [String], next: &[String]) -> Option<&'a String> {
     let values = || first.iter().enumerate().filter(|(_, field)| is_value(field));
     let is_series = values().count() > 1;
     let is_name = |column: usize, own: Look| {
-        is_series && column > 0 && own != Look::Plain && next.get(column).is_some_and(|below| look(below) != own)
+        (is_series || own == Look::Year)
+            && column > 0
+            && own != Look::Plain
+            && next.get(column).is_some_and(|below| look(below) != own)
     };
     values().find(|(column, field)| !is_name(*column, look(field))).map(|(_, field)| field)
-}
-
-/// Whether `row` has text in a column where each of several `later` rows has a number or a date.
-fn has_text_above_values(row: &[String], later: &[Vec<String>]) -> bool {
-    const NO_VALUE: [&str; 10] = ["", "-", "?", "na", "n/a", "#n/a", "nan", "none", "null", "unknown"];
-    let mut texts = row.iter().enumerate().filter(|(_, field)| !NO_VALUE.contains(&&*field.to_lowercase()));
-    let has_values = |column: usize| later.iter().all(|row| row.get(column).is_some_and(|field| is_value(field)));
-    later.len() > 1 && texts.any(|(column, _)| has_values(column))
 }
 
 fn look(field: &str) -> Look {

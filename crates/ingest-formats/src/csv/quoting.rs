@@ -16,7 +16,7 @@ pub(super) enum Quoting {
     Likely,
     /// A field without quotes around it had a quote, which a spreadsheet would not have written.
     Doubted,
-    /// The header has quoted names.
+    /// All names in the header are quoted.
     Certain,
 }
 
@@ -45,7 +45,7 @@ impl Quoting {
         Err(undecided(&format!("the quote before `{}` would join several lines", shown(first_line)), options))
     }
 
-    /// Refuses a row whose quotes may belong to a value, unless this row or an earlier one needed quotes.
+    /// Refuses a row with quotes that a spreadsheet would not have needed, and a body that has quotes of both kinds.
     pub(super) fn check_needed(
         &mut self,
         row: &[u8],
@@ -57,18 +57,27 @@ impl Quoting {
             return Ok(());
         }
         if fields.iter().any(|field| !field.is_quoted && field.written(row).contains(&b'"')) {
+            if *self == Self::Likely {
+                return Err(undecided(
+                    "this row has a quote as a normal character, and an earlier one around a field",
+                    options,
+                ));
+            }
             *self = Self::Doubted;
         }
-        let quoted = || fields.iter().filter(|field| field.is_quoted).map(|field| field.written(row));
-        let Some(first) = quoted().next().filter(|_| *self != Self::Likely) else { return Ok(()) };
         // Between tabs, Excel also quotes a field for the separator of its CSV.
         let may_be_excel = delimiter == b'\t' && options.quotes == Quotes::Detected;
         let is_reason =
             |byte: &u8| [b'"', b'\r', b'\n', delimiter].contains(byte) || (may_be_excel && b",;".contains(byte));
-        if *self == Self::Doubted || !quoted().any(|text| text.is_empty() || text.iter().any(is_reason)) {
-            return Err(undecided(&format!("the quotes around `{}` may belong to the value", shown(first)), options));
+        for text in fields.iter().filter(|field| field.is_quoted).map(|field| field.written(row)) {
+            if *self == Self::Doubted || !(text.is_empty() || text.iter().any(is_reason)) {
+                return Err(undecided(
+                    &format!("the quotes around `{}` may belong to the value", shown(text)),
+                    options,
+                ));
+            }
+            *self = Self::Likely;
         }
-        *self = Self::Likely;
         Ok(())
     }
 }

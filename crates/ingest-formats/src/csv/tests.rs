@@ -170,6 +170,9 @@ fn quotes_between_tabs_or_bars_never_join_rows_or_leave_a_value_unless_the_form_
     assert_begin(&texts(&one_column, "title\n\"a\nb\""), &["line 2: the quote before `a` would join"]);
     assert_begin(&texts(&plain(), "a|b\nx|\"Hi, Tom\""), &["line 2: the quotes around"]);
     assert_begin(&texts(&plain(), "a\tb\nx\t12\"\ny\t\"Hi, Tom\""), &["{", "line 3: the quotes around"]);
+    assert_begin(&texts(&plain(), "a\tb\nx\t\"Hi, Tom\"\ny\t\"Heroes\""), &["{", "line 3: the quotes around"]);
+    assert_begin(&texts(&plain(), "a\tb\nx\t\"Hi, Tom\"\ny\t12\""), &["{", "line 3: this row has a quote"]);
+    assert_begin(&texts(&plain(), "\"a\"\tb\nx\t\"Rolling\ny\t12\""), &["line 2: the quote before `Rolling`"]);
     let unlikely = with(|options| options.quotes = Quotes::Unlikely);
     assert_begin(&texts(&unlikely, "a\tb\nx\t\"Hi, Tom\""), &["line 2: the quotes around `Hi, Tom` may belong"]);
 }
@@ -188,14 +191,12 @@ fn tabs_with_the_quotes_of_a_spreadsheet_need_no_option() {
 fn a_first_row_that_may_be_data_or_a_title_is_refused() {
     for (body, reason) in [
         ("Boston,23.5\nDenver,4", "line 1: the first row has the value `23.5`"),
-        ("Boston,2019\nDenver,4", "the value `2019`"),
+        ("Boston,2019\nDenver,2004", "the value `2019`"),
         ("Ann,2024-01-15,2024-02-01\nBob,2024-01-16,2024-02-02", "the value `2024-01-15`"),
         ("Ann;true\nBob;false", "the value `true`"),
         ("1,Anna\n2,Bob\n3,Cid", "the value `1`"),
         ("Exported,2024-06-01\nid,name\n1,a", "the value `2024-06-01`"),
         (",2024,2024\nid,a,b\n1,2,3", "the value `2024`"),
-        ("Report, March\nid,name\n1,a\n2,b", "like a second header"),
-        ("city,wind\n,km/h\nOslo,3\nRome,4", "like a second header"),
         ("sep=,\nOrder,,Customer\nid,price,name\n1,2,a", "line 2: some columns have no name"),
         ("Buyer,Buyer,Order,Order\nid,name,no,day\n1,a,2,3", "the same name"),
         ("Sales 2024\nid,name\n1,a", "are there lines above"),
@@ -208,6 +209,8 @@ fn a_first_row_that_may_be_data_or_a_title_is_refused() {
     for body in [
         "country,2023,2024\nCuba,1,2",
         "city,1/22/20,1/23/20\nOslo,0,1",
+        "country,2023\nCuba,83.2",
+        "name,zip\nann,SW1A\nbob,10115\ncy,80331",
         "time,T1,Z2\n1,2,3",
         "city,wind\nBern,NA\nOslo,3\nRome,4",
         ",a,b\n0,x,y",

@@ -166,20 +166,20 @@ class Comparison:
 
     def fetch(self):
         topic, partition = self.place()
-        offset = self.offset(partition)
+        offset, room = self.offset(partition), self.random.choice([1, 1 << 20])
 
         def view(answer):
             [it] = answer.responses[0].partitions
             batches = iter(MemoryRecords(bytes(it.records or b"")).next_batch, None)
             records = [(each.offset, each.timestamp, each.key, each.value) for one in batches for each in one]
             ends = None if it.error_code else (it.log_start_offset, it.high_watermark, it.last_stable_offset)
-            # How much one fetch has is the broker's choice.
-            return it.error_code, ends, [record for record in records if record[0] >= offset][:1]
+            # How much a fetch with too little room has is the broker's choice.
+            return it.error_code, ends, [record for record in records if record[0] >= offset][:room]
 
         asked = {
             "partition": partition,
             "fetch_offset": offset,
-            "partition_max_bytes": self.random.choice([1, 1 << 20]),
+            "partition_max_bytes": room,
         }
         topics = [{"topic": topic, "partitions": [asked]}]
         self.both("Fetch", 11, view, replica_id=-1, max_wait_ms=0, min_bytes=0, max_bytes=1 << 20, topics=topics)

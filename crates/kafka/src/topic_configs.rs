@@ -15,7 +15,7 @@ pub(crate) use own_configs::OwnConfigs;
 pub(crate) use table::ValueType;
 use table::{
     AFTER_MAX, AFTER_MAX_DEFAULT, BATCH_BYTES_DEFAULT, BEFORE_MAX, CLEANUP_POLICY, CONFIGS, DECOMPRESSED_BYTES_MAX,
-    LOG_APPEND_TIME, MAX_MESSAGE_BYTES, TIMESTAMP_TYPE,
+    DIFFERENCE_MAX, LOG_APPEND_TIME, MAX_MESSAGE_BYTES, TIMESTAMP_TYPE,
 };
 
 /// The source of a value that is set on the topic.
@@ -23,8 +23,9 @@ pub(crate) const TOPIC_SOURCE: i8 = 1;
 /// The source of every other value. Tools copy only those of the first kind to other clusters.
 pub(crate) const DEFAULT_SOURCE: i8 = 5;
 
-/// Kafka limits only the compressed size of a record. A batch may expand to this size, whatever the settings are.
-const EXPANDED_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Kafka limits only the compressed size of a record. Here a record may expand to what gRPC clients can read, which
+/// take 4 MiB by default. A larger one would stop them for good, so its topic has to allow it.
+const EXPANDED_BYTES_MAX: usize = 4_000_000;
 
 /// One config of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,8 +79,9 @@ impl ProduceRules {
     /// `now` is in milliseconds since 1970.
     pub(crate) fn of(settings: &StreamSettings, now: i64, message_bytes_max: usize) -> Self {
         let configs = &settings.topic_configs;
-        let first = configs.get(BEFORE_MAX).map_or(i64::MIN, |before| now.saturating_sub(before));
-        let last = now.saturating_add(configs.get(AFTER_MAX).unwrap_or(AFTER_MAX_DEFAULT));
+        let limit = |name| configs.get(name).or(configs.get(DIFFERENCE_MAX));
+        let first = limit(BEFORE_MAX).map_or(i64::MIN, |before| now.saturating_sub(before));
+        let last = now.saturating_add(limit(AFTER_MAX).unwrap_or(AFTER_MAX_DEFAULT));
         let append_time = configs.get::<String>(TIMESTAMP_TYPE).filter(|kind| kind == LOG_APPEND_TIME).map(|_| now);
         let own_bytes_max: Option<usize> = configs.get(MAX_MESSAGE_BYTES);
         Self {
@@ -105,7 +107,7 @@ impl ProduceRules {
         let mut rules = self.records.clone();
         if codec != Codec::None {
             let expanded = rules.message_bytes_max.max(EXPANDED_BYTES_MAX);
-            rules.message_bytes_max = self.decompressed_bytes_max.map_or(expanded, |own| own.min(expanded));
+            rules.message_bytes_max = self.decompressed_bytes_max.map_or(expanded, |own| own.min(MESSAGE_BYTES_LIMIT));
         }
         rules
     }

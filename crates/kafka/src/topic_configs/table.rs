@@ -11,6 +11,8 @@ pub(super) const LOCAL_RETENTION_MS: &str = "local.retention.ms";
 pub(super) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 pub(super) const AFTER_MAX: &str = "message.timestamp.after.max.ms";
 pub(super) const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
+/// In Kafka 3, this stands for the two above.
+pub(super) const DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
 pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 pub(super) const MIN_IN_SYNC: &str = "min.insync.replicas";
 pub(super) const REMOTE_COPY_DISABLE: &str = "remote.log.copy.disable";
@@ -55,6 +57,8 @@ pub(super) enum Values {
     OneOf(&'static [&'static str]),
     /// Any of these, with commas between them.
     SomeOf(&'static [&'static str]),
+    /// A release of Kafka, such as `2.8-IV1`.
+    Release,
     /// A list that Kafka's tools set while they move replicas.
     Throttled,
 }
@@ -66,7 +70,7 @@ impl Values {
             Self::Long(_) => ValueType::Long,
             Self::Ratio => ValueType::Double,
             Self::Flag | Self::Off => ValueType::Boolean,
-            Self::OneOf(_) => ValueType::Text,
+            Self::OneOf(_) | Self::Release => ValueType::Text,
             Self::SomeOf(_) | Self::Throttled => ValueType::List,
         }
     }
@@ -103,6 +107,11 @@ impl Values {
                     .all(|it| words.contains(&it))
                     .then(|| chosen.join(","))
                     .ok_or(format!("some of `{}`", words.join(",")))
+            }
+            Self::Release => {
+                let is_release =
+                    value.len() <= 16 && value.bytes().all(|it| it.is_ascii_digit() || b".-IV".contains(&it));
+                is_release.then(|| value.to_owned()).ok_or("a release such as `2.8-IV1`".to_owned())
             }
             Self::Throttled => {
                 let is_list =
@@ -156,6 +165,7 @@ pub(super) const CONFIGS: &[Config] = &[
     config(REMOTE_COPY_DISABLE, Values::Flag, "false"),
     config(REMOTE_STORAGE, Values::Flag, ""),
     config(BEFORE_MAX, Values::Long(0), FOR_EVER),
+    config(DIFFERENCE_MAX, Values::Long(0), FOR_EVER),
     config(TIMESTAMP_TYPE, Values::OneOf(&["CreateTime", LOG_APPEND_TIME]), "CreateTime"),
     config(TopicConfigs::DIRTY_RATIO_MIN, Values::Ratio, "0.5"),
     config(TopicConfigs::MIRROR, Values::Flag, "false"),
@@ -171,6 +181,8 @@ pub(super) const CONFIGS: &[Config] = &[
     config("follower.replication.throttled.replicas", Values::Throttled, ""),
     config("index.interval.bytes", Values::Int(0), "4096"),
     config("leader.replication.throttled.replicas", Values::Throttled, ""),
+    config("message.downconversion.enable", Values::Flag, "true"),
+    config("message.format.version", Values::Release, "3.0-IV1"),
     config("preallocate", Values::Flag, "false"),
     config("remote.copy.lag.bytes", Values::Long(-1), "-1"),
     config("remote.copy.lag.ms", Values::Long(-1), "0"),

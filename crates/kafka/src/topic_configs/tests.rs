@@ -146,3 +146,15 @@ fn the_size_of_a_record_is_limited_by_its_topic() {
     assert_eq!(limit(&[], Codec::Zstd), EXPANDED_BYTES_MAX);
     assert_eq!(limit(&[("max.decompressed.message.bytes", "70")], Codec::Zstd), 70);
 }
+
+#[test]
+fn a_topic_of_kafka_3_keeps_its_policy_and_its_limit_on_times() {
+    let old = created(&[
+        ("cleanup.policy", "compact"),
+        ("message.format.version", "2.8-IV1"),
+        ("message.downconversion.enable", "false"),
+        ("message.timestamp.difference.max.ms", "70"),
+    ]);
+    assert!(is_only_compacted(&old, &StreamSettings::default()));
+    assert_eq!(ProduceRules::of(&settings(&old), 100, 1).records.times, 30..=170);
+}

@@ -17,7 +17,7 @@ pub(crate) struct SeekArguments {
     #[command(flatten)]
     positions: PositionArguments,
     /// Where to go on: earliest, latest, new, offset:N, or a time such as 2026-12-24T10:00:00+01:00, 2026-12-24
-    /// (UTC), time:1798106400 or -1h.
+    /// (UTC), time:1798106400 or -1h. A time is that at which a message was stored.
     #[arg(long, value_parser = values::start, allow_hyphen_values = true, value_name = "POSITION")]
     to: Start,
 }
@@ -63,6 +63,11 @@ struct Move {
 pub(super) async fn run(arguments: &SeekArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let SeekArguments { positions, to } = arguments;
     let (meant, mut moves) = (positions.check(client).await?, Vec::new());
+    if let (Meant::Kafka(_), Start::Time(_)) = (&meant, to) {
+        eprintln!(
+            "note: this goes by when messages were stored; `kafka-consumer-groups` goes by their producers' times"
+        );
+    }
     for name in positions.partitions(client).await? {
         let from = positions.find(&meant, &name, client).await?;
         let mut to = positions.resolve(client, &name, *to).await?;

@@ -98,7 +98,7 @@ impl Csv {
         }
         // A row with a column that the sender has named is the header.
         if is_detected && named.is_none() && self.options.types.is_empty() {
-            header::check(first_row, rows.get(1..).unwrap_or_default(), self.options.option_names)?;
+            header::check(first_row, rows.get(1).map_or(&[], Vec::as_slice), self.options.option_names)?;
         }
         Ok(None)
     }

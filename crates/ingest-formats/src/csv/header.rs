@@ -20,10 +20,9 @@ enum Look {
     Compound,
 }
 
-/// Refuses a `first` row that does not look like a header above the `later` rows.
-pub(super) fn check(first: &[String], later: &[Vec<String>], names: &OptionNames) -> Result<(), Fault> {
+/// Refuses a `first` row that does not look like a header above the `next` one, which is empty if there is none.
+pub(super) fn check(first: &[String], next: &[String], names: &OptionNames) -> Result<(), Fault> {
     let OptionNames { skip, columns, header_first, .. } = names;
-    let next = later.first().map_or(&[][..], |row| row);
     let is_next_header = filled(next) > 0 && !has_values(next) && !has_twins(next);
     if let Some(value) = value_among(first, next).or_else(|| first.iter().find(|it| is_next_header && is_value(it))) {
         return Err(Fault::new(format!(

@@ -1,27 +1,37 @@
 //! The proof that a request passed authorization.
 
+use crate::owner::Owner;
+
 /// A request that the broker may carry out. The broker takes no other requests, so a new call cannot forget the check.
 #[derive(Clone, Debug)]
-pub struct Authorized<T>(T);
+pub struct Authorized<T> {
+    request: T,
+    owner: Option<Owner>,
+}
 
 impl<T> Authorized<T> {
     /// Wraps a client's request that the gate has checked. Only the gate calls this; `cargo xtask tidy` checks that.
-    pub fn by_gate(request: T) -> Self {
-        Self(request)
+    pub fn by_gate(request: T, owner: &Owner) -> Self {
+        Self { request, owner: Some(owner.clone()) }
     }
 
     /// Wraps a request that the server makes on its own behalf. No access policy applies to it.
     pub fn internal(request: T) -> Self {
-        Self(request)
+        Self { request, owner: None }
+    }
+
+    /// Whose request it is. `None` for the server's own.
+    pub fn owner(&self) -> Option<&Owner> {
+        self.owner.as_ref()
     }
 
     /// The request.
     pub fn request(&self) -> &T {
-        &self.0
+        &self.request
     }
 
     /// The request by value, for carrying it out.
     pub fn into_request(self) -> T {
-        self.0
+        self.request
     }
 }

@@ -5,6 +5,7 @@
 //! | `rules` | actions, resources and rules, and the form in which a decision is a few lookups |
 //! | `login` | passwords, SCRAM, tokens, and the delay after failed logins |
 //! | `quotas` | limits, their holders, and the bucket that delays a client |
+//! | `owner` | who holds a part of what all clients share, and how large that part may be |
 //! | `state` | the rules, roles, users and quotas that a cluster has agreed on, and their changes |
 //!
 //! The crate has no clock, file, socket or random numbers. The caller passes the time and random bytes.
@@ -13,6 +14,7 @@ mod authorized;
 mod certificate;
 mod identity;
 mod login;
+mod owner;
 mod quotas;
 mod rules;
 mod state;
@@ -25,6 +27,7 @@ pub use login::{
     InvalidVerifier, Jws, Password, PublicKey, SALT_BYTES, ScramClient, ScramError, ScramHash, ScramServer, ScramStart,
     SigningKey, StoreAnswer, StoreError, TokenIssuer, UserStore, Verifier, Verifiers,
 };
+pub use owner::{Owner, Share};
 pub use quotas::{Bucket, Holder, InvalidHolder, Limit, Network, Quota, Ticket};
 pub use rules::{
     Action, ActionSet, Explanation, InvalidRule, Kind, Named, Policy, Resource, Rights, Rule, Scope, Target, check_name,

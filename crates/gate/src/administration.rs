@@ -88,7 +88,7 @@ impl Caller {
         let mut record = self.begin_record(call, Resource::CLUSTER);
         (record.before, record.after) = (before, afters.pop().unwrap_or_default());
         let committed = match self.check_change(broker, &change) {
-            Ok(()) => broker.change_access(Authorized::by_gate(change)).await.map_err(AccessError::from),
+            Ok(()) => broker.change_access(Authorized::by_gate(change, self.owner())).await.map_err(AccessError::from),
             Err(error) => Err(error),
         };
         for after in afters.into_iter().filter(|_| committed.is_ok()) {

@@ -1,5 +1,6 @@
 //! A client with its identity: decides its requests, and records each decision.
 
+use std::net::Ipv4Addr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,7 +8,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use liftbridge_audit::{Actor, Class, Counter, Event};
-use liftbridge_auth::{AccessMode, Action, Authorized, Identity, InvalidToken, Resource};
+use liftbridge_auth::{AccessMode, Action, Authorized, Identity, InvalidToken, Owner, Resource};
 use metrics::counter;
 
 use crate::arrival::Door;
@@ -29,6 +30,7 @@ pub(crate) struct Client {
     pub(crate) door: Door,
     pub(crate) actor: Actor,
     pub(crate) login: Login,
+    owner: Owner,
     pub(crate) client_id: Option<Arc<str>>,
     standing: ArcSwap<Standing>,
 }
@@ -60,12 +62,18 @@ impl Tally {
 impl Caller {
     pub(crate) fn new(gate: Gate, door: Door, actor: Actor, login: Login, client_id: Option<Arc<str>>) -> Self {
         let standing = ArcSwap::from_pointee(standing_of(&gate.0, &actor, &login, client_id.as_deref()));
-        Self(Arc::new(Client { gate, door, actor, login, client_id, standing }))
+        let owner = Owner::of(&actor.identity, actor.from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip()));
+        Self(Arc::new(Client { gate, door, actor, login, owner, client_id, standing }))
     }
 
     /// The client's name and its source.
     pub fn identity(&self) -> &Identity {
         &self.0.actor.identity
+    }
+
+    /// Whose share of pools and tables the client uses.
+    pub fn owner(&self) -> &Owner {
+        &self.0.owner
     }
 
     /// The address from which it has connected. `None` on the local socket.
@@ -89,7 +97,7 @@ impl Caller {
     /// When the login has ended, or the client lacks a right.
     pub fn admit<T: Governed>(&self, request: T) -> Result<Authorized<T>, Refusal> {
         self.decide(&self.standing(), &request)?.count();
-        Ok(Authorized::by_gate(request))
+        Ok(Authorized::by_gate(request, self.owner()))
     }
 
     /// Lets a question pass that needs one right.
@@ -97,7 +105,7 @@ impl Caller {
     /// # Errors
     /// See [`Self::admit`].
     pub fn ask(&self, need: Need<'_>) -> Result<Authorized<()>, Refusal> {
-        self.admit(need).map(|_| Authorized::by_gate(()))
+        self.admit(need).map(|_| Authorized::by_gate((), self.owner()))
     }
 
     /// Checks a request again that has waited since it passed. A revocation must reach it, too.

@@ -44,7 +44,7 @@ impl Caller {
         }
         let mut record = self.begin_record(need.action.name(), need.resource);
         (record.before, record.after) = (self.settings_before(need), request.details());
-        let outcome = carry_out(Authorized::by_gate(request)).await;
+        let outcome = carry_out(Authorized::by_gate(request, self.owner())).await;
         record.finish(outcome.as_ref().err().map(ToString::to_string)).await;
         Ok(outcome)
     }

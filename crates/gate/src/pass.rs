@@ -52,7 +52,7 @@ impl Pass {
             }
             _ => self.decide(&request)?,
         }
-        Ok(Authorized::by_gate(request))
+        Ok(Authorized::by_gate(request, self.caller.owner()))
     }
 
     fn decide(&mut self, request: &impl Governed) -> Result<(), Refusal> {

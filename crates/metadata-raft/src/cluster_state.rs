@@ -9,7 +9,7 @@ use liftbridge_auth::AccessState;
 
 use crate::apply::activity_of_consumer;
 use crate::cluster_event::ClusterEvent;
-use crate::command::{ARCHIVE_LEVEL, Command};
+use crate::command::{Command, OWNERS_LEVEL};
 use crate::digest::Digest;
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
@@ -21,7 +21,8 @@ use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Nodes, Produc
 /// Level 3 is not used. Level 4 allows the journal. Level 5 allows rules, users and quotas. Level 6 allows
 /// idempotent producers, message ids and atomic batches. Level 7 allows Kafka's protocol and adding partitions.
 /// Level 8 allows maintenance and stops in steps. Level 9 allows an archive, restores and imports.
-pub const FEATURE_LEVEL: u32 = ARCHIVE_LEVEL;
+/// Level 10 ties producers to their users, and gives each user a share of the tables that all users fill.
+pub const FEATURE_LEVEL: u32 = OWNERS_LEVEL;
 
 /// The feature level that a cluster of several servers needs. Every release supports it.
 pub const CLUSTER_LEVEL: u32 = 2;

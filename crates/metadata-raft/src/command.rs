@@ -35,6 +35,9 @@ pub use replicas::{AssignReplicas, DrainBroker, SetReplicaCount};
 /// The feature level from which a cluster may have rules, users and quotas.
 pub const ACCESS_LEVEL: u32 = 5;
 
+/// The feature level from which producers belong to their users, and each user has a share of the shared tables.
+pub const OWNERS_LEVEL: u32 = 10;
+
 /// The most partitions one stream may have.
 pub const PARTITIONS_PER_STREAM_MAX: u32 = 10_000;
 

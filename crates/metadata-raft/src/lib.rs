@@ -56,7 +56,7 @@ pub use command::{
     ACCESS_LEVEL, ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, AddPartitions, AdvertiseKafka, AlterStream, AnnounceUploader,
     ArchiveCommand, ArchivedPartition, AssignReplicas, AttachArchive, BrokerLife, ChangeInSync, Command, CommitArchive,
     CreateStream, DeleteStream, DrainBroker, ElectUnclean, FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay, JoinGroup,
-    KAFKA_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup, Member, MoveLeader, OPERATIONS_LEVEL, OpenProducer,
+    KAFKA_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup, Member, MoveLeader, OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer,
     PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionName, PauseStream, PreferLeader,
     RegisterBroker, RemoveBroker, ReplicaCount, ReportCoordinator, ResumeStream, SetMaintenance, SetReadonly,
     SetReplicaCount, TrimPartition,

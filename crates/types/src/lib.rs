@@ -28,6 +28,7 @@ mod time_text;
 mod time_to_live;
 mod topic_configs;
 mod trace_context;
+mod unprintable;
 
 pub mod span_attributes;
 
@@ -68,3 +69,4 @@ pub use time_text::{InvalidTime, WrittenTime, parse as parse_time};
 pub use time_to_live::{InvalidTimeToLive, TIME_TO_LIVE_HEADER, time_to_live};
 pub use topic_configs::TopicConfigs;
 pub use trace_context::{TRACEPARENT, TRACESTATE, TraceContext, is_traceparent};
+pub use unprintable::{escape_unprintable, is_unprintable};

@@ -25,7 +25,8 @@ pub use identity::{Identity, InvalidSuperuser, Source, Superuser};
 pub use login::{
     Claims, DecoyKey, FailedLogins, Found, ITERATIONS, ITERATIONS_DEFAULT, InvalidPassword, InvalidToken,
     InvalidVerifier, Jws, Password, PublicKey, SALT_BYTES, ScramClient, ScramError, ScramHash, ScramServer, ScramStart,
-    SigningKey, StoreAnswer, StoreError, TokenIssuer, UserStore, Verifier, Verifiers,
+    SigningKey, StoreAnswer, StoreError, TOKEN_BYTES_MAX, TOKEN_ROOM_BYTES, TokenIssuer, UserStore, Verifier,
+    Verifiers,
 };
 pub use owner::{Owner, Share};
 pub use quotas::{Bucket, Holder, InvalidHolder, Limit, Network, Quota, Ticket};

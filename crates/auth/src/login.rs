@@ -9,7 +9,7 @@ mod token;
 mod verifier;
 
 pub use failures::FailedLogins;
-pub use jws::{InvalidToken, Jws};
+pub use jws::{InvalidToken, Jws, TOKEN_BYTES_MAX, TOKEN_ROOM_BYTES};
 pub use password::{InvalidPassword, Password};
 pub use scram::{ScramClient, ScramError, ScramServer, ScramStart};
 pub use store::{Found, StoreAnswer, StoreError, TokenIssuer, UserStore};

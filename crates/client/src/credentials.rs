@@ -4,16 +4,13 @@ use std::fmt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use liftbridge_auth::{Password, check_name};
+use liftbridge_auth::{InvalidToken, Password, TOKEN_BYTES_MAX, check_name};
 use liftbridge_proto::CLIENT_ID;
 use liftbridge_types::NAME_BYTES_MAX;
 use thiserror::Error;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
-
-/// Servers accept 8 KiB in the header, including `Bearer `.
-const TOKEN_BYTES_MAX: usize = 8 * 1024 - "Bearer ".len();
 
 /// The proof of who a client is, for [`ClientBuilder::credentials`](crate::ClientBuilder::credentials). Debug output
 /// does not show it.
@@ -33,6 +30,9 @@ pub enum InvalidCredentials {
     /// The client id.
     #[error("a client id has 1 to {NAME_BYTES_MAX} ASCII characters, and no control character")]
     ClientId,
+    /// The length of the token.
+    #[error("{}", InvalidToken::TOO_LONG)]
+    TokenTooLong,
 }
 
 impl Credentials {
@@ -55,7 +55,10 @@ impl Credentials {
     /// # Errors
     /// When the text cannot be a token.
     pub fn token(token: &str) -> Result<Self, InvalidCredentials> {
-        let is_valid = (1..=TOKEN_BYTES_MAX).contains(&token.len()) && token.bytes().all(|it| it.is_ascii_graphic());
+        if token.len() > TOKEN_BYTES_MAX {
+            return Err(InvalidCredentials::TokenTooLong);
+        }
+        let is_valid = !token.is_empty() && token.bytes().all(|it| it.is_ascii_graphic());
         Self::of_header(&format!("Bearer {token}")).filter(|_| is_valid).ok_or(InvalidCredentials::Token)
     }
 

@@ -59,8 +59,8 @@ pub(crate) const TLS_WANTED: &[u8] =
 const HEAD_TIME_MAX: Duration = Duration::from_secs(30);
 /// How long an answer about health or metrics may take.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-/// The largest head of a request, in bytes.
-const HEAD_BYTES_MAX: usize = 16 * 1024;
+/// The largest head of a request, in bytes. It may have a token in a header, in cookies or in the URL.
+const HEAD_BYTES_MAX: usize = liftbridge_auth::TOKEN_ROOM_BYTES;
 /// How long a connection above the limit may stay.
 const SPARE_CONNECTION_TIME_MAX: Duration = Duration::from_secs(12);
 const BOUNDS: Http2Bounds = Http2Bounds {
@@ -151,6 +151,7 @@ impl HttpServer {
     ) {
         let requests = TaskTracker::new();
         let mut builder = BOUNDS.server_of_any_version(&lifetime.tasks, &requests);
+        builder.http2().max_header_list_size(HEAD_BYTES_MAX.try_into().unwrap_or(u32::MAX));
         let mut http1 = builder.http1();
         http1
             .timer(TokioTimer::new())

@@ -6,7 +6,11 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use thiserror::Error;
 
-const TOKEN_BYTES_MAX: usize = 8192;
+/// The longest token. 256 groups with ids of 36 characters take 13 KiB of it.
+pub const TOKEN_BYTES_MAX: usize = 32 * 1024;
+/// The room that each listener gives to the headers or the line with a token. A token that is somewhat too long still
+/// arrives, so that the client is told the reason.
+pub const TOKEN_ROOM_BYTES: usize = 48 * 1024;
 
 /// Why a token is not accepted. The text has nothing from the token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -16,6 +20,14 @@ pub struct InvalidToken(pub &'static str);
 impl InvalidToken {
     /// It does not have the form of a token.
     pub const MALFORMED: Self = Self("the token is malformed");
+    /// It has more than [`TOKEN_BYTES_MAX`].
+    pub const TOO_LONG: Self =
+        Self("the token is too long: the limit is 32 KiB. Let its issuer put fewer groups or claims into it");
+    /// Its issuer has left out the groups. A rule that denies one of them would not apply.
+    pub const GROUPS_LEFT_OUT: Self = Self(
+        "the issuer has left the groups out of the token, as it does for a user with too many. Let it send only the \
+         groups that are assigned to the application, or use app roles and set `auth.oidc.groups` to `roles`",
+    );
     /// Its signature does not fit.
     pub const SIGNATURE: Self = Self("the token's signature is wrong");
     /// Its time is over.
@@ -54,10 +66,12 @@ impl<'a> Jws<'a> {
     /// Splits a token.
     ///
     /// # Errors
-    /// When it is malformed, needs an extension, or says where to fetch its key.
+    /// When it is malformed or too long, needs an extension, or says where to fetch its key.
     pub fn split(token: &'a str) -> Result<Self, InvalidToken> {
-        let parts = token.rsplit_once('.').filter(|_| token.len() <= TOKEN_BYTES_MAX);
-        let (signed, signature) = parts.ok_or(InvalidToken::MALFORMED)?;
+        if token.len() > TOKEN_BYTES_MAX {
+            return Err(InvalidToken::TOO_LONG);
+        }
+        let (signed, signature) = token.rsplit_once('.').ok_or(InvalidToken::MALFORMED)?;
         let (header, payload) = signed.split_once('.').ok_or(InvalidToken::MALFORMED)?;
         let decode = |part| URL_SAFE_NO_PAD.decode(part).map_err(|_| InvalidToken::MALFORMED);
         let header: Header = serde_json::from_slice(&decode(header)?).map_err(|_| InvalidToken::MALFORMED)?;

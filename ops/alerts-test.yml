@@ -219,3 +219,18 @@ tests:
               summary: Uploads to the object store fail or lag, or an object is lost.
               description: The archive has 2 troubles on a.
               runbook_url: docs/alerts.md#liftbridgearchiveintrouble
+
+  - name: a user has all the cursors that it may have
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_table_full{instance="a",table="cursors",owner="user:ada"}', values: 1+0x5}
+      - {series: 'liftbridge_table_full{instance="a",table="cursors",owner="none"}', values: 0+0x5}
+    alert_rule_test:
+      - alertname: LiftbridgeTableFull
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, table: cursors, owner: "user:ada"}
+            exp_annotations:
+              summary: A user is at the end of its share of a table, or the table is full.
+              description: "`liftbridge_table_full` is 1 for user:ada in cursors on a."
+              runbook_url: docs/alerts.md#liftbridgetablefull

@@ -117,3 +117,14 @@ groups:
           summary: Uploads to the object store fail or lag, or an object is lost.
           description: "The archive has {{ $value }} troubles on {{ $labels.instance }}."
           runbook_url: docs/alerts.md#liftbridgearchiveintrouble
+
+      - alert: LiftbridgeTableFull
+        expr: liftbridge_table_full > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A user is at the end of its share of a table, or the table is full.
+          description: >-
+            `liftbridge_table_full` is {{ $value }} for {{ $labels.owner }} in {{ $labels.table }} on
+            {{ $labels.instance }}.
+          runbook_url: docs/alerts.md#liftbridgetablefull

@@ -17,6 +17,7 @@ mod report;
 mod storage_troubles;
 mod trim_partition;
 
+pub(crate) use self::metrics::{count_table_refusal, show_table};
 pub use administration::{
     ClusterDescription, ExplainedFollower, ExplainedLog, ExplainedReplica, MemberDescription, MemberRegistration,
     MemberState, Obstacle, PartitionCounts, PartitionExplanation, PartitionTrouble, RemoveMember, ReplicaStorage,

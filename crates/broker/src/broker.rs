@@ -6,6 +6,7 @@ use liftbridge_types::BrokerId;
 
 use crate::cluster::Patience;
 use crate::node::Node;
+use crate::shared_tables::SharedTables;
 
 /// A running broker. Cheap to clone; every clone is the same broker.
 #[derive(Clone, Debug)]
@@ -67,6 +68,11 @@ impl Broker {
     /// The calls of the room `kafka`.
     pub fn kafka(&self) -> KafkaCalls<'_> {
         KafkaCalls { broker: self, node: &self.node }
+    }
+
+    /// The tables and pools that all users share, for health, the metrics and the log.
+    pub fn shared_tables(&self) -> &SharedTables {
+        &self.node.shared_tables
     }
 
     /// This broker's id. The id stored on the volume wins over an id that was configured later.

@@ -40,6 +40,7 @@ mod read;
 mod reports;
 mod requests;
 mod rules;
+mod shared_tables;
 mod simulation;
 mod start;
 mod streams;
@@ -106,6 +107,7 @@ pub use rules::{
     AfterAttempt, AllStreams, Attempts, CommittedChanges, Proposer, Registration, RegistrationStep, Session,
     SessionChange, Work, proposer,
 };
+pub use shared_tables::{Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
 pub use simulation::{PartitionSight, SteppedPartitions, partition_directory};
 pub use start::{Start, check_data_directory};
 pub use streams::AuditStreamError;

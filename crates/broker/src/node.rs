@@ -18,6 +18,7 @@ use crate::peers::PartitionExtent;
 use crate::publish::{Audience, LateRelay};
 use crate::read::{Coordinator, Cursors, GroupReaders};
 use crate::reports::CommittedRanges;
+use crate::shared_tables::SharedTables;
 use crate::streams::{LocalReplicas, Purpose};
 
 /// The state of one running broker, shared by every handle on it.
@@ -44,6 +45,7 @@ pub(crate) struct Node {
     pub(crate) access: AccessNews,
     pub(crate) late_relay: LateRelay,
     pub(crate) histories: Histories,
+    pub(crate) shared_tables: SharedTables,
     /// Whether this run of the server has founded its cluster.
     pub(crate) has_founded: bool,
 }

@@ -60,6 +60,8 @@ pub struct StorageTroubles {
     pub full_disk: Option<String>,
     /// Other resources that the broker has run out of.
     pub shortages: Vec<ServerShortage>,
+    /// A line for each shared table that is full, and a warning for each user at the end of its share.
+    pub full_tables: Vec<String>,
     /// A text for operators if messages have timestamps ahead of this broker's clock; `None` = no such message is
     /// known.
     pub clock_trouble: Option<String>,

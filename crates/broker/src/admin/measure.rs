@@ -35,6 +35,7 @@ impl Broker {
         describe_streams();
         replicas.show_traffic();
         show_shortages(is_disk_full, &replicas.host.shortages());
+        self.node.shared_tables.show();
         if replicas.host.metrics().traffic.names_streams() {
             replicas.show_streams(&agreed);
             let measured = Arc::clone(&self.node.histories.lags.lock());

@@ -96,6 +96,7 @@ impl Broker {
             .into_iter()
             .flatten()
             .chain(storage.shortages.iter().map(ToString::to_string))
+            .chain(storage.full_tables)
             .chain(of_archive)
             .collect()
     }

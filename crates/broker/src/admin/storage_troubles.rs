@@ -40,6 +40,7 @@ impl Node {
             damaged_metadata: self.member.metadata.damaged_files(),
             full_disk: self.replicas.host.full_disk(),
             shortages: self.replicas.host.shortages(),
+            full_tables: self.shared_tables.lines(),
             clock_trouble: self.replicas.host.clock_trouble(),
             network_trouble: self.audience.get().and_then(|audience| audience.trouble()),
             offline_count,

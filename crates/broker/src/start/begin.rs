@@ -46,6 +46,7 @@ use crate::histories::Histories;
 use crate::node::Node;
 use crate::publish::LateRelay;
 use crate::read::{Coordinator, Cursors, make_cursors_stream, put_out_the_silent, read_ahead, tell_of_the_unread};
+use crate::shared_tables::SharedTables;
 use crate::start::feature_level::{allow_journal_when_safe, tell_of_held_level};
 use crate::start::identity::{Identity, check_identity, identify};
 use crate::start::join_cluster::{Membership, join_cluster};
@@ -148,6 +149,7 @@ async fn begin_node(config: BrokerConfig, clock: Arc<dyn Clock>) -> Result<(Arc<
         access: AccessNews::default(),
         late_relay: LateRelay::default(),
         histories: Histories::default(),
+        shared_tables: SharedTables::default(),
         has_founded: identity.presence == Presence::Nothing && membership.is_none(),
     });
     if identity.presence == Presence::State && !config.cluster.join.is_empty() {

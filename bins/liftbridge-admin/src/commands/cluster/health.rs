@@ -15,6 +15,9 @@ use crate::commands::archive::Uploads;
 use crate::failure::Failure;
 use crate::output::Output;
 
+/// Begins a shortage that harms only the user who has caused it.
+const WARNING_PREFIX: &str = "warning: ";
+
 /// The state of a cluster, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -54,10 +57,12 @@ pub(super) async fn run(arguments: &TroubledArguments, client: &Client, output: 
 impl HealthView {
     fn of(survey: &ClusterSurvey) -> Self {
         let found = findings(survey);
+        let of_servers = shortages(&survey.servers)
+            .filter_map(|(id, shortage)| Some(format!("`{id}`: {}", shortage.strip_prefix(WARNING_PREFIX)?)));
         Self {
             health: found.iter().map(|(health, _)| *health).max().unwrap_or(Health::Healthy),
             reasons: found.into_iter().map(|(_, reason)| reason).collect(),
-            warnings: survey.status.warnings.clone(),
+            warnings: survey.status.warnings.iter().cloned().chain(of_servers).collect(),
             troubled: TroubledView::all(&survey.status),
             servers: ServerView::all(&survey.servers),
         }
@@ -95,10 +100,11 @@ fn findings(survey: &ClusterSurvey) -> Vec<(Health, String)> {
     let strangers = survey.strangers.iter().map(|Stranger { address, cluster_id }| {
         (Health::Unavailable, format!("`{address}` is of another cluster, `{cluster_id}`"))
     });
+    let shortages = shortages(&survey.servers).filter(|(_, shortage)| !shortage.starts_with(WARNING_PREFIX));
     let mut findings: Vec<(Health, String)> = agreed(&survey.status)
         .into_iter()
         .chain(full_disks(&survey.servers))
-        .chain(shortages(&survey.servers))
+        .chain(shortages.map(|(id, shortage)| (Health::Degraded, format!("`{id}`: {shortage}"))))
         .chain(of_servers)
         .chain(strangers)
         .collect();
@@ -143,12 +149,10 @@ fn full_disks(servers: &[SurveyedServer]) -> Vec<(Health, String)> {
     full.into_iter().map(reason).collect()
 }
 
-/// The resources other than disk space that servers have run out of.
-fn shortages(servers: &[SurveyedServer]) -> impl Iterator<Item = (Health, String)> {
+/// The resources other than disk space that servers have run out of, each after the id of its server.
+fn shortages(servers: &[SurveyedServer]) -> impl Iterator<Item = (&String, &String)> {
     let heard = servers.iter().filter_map(|server| Some((&server.id, server.storage.as_ref().ok()?)));
-    heard.flat_map(|(id, storage)| {
-        storage.shortages.iter().map(move |shortage| (Health::Degraded, format!("`{id}`: {shortage}")))
-    })
+    heard.flat_map(|(id, storage)| storage.shortages.iter().map(move |shortage| (id, shortage)))
 }
 
 /// The problems with the files of one server. Other servers do not know about them.
@@ -273,6 +277,17 @@ mod tests {
         let status = ClusterStatus { warnings: vec!["too many streams".to_owned()], ..status() };
         let view = HealthView::of(&ClusterSurvey { status, servers: Vec::new(), strangers: Vec::new() });
         assert_eq!((view.health, view.text().as_str()), (Health::Healthy, "healthy\n  warning: too many streams"));
+    }
+
+    #[test]
+    fn a_used_up_share_at_another_server_is_a_warning_and_a_full_table_degrades() {
+        let view_of = |line: &str| {
+            let storage = Ok(StorageTroubles { shortages: vec![line.to_owned()], ..StorageTroubles::default() });
+            let servers = vec![SurveyedServer { id: "b".to_owned(), storage }];
+            HealthView::of(&ClusterSurvey { status: status(), servers, strangers: Vec::new() }).text()
+        };
+        assert_eq!(view_of("warning: no more for ada"), "healthy\n  warning: `b`: no more for ada");
+        assert_eq!(view_of("the table is full"), "degraded\n  `b`: the table is full");
     }
 
     #[test]

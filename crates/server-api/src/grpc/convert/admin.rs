@@ -103,13 +103,14 @@ pub(crate) fn cluster_status(described: ClusterDescription, warnings: Vec<String
 }
 
 fn storage_troubles(troubles: StorageTroubles) -> v1::StorageTroubles {
+    let shortages = troubles.shortages.iter().map(ToString::to_string);
     v1::StorageTroubles {
         metadata_failure: troubles.metadata_failure,
         cut_off_from_nats: troubles.network_trouble,
         damaged_metadata: troubles.damaged_metadata,
         full_disk: troubles.full_disk,
-        // Clients print these lines as they are. So a wrong clock is one of them, and earlier clients show it, too.
-        shortages: troubles.shortages.iter().map(ToString::to_string).chain(troubles.clock_trouble).collect(),
+        // Clients print these lines as they are. So earlier clients show a wrong clock and full tables, too.
+        shortages: shortages.chain(troubles.clock_trouble).chain(troubles.full_tables).collect(),
         offline: count(troubles.offline_count),
         damaged: count(troubles.damaged_count),
         replicas: troubles.replicas.into_iter().map(troubled_replica).collect(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
     ClusterDescription, MemberDescription, MemberState, RATE_INTERVAL, Reported, ServerReport, TrafficRates,
-    TroubledPage, TroubledPartition,
+    TroubledPage, TroubledPartition, WARNING_PREFIX,
 };
 use liftbridge_types::BrokerId;
 use serde_json::{Value, json};
@@ -40,12 +40,14 @@ pub(super) async fn overview(call: &Call<'_>) -> Result<Value, Refusal> {
     let is_unavailable = !reasons.is_empty();
     reasons.extend(count(counts.at_minimum, "at or below their minimum of in-sync replicas"));
     reasons.extend(count(counts.under_replicated, "that lack in-sync replicas"));
+    let mut warnings = Vec::new();
     for (id, reported) in &reports {
-        match reported {
-            Ok(report) => {
-                reasons.extend(report.iter().flat_map(|it| &it.troubles).map(|it| format!("Server {id}: {it}.")))
+        reasons.extend(reported.is_err().then(|| format!("Server {id} does not answer.")));
+        for trouble in reported.iter().flatten().flat_map(|report| &report.troubles) {
+            match trouble.strip_prefix(WARNING_PREFIX) {
+                Some(warning) => warnings.push(format!("Server {id}: {warning}.")),
+                None => reasons.push(format!("Server {id}: {trouble}.")),
             }
-            Err(_) => reasons.push(format!("Server {id} does not answer.")),
         }
     }
     let health = if is_unavailable {
@@ -68,6 +70,7 @@ pub(super) async fn overview(call: &Call<'_>) -> Result<Value, Refusal> {
     Ok(json!({
         "health": health,
         "reasons": reasons,
+        "warnings": warnings,
         "servers": cluster.members.len(),
         "streams": counts.streams,
         "partitions": counts.partitions,

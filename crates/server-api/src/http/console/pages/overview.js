@@ -40,6 +40,7 @@ function draw(it) {
       card("Partitions", count(it.partitions)),
     ),
     it.reasons.map((reason) => note(reason, TONES[it.health])),
+    it.warnings.map((warning) => note(warning, "warn")),
     heading("Traffic of the last 15 minutes"),
     cards(
       traffic("Messages in", it.messages_in, rate),

@@ -2,6 +2,7 @@
 
 import signal
 import socket
+import struct
 
 import pytest
 
@@ -101,3 +102,39 @@ def test_without_slapd_logins_fail_and_clients_that_are_logged_in_go_on(server, 
     slapd.start()
     wait_for_port(slapd.port)
     assert server.client(basic("bob")).who().name == "bob"
+
+
+def change(slapd, operation):
+    """Sends one operation of LDAP as the directory's administrator."""
+    bind = element(0x60, element(2, b"\3"), element(4, f"cn=search,{BASE}".encode()), element(0x80, b"search-secret"))
+    with socket.create_connection(("127.0.0.1", slapd.port)) as connection:
+        for request in [bind, operation]:
+            connection.sendall(element(0x30, element(2, b"\1"), request))
+            assert b"\x0a\x01\x00" in connection.recv(1000), "the result is success"
+
+
+def element(tag, *parts):
+    return struct.pack(">BBH", tag, 0x82, sum(map(len, parts))) + b"".join(parts)
+
+
+def replaced(entry, attribute, value):
+    values = element(0x30, element(4, attribute.encode()), element(0x31, element(4, value.encode())))
+    return element(0x66, element(4, f"{entry},{BASE}".encode()), element(0x30, element(0x30, element(10, b"\2"), values)))
+
+
+def test_running_calls_end_with_a_group_a_password_or_an_entry_and_with_nothing_else(slapd, start_server):
+    settings = {"url": f"ldap://127.0.0.1:{slapd.port}", "base": BASE, "groups": "(member={dn})"}
+    settings = {f"auth.ldap.{key}": text for key, text in settings.items()}
+    server = start_server({"auth.stores": "agreed,ldap", "auth.revocation.time": "1s"} | settings)
+    server.root().access.PutRole(access.PutRoleRequest(name="readers", added=["group:staff", "bob", "eve"]))
+    server.allow("read", role="readers", stream={"name": "orders"})
+    ada, bob, eve = (server.client(basic(name)).subscribe() for name in ["ada", "bob", "eve"])
+    change(slapd, replaced("uid=bob", "sn", "Builder"))
+    change(slapd, replaced("cn=staff", "member", f"uid=bob,{BASE}"))
+    assert refusal(next, ada).startswith("PERMISSION_DENIED")
+    change(slapd, element(0x4A, f"uid=eve,{BASE}".encode()))
+    assert refusal(next, eve).startswith("UNAUTHENTICATED: the login has ended")
+    assert server.root().publish() == next(bob).offset
+    change(slapd, replaced("uid=bob", "userPassword", "other-secret"))
+    assert refusal(next, bob).startswith("UNAUTHENTICATED: the login has ended")
+    assert server.client(basic("bob", "other-secret")).who().groups == ["staff"]

@@ -7,6 +7,7 @@ import signal
 import tempfile
 from pathlib import Path
 
+import httpx
 import pytest
 
 from certificates import write_certificates
@@ -20,7 +21,7 @@ CREATE ROLE ada PASSWORD 'ada-secret';
 CREATE ROLE bob PASSWORD 'bob-secret';
 CREATE ROLE "o'neil" PASSWORD 'o''neil-secret';
 CREATE TABLE users AS SELECT rolname::text AS name, rolpassword AS verifier FROM pg_authid WHERE NOT rolcanlogin;
-GRANT SELECT ON users TO lift;
+GRANT SELECT, DELETE ON users TO lift;
 """
 
 
@@ -83,3 +84,21 @@ def test_a_url_may_require_channel_binding(postgres, start_server, tmp_path):
     settings["query"] = "SELECT verifier FROM users WHERE name = $1"
     server = start_server({"auth.stores": "agreed,sql"} | {f"auth.sql.{key}": it for key, it in settings.items()})
     assert server.client(basic("ada")).who().name == "ada"
+
+
+def test_a_removed_user_loses_its_calls_its_token_and_the_console(postgres, start_server, find_program):
+    settings = {"auth.sql.url": postgres.url, "auth.sql.query": "SELECT verifier FROM users WHERE name = $1"}
+    server = start_server({"auth.stores": "agreed,sql", "auth.revocation.time": "1s"} | settings)
+    for name in ["ada", "bob"]:
+        server.allow("read,write", name=name, stream={"name": "orders"})
+    token = server.scram("SCRAM-SHA-256", "ada", "ada-secret")
+    ada, bob = server.client(token).subscribe(), server.client(basic("bob")).subscribe()
+    headers = {"origin": f"http://{server.http}", "content-type": "application/json"}
+    with httpx.Client(base_url=f"http://{server.http}/console/api/", headers=headers, trust_env=False) as console:
+        console.post("login", json={"name": "ada", "secret": "ada-secret"}).raise_for_status()
+        console.post("renew").raise_for_status()
+        run(find_program("initdb").parent / "psql", postgres.url, "-c", "DELETE FROM users WHERE name = 'ada'")
+        assert refusal(next, ada).startswith("UNAUTHENTICATED: the login has ended")
+        assert console.post("renew").status_code == 401
+    assert refusal(server.client(token).who).startswith("UNAUTHENTICATED: the login has ended")
+    assert server.root().publish() == next(bob).offset

@@ -54,9 +54,9 @@ pub(crate) struct Allowance {
     pub(crate) account: Arc<Account>,
 }
 
-/// The limits that apply to a client.
+/// The limits that apply to a client: that of its client id, and that of its user or address. Both hold.
 #[derive(Debug, Default)]
-pub(crate) struct Allowances([Option<Allowance>; Limit::ALL.len()]);
+pub(crate) struct Allowances([[Option<Allowance>; 2]; Limit::ALL.len()]);
 
 /// A limit that applies to a client, and its use on this server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +75,11 @@ pub struct AppliedLimit {
 
 /// An open connection or subscription in the count of a quota.
 #[derive(Debug)]
-pub struct Slot(Arc<Account>);
+pub struct Slot {
+    account: Arc<Account>,
+    /// Its place in a second quota.
+    _other: Option<Box<Slot>>,
+}
 
 impl Accounts {
     pub(crate) fn new(burst: Duration) -> Self {
@@ -156,8 +160,22 @@ impl Usage {
 }
 
 impl Allowances {
-    pub(crate) fn get(&self, limit: Limit) -> Option<&Allowance> {
-        self.0[limit as usize].as_ref()
+    /// The lowest comes first.
+    pub(crate) fn of(&self, limit: Limit) -> impl Iterator<Item = &Allowance> {
+        self.0[limit as usize].iter().flatten()
+    }
+
+    pub(crate) fn accounts(&self, limit: Limit) -> [Option<Arc<Account>>; 2] {
+        self.0[limit as usize].each_ref().map(|allowance| allowance.as_ref().map(|it| Arc::clone(&it.account)))
+    }
+
+    /// Takes a place in each quota of a count.
+    pub(crate) fn open(&self, limit: Limit, accounts: &Accounts) -> Result<Option<Slot>, Refusal> {
+        self.of(limit).try_fold(None, |other: Option<Slot>, allowance| {
+            let mut slot = allowance.open(accounts)?;
+            slot._other = other.map(Box::new);
+            Ok(Some(slot))
+        })
     }
 
     pub(crate) fn applied(&self, now: Duration) -> Vec<AppliedLimit> {
@@ -166,7 +184,7 @@ impl Allowances {
             let used = if limit.is_rate() { usage.per_second(now) } else { usage.open };
             AppliedLimit { limit, value: *value, holder: quota.clone(), used, delay: usage.delay(now) }
         };
-        self.0.iter().flatten().map(applied).collect()
+        self.0.iter().flatten().flatten().map(applied).collect()
     }
 }
 
@@ -178,19 +196,19 @@ impl Allowance {
             return Err(Refusal::TooMany { limit: self.account.limit, count: self.value });
         }
         usage.open += 1;
-        Ok(Slot(Arc::clone(&self.account)))
+        Ok(Slot { account: Arc::clone(&self.account), _other: None })
     }
 }
 
 impl Slot {
     pub(crate) fn is_of(&self, allowance: &Allowance) -> bool {
-        Arc::ptr_eq(&self.0, &allowance.account)
+        Arc::ptr_eq(&self.account, &allowance.account)
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.0.usage.lock().open -= 1;
+        self.account.usage.lock().open -= 1;
     }
 }
 
@@ -213,8 +231,7 @@ impl Accounts {
             None => Holder::User(Arc::clone(&identity.name)),
         };
         let mut quotas = state.quotas_of(identity, client_id, address);
-        Allowances(Limit::ALL.map(|limit| {
-            let (quota, value) = quotas[limit as usize].take()?;
+        let allowance = |limit, (quota, value): (Holder, u64)| {
             let holder = match (&quota, &own) {
                 (Holder::Default, _) => own.clone(),
                 // Any client can send any id. With one account for the id, it could use up the quota of others.
@@ -222,7 +239,10 @@ impl Accounts {
                 (Holder::Client(id), Holder::Network(it)) => Holder::UserClient(it.to_string().into(), Arc::clone(id)),
                 _ => quota.clone(),
             };
-            Some(Allowance { quota, value, account: self.account(holder, limit, value, now) })
+            Allowance { quota, value, account: self.account(holder, limit, value, now) }
+        };
+        Allowances(Limit::ALL.map(|limit| {
+            std::mem::take(&mut quotas[limit as usize]).map(|quota| quota.map(|quota| allowance(limit, quota)))
         }))
     }
 
@@ -234,7 +254,7 @@ impl Accounts {
         now: Duration,
     ) -> Result<Option<Slot>, Refusal> {
         let allowances = self.allowances(state, &Identity::anonymous(), None, Some(address), now);
-        let allowance = allowances.get(Limit::Connections).filter(|allowance| allowance.quota != Holder::Default);
+        let allowance = allowances.of(Limit::Connections).find(|allowance| allowance.quota != Holder::Default);
         allowance.map(|allowance| allowance.open(self)).transpose()
     }
 }

@@ -88,7 +88,8 @@ impl Caller {
 
     /// The roles of the client.
     pub fn roles(&self) -> Vec<String> {
-        self.standing().view.policy.roles_of(self.identity()).iter().map(ToString::to_string).collect()
+        let standing = self.standing();
+        standing.view.policy.roles_of(&standing.identity).iter().map(ToString::to_string).collect()
     }
 
     /// Lets a request pass, and records the decision.
@@ -283,7 +284,8 @@ impl Caller {
 
 fn standing_of(gate: &Shared, actor: &Actor, login: &Login, client_id: Option<&str>) -> Standing {
     let view = gate.view();
-    let ended = (!gate.is_current(&view.state, login)).then_some(Refusal::LoginEnded);
+    let ended = gate.end_of(&view.state, login);
+    let groups = login.groups().unwrap_or_else(|| Arc::clone(&actor.identity.groups));
     let allowances = gate.accounts.allowances(
         &view.state,
         &actor.identity,
@@ -291,5 +293,5 @@ fn standing_of(gate: &Shared, actor: &Actor, login: &Login, client_id: Option<&s
         actor.from.map(|from| from.ip()),
         gate.uptime(),
     );
-    Standing { ended, allowances, ..Standing::new(gate, view, actor.identity.clone()) }
+    Standing { ended, allowances, ..Standing::new(gate, view, Identity { groups, ..actor.identity.clone() }) }
 }

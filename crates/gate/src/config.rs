@@ -25,6 +25,8 @@ pub struct GateConfig {
     pub policy_file: Option<Arc<PolicyFile>>,
     /// How long this server's tokens are valid.
     pub token_lifetime: Duration,
+    /// How long a user that LDAP or SQL has removed keeps its access at most.
+    pub revocation_time: Duration,
     /// The iteration count of new verifiers and of decoys.
     pub scram_iterations: u32,
     /// Whether credentials may come without TLS from other machines.
@@ -44,6 +46,7 @@ impl Default for GateConfig {
             issuer: None,
             policy_file: None,
             token_lifetime: Duration::from_secs(15 * 60),
+            revocation_time: Duration::from_mins(5),
             scram_iterations: ITERATIONS_DEFAULT,
             allows_plaintext: false,
             quota_burst: Duration::from_secs(1),

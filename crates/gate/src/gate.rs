@@ -137,7 +137,7 @@ impl Gate {
 
     /// A store has read its file again. Logins of users that it has lost end now.
     pub fn on_users_reloaded(&self) {
-        self.0.change_view(|_| {});
+        self.0.renew_view();
         self.0.record(&Event::new(Class::Change, "ReloadUsersFile"));
     }
 }
@@ -187,6 +187,11 @@ impl Shared {
     /// Whether any client could log in. If not, credentials are ignored: some programs send them unasked.
     pub(crate) fn knows_users(&self, state: &AccessState) -> bool {
         !state.users.is_empty() || !self.config.stores.is_empty() || self.config.issuer.is_some()
+    }
+
+    /// Makes every client's standing anew, because a store has other users than before.
+    pub(crate) fn renew_view(&self) {
+        self.change_view(|_| {});
     }
 
     fn change_view(&self, change: impl FnOnce(&mut View)) {

@@ -23,6 +23,7 @@ mod metrics;
 mod needs;
 mod pass;
 mod refusal;
+mod remote_users;
 mod standing;
 #[cfg(test)]
 mod tests;

@@ -20,8 +20,16 @@ use crate::refusal::Refusal;
 use crate::visitor::Visitor;
 
 impl Shared {
-    /// Whether the user still exists, with the password of the login.
-    pub(crate) fn is_current(&self, state: &AccessState, Login { identity, user_version, .. }: &Login) -> bool {
+    /// Why a login has ended, if it has.
+    pub(crate) fn end_of(&self, state: &AccessState, login: &Login) -> Option<Refusal> {
+        match &login.remote_user {
+            Some(user) => user.refusal(login.user_version, self.uptime()),
+            None => (!self.is_current(state, login)).then_some(Refusal::LoginEnded),
+        }
+    }
+
+    /// Whether the user still exists, with the password of the login. LDAP and SQL are not asked.
+    fn is_current(&self, state: &AccessState, Login { identity, user_version, .. }: &Login) -> bool {
         match identity.source {
             Source::Anonymous | Source::Certificate | Source::Nats | Source::Local | Source::Oidc => true,
             Source::Agreed => state.users.get(&identity.name).is_some_and(|user| user.version == *user_version),

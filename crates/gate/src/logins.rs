@@ -14,6 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::credentials::Credentials;
 use crate::refusal::Refusal;
+use crate::remote_users::{RemoteUser, RemoteUsers};
 
 /// How long a login waits for its turn. After that the client gets `Unavailable`.
 const QUEUE_TIME_MAX: Duration = Duration::from_secs(5);
@@ -34,15 +35,23 @@ pub struct Login {
     /// The uptime from which a new request has its password checked again.
     pub(crate) fresh_until: Option<Duration>,
     pub(crate) token_id: Option<String>,
+    /// What LDAP or SQL has last said about its user.
+    pub(crate) remote_user: Option<Arc<RemoteUser>>,
 }
 
 impl Login {
     pub(crate) fn of(identity: Identity) -> Self {
-        Self { identity, user_version: 0, expires_at: None, fresh_until: None, token_id: None }
+        Self { identity, user_version: 0, expires_at: None, fresh_until: None, token_id: None, remote_user: None }
     }
 
+    /// Whether a new request may use it without a new check of its credentials.
     pub(crate) fn is_fresh(&self, uptime: Duration) -> bool {
-        self.fresh_until.is_none_or(|end| uptime < end)
+        self.fresh_until.is_none_or(|end| uptime < end) && self.groups().is_none_or(|now| now == self.identity.groups)
+    }
+
+    /// The groups that its store has last named. `None` if they are those of the login for good.
+    pub(crate) fn groups(&self) -> Option<Arc<[String]>> {
+        self.remote_user.as_ref()?.groups()
     }
 }
 
@@ -54,6 +63,7 @@ pub(crate) struct Logins {
     /// Wrong credentials, with the generation of the view and the uptime at their last check.
     pub(crate) mistakes: Mutex<HashMap<Fingerprint, (u64, Duration)>>,
     pub(crate) failures: Mutex<FailedLogins>,
+    pub(crate) remote_users: RemoteUsers,
     /// Derivations take half of the processors at most, so that an attack on logins does not stop traffic.
     pub(crate) derivations: Arc<Semaphore>,
     pub(crate) checks: AddressPlaces,
@@ -73,6 +83,7 @@ impl Logins {
             successes: Mutex::default(),
             mistakes: Mutex::default(),
             failures: Mutex::default(),
+            remote_users: RemoteUsers::default(),
             derivations: Arc::new(Semaphore::new((processors / 2).max(1))),
             checks: AddressPlaces::new(4),
             exchanges: AddressPlaces::new(8),

@@ -48,11 +48,12 @@ impl Caller {
     /// # Errors
     /// When the client has as many as its quota allows.
     pub fn open_subscription(&self) -> Result<Option<Slot>, Refusal> {
-        self.standing()
-            .allowances
-            .get(Limit::Subscriptions)
-            .map(|allowance| allowance.open(&self.gate().accounts))
-            .transpose()
+        self.standing().allowances.open(Limit::Subscriptions, &self.gate().accounts)
+    }
+
+    /// The client's lowest quota of this kind, if it has one.
+    pub fn quota(&self, limit: Limit) -> Option<u64> {
+        self.standing().allowances.of(limit).next().map(|allowance| allowance.value)
     }
 
     /// A meter for one call.
@@ -70,34 +71,34 @@ impl Caller {
         amount: u64,
         patience: Option<Duration>,
     ) -> Result<Duration, Refusal> {
-        let Some(account) = self.account(limit) else { return Ok(Duration::ZERO) };
-        let began = self.gate().uptime();
-        let taken = {
-            let mut usage = account.usage.lock();
-            match usage.delay(began) {
-                wait if patience.is_some_and(|patience| wait > patience) => Err(wait),
-                wait => Ok((usage.take(amount, began), wait)),
-            }
-        };
-        match taken {
-            Ok((_, Duration::ZERO)) => Ok(Duration::ZERO),
-            Ok((ticket, _)) => {
-                let mut unused = Unused { account: &account, ticket: Some(ticket), amount };
-                self.clone().delay(Arc::clone(&account), ticket).await;
-                unused.ticket = None;
-                Ok(self.gate().uptime() - began)
-            }
-            Err(wait) => {
-                let pause = patience.unwrap_or_default().min(REFUSAL_PAUSE_MAX);
-                self.gate().accounts.count_refusal(&account);
-                Box::pin(tokio::time::sleep(pause)).await;
-                Err(Refusal::Throttled { limit, wait: wait - pause })
+        let accounts = self.accounts(limit);
+        if accounts.iter().all(Option::is_none) {
+            return Ok(Duration::ZERO);
+        }
+        let (began, mut turns) = (self.gate().uptime(), [None, None]);
+        for (index, account) in accounts.iter().flatten().enumerate() {
+            match Turn::take(account, amount, began, patience) {
+                Ok(turn) => turns[index] = Some(turn),
+                Err(wait) => {
+                    drop(turns);
+                    let pause = patience.unwrap_or_default().min(REFUSAL_PAUSE_MAX);
+                    self.gate().accounts.count_refusal(account);
+                    Box::pin(tokio::time::sleep(pause)).await;
+                    return Err(Refusal::Throttled { limit, wait: wait - pause });
+                }
             }
         }
+        let mut waited = Duration::ZERO;
+        for turn in turns.iter().flatten().filter(|turn| !turn.is_due) {
+            self.clone().delay(Arc::clone(turn.account), turn.ticket).await;
+            waited = self.gate().uptime() - began;
+        }
+        turns.iter_mut().flatten().for_each(|turn| turn.is_used = true);
+        Ok(waited)
     }
 
-    fn account(&self, limit: Limit) -> Option<Arc<Account>> {
-        self.standing().allowances.get(limit).map(|allowance| Arc::clone(&allowance.account))
+    fn accounts(&self, limit: Limit) -> [Option<Arc<Account>>; 2] {
+        self.standing().allowances.accounts(limit)
     }
 
     fn delay(self, account: Arc<Account>, ticket: Ticket) -> Delay {
@@ -106,7 +107,7 @@ impl Caller {
             let _counted = Counted { caller: &self, account: &account, began: self.gate().uptime() };
             let mut changes = self.gate().changes.subscribe();
             // Asking for the account gives it the newest rate. If another quota applies now, the old debt is over.
-            while self.account(account.limit).is_some_and(|present| Arc::ptr_eq(&present, &account)) {
+            while self.accounts(account.limit).iter().flatten().any(|present| Arc::ptr_eq(present, &account)) {
                 let wait = account.usage.lock().bucket.delay(ticket, self.gate().uptime());
                 if wait.is_zero() {
                     break;
@@ -132,17 +133,39 @@ impl Drop for Counted<'_> {
     }
 }
 
-/// Gives an amount back when it is dropped.
-struct Unused<'a> {
-    account: &'a Account,
-    /// `None` once the amount is used.
-    ticket: Option<Ticket>,
+/// A place in the queue of an account. It gives its amount back if it is dropped unused.
+struct Turn<'a> {
+    account: &'a Arc<Account>,
+    ticket: Ticket,
     amount: u64,
+    /// Whether it was due when it was taken.
+    is_due: bool,
+    is_used: bool,
 }
 
-impl Drop for Unused<'_> {
+impl<'a> Turn<'a> {
+    /// Fails with the time to wait, if that is longer than `patience`.
+    fn take(
+        account: &'a Arc<Account>,
+        amount: u64,
+        now: Duration,
+        patience: Option<Duration>,
+    ) -> Result<Self, Duration> {
+        let mut usage = account.usage.lock();
+        match usage.delay(now) {
+            wait if patience.is_some_and(|patience| wait > patience) => Err(wait),
+            wait => {
+                Ok(Self { account, ticket: usage.take(amount, now), amount, is_due: wait.is_zero(), is_used: false })
+            }
+        }
+    }
+}
+
+impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        self.ticket.inspect(|ticket| self.account.usage.lock().give_back(*ticket, self.amount));
+        if !self.is_used {
+            self.account.usage.lock().give_back(self.ticket, self.amount);
+        }
     }
 }
 
@@ -165,21 +188,29 @@ impl Meter {
 
     /// Pays what the call owes. Returns the delay if the client is in debt, by this call or by others.
     pub fn settle(&mut self) -> Option<Delay> {
-        let (owed, now) = (std::mem::take(&mut self.owed), self.caller.gate().uptime());
-        let account = self.caller.account(self.limit)?;
-        let ticket = {
-            let mut usage = account.usage.lock();
-            usage.take(owed, now);
-            let ticket = usage.bucket.take(0, now);
-            (!usage.bucket.delay(ticket, now).is_zero()).then_some(ticket)?
-        };
-        Some(self.caller.clone().delay(account, ticket))
+        self.take_turn(0)
+    }
+
+    /// Counts an amount that may pass only after the delay. So large amounts that come together pass one by one.
+    pub fn take_turn(&mut self, amount: u64) -> Option<Delay> {
+        let owed = std::mem::take(&mut self.owed);
+        let [one, other] = self.caller.accounts(self.limit).map(|account| {
+            let (account, now) = (account?, self.caller.gate().uptime());
+            let ticket = {
+                let mut usage = account.usage.lock();
+                usage.take(owed, now);
+                let ticket = usage.take(amount, now);
+                (!usage.bucket.delay(ticket, now).is_zero()).then_some(ticket)?
+            };
+            Some(self.caller.clone().delay(account, ticket))
+        });
+        Delay::both(one, other)
     }
 
     fn follow_quotas(&mut self) {
         let standing = self.caller.standing();
         self.generation = standing.view.generation;
-        self.step = standing.allowances.get(self.limit).map(|allowance| allowance.value / SETTLEMENTS_PER_SECOND);
+        self.step = standing.allowances.of(self.limit).next().map(|allowance| allowance.value / SETTLEMENTS_PER_SECOND);
     }
 }
 

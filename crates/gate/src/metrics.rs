@@ -4,6 +4,8 @@ use metrics::{Unit, describe_counter, describe_gauge};
 
 /// Labels: `result`, which is `ok`, `failed`, `locked_out` or `unavailable`; `store`.
 pub(crate) const LOGINS: &str = "liftbridge_logins_total";
+/// Labels: `result`, which is `same`, `changed` or `unavailable`; `store`.
+pub(crate) const RECHECKS: &str = "liftbridge_login_rechecks_total";
 /// Label: `action`. It includes requests that `observe` has let pass.
 pub(crate) const DENIED: &str = "liftbridge_denied_total";
 pub(crate) const POLICY_VERSION: &str = "liftbridge_policy_version";
@@ -15,6 +17,7 @@ pub(crate) const QUOTA_REFUSED: &str = "liftbridge_quota_refused_total";
 /// Registers a description of each metric.
 pub fn describe_metrics() {
     describe_counter!(LOGINS, "Logins, by result and store.");
+    describe_counter!(RECHECKS, "Questions to LDAP or SQL about users that are logged in, by result and store.");
     describe_counter!(DENIED, "Requests that the rules deny, by action.");
     describe_gauge!(POLICY_VERSION, "The version of the agreed rules, users and quotas that this server uses.");
     describe_counter!(QUOTA_DELAYED, "Delays by a quota, by limit and holder.");

@@ -73,6 +73,17 @@ impl Pass {
         Delay::both(self.bytes.spend(bytes as u64), self.messages.spend(1))
     }
 
+    /// Counts a batch of this size. It may pass only after the delay.
+    pub fn take_turn(&mut self, bytes: usize) -> Option<Delay> {
+        Delay::both(self.bytes.take_turn(bytes as u64), self.messages.take_turn(1))
+    }
+
+    /// Counts the bytes of input that was refused. The client's next message or call waits for them.
+    pub fn count_refused(&mut self, bytes: usize) {
+        self.bytes.owe(bytes as u64);
+        drop(self.bytes.settle());
+    }
+
     /// The delay before the first message. Without it, a client could leave its debt behind by opening a new call.
     pub fn first_delay(&mut self) -> Option<Delay> {
         Delay::both(self.bytes.settle(), self.messages.settle())

@@ -59,7 +59,9 @@ impl UserStore for Directory {
         Box::pin(std::future::ready(match password.map(Password::expose) {
             _ if self.is_away.load(Ordering::Relaxed) => Err(StoreError("connection refused".to_owned())),
             _ if name != "ada" => Ok(Found::Unknown),
-            Some(given) if given == self.password => Ok(Found::Accepted { groups: vec!["staff".to_owned()] }),
+            Some(given) if given == self.password => {
+                Ok(Found::Accepted { groups: vec!["staff".to_owned()], version: 1 })
+            }
             _ => Ok(Found::Refused),
         }))
     }
@@ -160,4 +162,24 @@ async fn a_warm_decision_allocates_nothing_with_rules_quotas_and_the_audit_log()
     };
     assert_ne!(allocations_of_round(), 0, "the allocator counts");
     assert_eq!(allocations_of_round(), 0);
+}
+
+#[tokio::test]
+async fn client_ids_share_the_quota_of_their_user_and_amounts_that_come_together_pass_one_by_one() {
+    let (gate, broker) = gate_with(&[&Directory::new(Source::Ldap, "right")], AuditLog::off()).await;
+    let of_id = |id: &str| Holder::UserClient("ada".into(), id.into());
+    for (holder, rate) in [(Holder::User("ada".into()), 100), (of_id("slow"), 50), (of_id("fast"), 1 << 30)] {
+        let quota = Quota::from_iter([(Limit::Produce, rate), (Limit::Subscriptions, rate / 50)]);
+        broker.change_access(Authorized::internal(AccessChange::PutQuota(holder, quota))).await.unwrap();
+    }
+    tokio::time::pause();
+    let visitor = gate.visit(Arrival { door: Door::Grpc, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) });
+    let caller = async |id| visitor.caller(Some(&Credentials::password("ada", "right")), id).await.unwrap();
+    let (slow, fast, plain) = (caller(Some("slow")).await, caller(Some("fast")).await, caller(None).await);
+    let seconds_until_turn =
+        |caller: &Caller| caller.meter(Limit::Produce).take_turn(1100).map_or(0, |delay| delay.expected().as_secs());
+    assert_eq!([&slow, &fast, &slow, &plain].map(seconds_until_turn), [0, 10, 21, 32]);
+    assert_eq!([slow.quotas().len(), fast.quotas().len()], [4, 2]);
+    let slots = [&slow, &slow, &fast, &fast].map(Caller::open_subscription);
+    assert_eq!(slots.each_ref().map(Result::is_ok), [true, false, true, false]);
 }

@@ -1,4 +1,4 @@
-//! What a gate does by itself: it sets up a new cluster, registers its key, and forgets what is idle.
+//! What a gate does by itself: it sets up a new cluster, registers its key, follows users, and forgets what is idle.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ impl Gate {
                 copy_to_stream(audit.clone(), broker.clone()).await;
             }
         };
-        tokio::join!(copying, self.tend());
+        tokio::join!(copying, self.tend(), self.recheck_users());
     }
 
     async fn tend(&self) {

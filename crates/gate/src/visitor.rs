@@ -181,14 +181,16 @@ impl Visitor {
     fn count_connection(&self, caller: &Caller) -> Result<(), Refusal> {
         let place = self.0.place.as_ref().map_err(Clone::clone)?;
         let standing = caller.standing();
-        let Some(allowance) = standing.allowances.get(Limit::Connections) else { return Ok(()) };
-        let mut slots = self.0.slots.lock();
-        if !slots.iter().chain(place).any(|slot| slot.is_of(allowance)) {
-            let slot = allowance.open(&self.gate().accounts)?;
-            if slots.len() >= CALLERS_MAX {
-                slots.remove(0);
+        for allowance in standing.allowances.of(Limit::Connections) {
+            let mut slots = self.0.slots.lock();
+            if !slots.iter().chain(place).any(|slot| slot.is_of(allowance)) {
+                let slot = allowance.open(&self.gate().accounts)?;
+                // A caller has up to two quotas.
+                if slots.len() >= 2 * CALLERS_MAX {
+                    slots.remove(0);
+                }
+                slots.push(slot);
             }
-            slots.push(slot);
         }
         Ok(())
     }

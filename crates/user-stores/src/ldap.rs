@@ -2,9 +2,10 @@
 
 mod entry;
 mod filters;
+mod password_version;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchOptions};
 use liftbridge_auth::{Found, Identity, Password, Source, StoreAnswer, StoreError, UserStore};
@@ -19,6 +20,7 @@ use filters::{Filters, Groups};
 
 /// The logins that ask the directory at the same time.
 const LOGINS_MAX: usize = 4;
+const RECHECKS_MAX: usize = 2;
 const SIZE_LIMIT_EXCEEDED: u32 = 4;
 /// Directories answer a wrong password or a locked account with one of these: constraint violation, inappropriate
 /// authentication, invalid credentials, insufficient access, unwilling to perform.
@@ -34,6 +36,16 @@ struct Directory {
     account: Option<(String, Password)>,
     filters: Filters,
     logins: Semaphore,
+    /// Their own places, so that a flood of logins does not keep a removed user in.
+    rechecks: Semaphore,
+    lacks_versions: Once,
+}
+
+/// Why the directory is asked for a user.
+enum Purpose {
+    /// With SCRAM there is no password.
+    Login(Option<Password>),
+    Recheck,
 }
 
 /// An entry under which a search begins.
@@ -87,7 +99,22 @@ impl LdapStore {
             account: account.transpose()?,
             filters: Filters::new(config)?,
             logins: Semaphore::new(LOGINS_MAX),
+            rechecks: Semaphore::new(RECHECKS_MAX),
+            lacks_versions: Once::new(),
         })))
+    }
+
+    async fn ask(&self, name: &str, purpose: Purpose) -> Result<Found, StoreError> {
+        let Ok(name) = Identity::check_user_name(name) else { return Ok(Found::Unknown) };
+        let directory = Arc::clone(&self.0);
+        // `ldap3` panics on some malformed answers. In a task of its own, that fails only this login.
+        let mut task = JoinSet::new();
+        task.spawn(async move { directory.find(&name, purpose).await });
+        let answer = async {
+            let ended = task.join_next().await.and_then(Result::ok);
+            ended.unwrap_or_else(|| Err("its answer is not LDAP".to_owned()))
+        };
+        remote::in_time(&format!("the directory `{}`", self.0.url), answer).await
     }
 }
 
@@ -97,18 +124,11 @@ impl UserStore for LdapStore {
     }
 
     fn find<'a>(&'a self, name: &'a str, password: Option<&'a Password>) -> StoreAnswer<'a, Found> {
-        Box::pin(async move {
-            let Ok(name) = Identity::check_user_name(name) else { return Ok(Found::Unknown) };
-            let (directory, password) = (Arc::clone(&self.0), password.cloned());
-            // `ldap3` panics on some malformed answers. In a task of its own, that fails only this login.
-            let mut task = JoinSet::new();
-            task.spawn(async move { directory.login(&name, password.as_ref()).await });
-            let answer = async {
-                let ended = task.join_next().await.and_then(Result::ok);
-                ended.unwrap_or_else(|| Err("its answer is not LDAP".to_owned()))
-            };
-            remote::in_time(&format!("the directory `{}`", self.0.url), answer).await
-        })
+        Box::pin(self.ask(name, Purpose::Login(password.cloned())))
+    }
+
+    fn find_again<'a>(&'a self, name: &'a str) -> StoreAnswer<'a, Found> {
+        Box::pin(self.ask(name, Purpose::Recheck))
     }
 }
 
@@ -119,8 +139,8 @@ impl fmt::Debug for LdapStore {
 }
 
 impl Directory {
-    async fn login(&self, name: &str, password: Option<&Password>) -> Result<Found, String> {
-        let _permit = self.logins.acquire().await;
+    async fn find(&self, name: &str, purpose: Purpose) -> Result<Found, String> {
+        let _permit = if matches!(purpose, Purpose::Recheck) { &self.rechecks } else { &self.logins }.acquire().await;
         let mut service = self.connect().await?;
         if let Some((dn, password)) = &self.account {
             let refused = |error| format!("{error}: check `auth.ldap.bind.dn` and its password");
@@ -128,7 +148,8 @@ impl Directory {
         }
         let attribute = &self.filters.name_attribute;
         let filter = self.filters.user(name);
-        let search = Search { attributes: self.filters.attributes(), ..Search::names(&self.base, &filter, 1) };
+        let attributes = self.filters.attributes().into_iter().chain(password_version::attributes()).collect();
+        let search = Search { attributes, ..Search::names(&self.base, &filter, 1) };
         let user = match service.search(search).await? {
             Some(mut entries) => entries.pop(),
             None => return Ok(refused(name, "`auth.ldap.filter` finds several entries")),
@@ -142,15 +163,29 @@ impl Directory {
             [] => return Ok(refused(name, &format!("the search cannot read `{attribute}` of the entry"))),
             _ => return Ok(refused(name, &format!("the entry has several values of `{attribute}`"))),
         }
-        // An empty password or DN could bind as anonymous. A `Password` is never empty.
-        let Some(password) = password.filter(|_| !user.dn.is_empty()) else { return Ok(Found::Refused) };
-        let bound = self.connect().await?.bind(&user.dn, password).await?;
-        if REFUSALS.contains(&bound.rc) {
-            return Ok(Found::Refused);
+        if let Purpose::Login(password) = purpose {
+            // An empty password or DN could bind as anonymous. A `Password` is never empty.
+            let Some(password) = password.filter(|_| !user.dn.is_empty()) else { return Ok(Found::Refused) };
+            let bound = self.connect().await?.bind(&user.dn, &password).await?;
+            if REFUSALS.contains(&bound.rc) {
+                return Ok(Found::Refused);
+            }
+            bound.success().map_err(|error| error.to_string())?;
         }
-        bound.success().map_err(|error| error.to_string())?;
+        if !password_version::shows_password(&user) {
+            self.lacks_versions.call_once(|| {
+                tracing::warn!(
+                    "a new password of LDAP user {name:?} will not end its running calls: let `auth.ldap.bind.dn` read \
+                     `pwdChangedTime` or `pwdLastSet`; further users are not logged"
+                );
+            });
+        }
         Ok(match self.groups(&mut service, name, &user).await? {
-            Some(groups) if groups.len() <= GROUPS_MAX => Found::Accepted { groups },
+            Some(mut groups) if groups.len() <= GROUPS_MAX => {
+                // A directory lists groups in any order, and another order is no change.
+                groups.sort_unstable();
+                Found::Accepted { groups, version: password_version::of(&user) }
+            }
             _ => refused(name, &format!("the user has more than {GROUPS_MAX} groups")),
         })
     }

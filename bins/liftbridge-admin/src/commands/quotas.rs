@@ -56,7 +56,7 @@ pub(crate) enum QuotasCommand {
 enum HolderKind {
     /// All clients of one user together.
     User,
-    /// All clients with one client id together. Clients choose their ids themselves.
+    /// The clients of each user with one client id. Clients choose their ids, so an id can only lower a limit.
     Client,
     /// The clients at an IP address or in a network, such as 10.0.0.0/8.
     Address,
@@ -70,7 +70,7 @@ pub(crate) struct HolderArguments {
     kind: HolderKind,
     /// The user, client id or address.
     name: Option<String>,
-    /// Only the user's clients with this client id.
+    /// Only the user's clients with this client id. They keep the user's own limits, too.
     #[arg(long, value_name = "ID")]
     client: Option<String>,
 }
@@ -136,10 +136,12 @@ pub(crate) async fn run(
     match command {
         QuotasCommand::Set { holder, limits } => {
             let (holder, quota) = (holder.holder()?, limits.quota()?);
-            let changed = connection.connect().await?.access().put_quota(&holder, quota).await?;
+            let client = connection.connect().await?;
+            let changed = client.access().put_quota(&holder, quota).await?;
             let line =
                 |(limit, value): (Limit, u64)| format!("set: {holder}, {} {}", limit.name(), amount(limit, value));
             changed::report(&changed, &quota.limits().map(line).collect::<Vec<_>>(), output)?;
+            warn_of_higher_limits(&client, &holder, quota).await;
             if quota.get(Limit::Produce).is_some_and(|bytes| bytes < SLOW_BYTES) {
                 warn(&format!(
                     "below {}, publishers may wait for acks longer than their timeout: raise it, in Go clients with `AckWaitTime`",
@@ -160,6 +162,22 @@ pub(crate) async fn run(
             let access = connection.connect().await?.access();
             let limits = AppliedView::all(&access.explain_quota(name.as_deref(), client.as_deref(), *from).await?);
             output.result(&limits, || AppliedView::text(&limits))
+        }
+    }
+}
+
+/// Points out the limits of a client id that are above those of its user or the default.
+async fn warn_of_higher_limits(client: &Client, holder: &Holder, quota: Quota) {
+    let user = match holder {
+        Holder::UserClient(user, _) => Some(&**user),
+        Holder::Client(_) => None,
+        Holder::User(_) | Holder::Network(_) | Holder::Default => return,
+    };
+    // Setting a quota needs no right to see the others.
+    for applied in client.access().explain_quota(user, None, None).await.unwrap_or_default() {
+        if quota.get(applied.limit).is_some_and(|value| value > applied.value) {
+            let (limit, most) = (applied.limit.name(), amount(applied.limit, applied.value));
+            warn(&format!("a client id cannot lift a limit: `{}` still holds `{limit}` to {most}", applied.holder));
         }
     }
 }

@@ -21,6 +21,7 @@ use super::user_stores::{UserStoresError, user_stores};
 /// The first user of a new cluster, as `NAME:PASSWORD`. It is no setting, so that it stays out of files.
 pub(super) const FIRST_USER_VARIABLE: &str = "LIFTBRIDGE_AUTH_BOOTSTRAP_USER";
 const TOKEN_LIFETIMES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(30 * 24);
+const REVOCATION_TIMES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(1);
 const BURSTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_hours(1);
 
 /// The configuration of the gate.
@@ -34,6 +35,7 @@ pub(crate) struct Access {
     /// `None` = the agreed rules decide.
     pub(crate) policy: Option<PolicyPaths>,
     pub(crate) token_lifetime: Duration,
+    pub(crate) revocation_time: Duration,
     pub(crate) scram_iterations: u32,
     pub(crate) allows_plaintext: bool,
     pub(crate) quota_burst: Duration,
@@ -90,6 +92,7 @@ impl Access {
             stores,
             policy,
             token_lifetime: time("auth.token.lifetime", TOKEN_LIFETIMES)?,
+            revocation_time: time("auth.revocation.time", REVOCATION_TIMES)?,
             scram_iterations: settings.number("auth.scram.iterations").try_into().unwrap_or(u32::MAX),
             allows_plaintext: settings.flag("auth.plaintext"),
             quota_burst: time("quotas.burst", BURSTS)?,

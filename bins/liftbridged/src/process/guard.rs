@@ -43,6 +43,7 @@ impl Guard {
             issuer,
             policy_file: access.policy.as_ref().map(load_policy).transpose()?,
             token_lifetime: access.token_lifetime,
+            revocation_time: access.revocation_time,
             scram_iterations: access.scram_iterations,
             allows_plaintext: access.allows_plaintext,
             quota_burst: access.quota_burst,

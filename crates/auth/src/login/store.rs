@@ -30,6 +30,8 @@ pub enum Found {
     Accepted {
         /// The user's groups.
         groups: Vec<String>,
+        /// Changes with the user's password. 0 if the store does not show that.
+        version: u64,
     },
     /// The store knows the name, but the password is wrong or the store needs one.
     Refused,
@@ -43,8 +45,13 @@ pub trait UserStore: fmt::Debug + Send + Sync {
     /// Looks a user up. With SCRAM there is no password.
     fn find<'a>(&'a self, name: &'a str, password: Option<&'a Password>) -> StoreAnswer<'a, Found>;
 
+    /// Looks up a user that has logged in before, without its password. The answer must never let a client in.
+    fn find_again<'a>(&'a self, name: &'a str) -> StoreAnswer<'a, Found> {
+        self.find(name, None)
+    }
+
     /// Whether the user still has the verifiers of this [version](Verifiers::version). A store that would have to ask
-    /// another machine says yes. Must not block.
+    /// another machine says yes, and gets [`Self::find_again`] from time to time. Must not block.
     fn is_current(&self, _name: &str, _version: u64) -> bool {
         true
     }

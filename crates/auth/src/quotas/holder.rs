@@ -92,26 +92,33 @@ impl fmt::Display for Network {
 }
 
 impl AccessState {
-    /// The holder and the value of each limit for a client. The most specific quota with a value counts, in the order
-    /// of [`Holder`]. A smaller network is more specific.
+    /// The holders and the values of each limit for a client. It has to keep all of them, and the lowest comes first.
+    ///
+    /// One is from the most specific of its user, its networks and the default. The other is from its client id, and
+    /// is left out unless it is lower: a client chooses its id itself, so an id must never give it more.
     pub fn quotas_of(
         &self,
         identity: &Identity,
         client_id: Option<&str>,
         address: Option<IpAddr>,
-    ) -> [Option<(Holder, u64)>; Limit::ALL.len()] {
+    ) -> [[Option<(Holder, u64)>; 2]; Limit::ALL.len()] {
         let user = (!identity.is_anonymous()).then(|| Arc::clone(&identity.name));
         let client: Option<Arc<str>> = client_id.map(Arc::from);
         let both = user.clone().zip(client.clone()).map(|(user, client)| Holder::UserClient(user, client));
-        let mut holders =
-            Vec::from_iter([both, user.map(Holder::User), client.map(Holder::Client)].into_iter().flatten());
+        let (client, mut proved) = (client.map(Holder::Client), Vec::from_iter(user.map(Holder::User)));
         let lowest = Holder::Network(Network::around(Ipv4Addr::UNSPECIFIED.into(), 0));
         // Networks that contain one address sort from the largest to the smallest.
         let networks = self.quotas.range(lowest..).rev().map(|(holder, _)| holder);
         let has_client =
             |holder: &&Holder| matches!((holder, address), (Holder::Network(it), Some(ip)) if it.contains(ip));
-        holders.extend(networks.filter(has_client).cloned().chain([Holder::Default]));
-        Limit::ALL.map(|limit| holders.iter().find_map(|it| Some((it.clone(), self.quotas.get(it)?.get(limit)?))))
+        proved.extend(networks.filter(has_client).cloned().chain([Holder::Default]));
+        Limit::ALL.map(|limit| {
+            let value_of = |holder: &Holder| Some((holder.clone(), self.quotas.get(holder)?.get(limit)?));
+            let proved = proved.iter().find_map(value_of);
+            let is_of_user = matches!(proved, Some((Holder::User(_), _)));
+            let claimed = both.iter().chain(client.iter().filter(|_| !is_of_user)).find_map(value_of);
+            [claimed.filter(|(_, value)| proved.as_ref().is_none_or(|(_, most)| value < most)), proved]
+        })
     }
 }
 
@@ -131,14 +138,34 @@ mod tests {
             network("10.9.9.9/8"),
             Holder::Default,
         ];
-        // Each holder has one limit more than the one before.
-        let quota = |count| Limit::ALL.into_iter().take(count).map(|limit| (limit, 1)).collect::<Quota>();
+        // Each holder has one limit more than the one before, and higher values.
+        let quota = |count| Limit::ALL.into_iter().take(count).map(|limit| (limit, count as u64)).collect::<Quota>();
         let quotas = holders.iter().cloned().zip((1..).map(quota)).chain([(network("10.1.0.0/16"), quota(6))]);
         let state = AccessState { quotas: Arc::new(quotas.collect()), ..AccessState::default() };
         let found = state.quotas_of(&Identity::new(Source::Agreed, "ada"), Some("app"), "::ffff:10.0.2.3".parse().ok());
-        assert_eq!(found.map(|found| found.unwrap().0), holders);
+        assert_eq!(found.map(|found| found.into_iter().flatten().next().unwrap().0), holders);
         let found = state.quotas_of(&Identity::anonymous(), None, "::1".parse().ok());
-        assert!(found.iter().all(|found| *found == Some((Holder::Default, 1))));
+        assert!(found.iter().all(|found| *found == [None, Some((Holder::Default, 6))]));
+    }
+
+    #[test]
+    fn a_client_id_can_only_add_a_lower_limit() {
+        let (both, client) = (Holder::UserClient("ada".into(), "app".into()), Holder::Client("app".into()));
+        let (user, network) = (Holder::User("ada".into()), Holder::Network("10.0.0.0/8".parse().unwrap()));
+        let values = |claimed: &Holder, value, proved: &Holder| {
+            let quota = |value| Quota::from_iter([(Limit::Produce, value)]);
+            let quotas = [(claimed.clone(), quota(value)), (proved.clone(), quota(10))];
+            let state = AccessState { quotas: Arc::new(quotas.into_iter().collect()), ..AccessState::default() };
+            let [found, ..] =
+                state.quotas_of(&Identity::new(Source::Agreed, "ada"), Some("app"), "10.0.0.1".parse().ok());
+            Vec::from_iter(found.into_iter().flatten().map(|(_, value)| value))
+        };
+        for proved in [&user, &network, &Holder::Default] {
+            assert_eq!([values(&both, 99, proved), values(&client, 99, proved)], [[10], [10]], "{proved}");
+            assert_eq!(values(&both, 1, proved), [1, 10], "{proved}");
+        }
+        assert_eq!(values(&client, 1, &Holder::Default), [1, 10]);
+        assert_eq!(values(&client, 1, &user), [10], "a user's own quota replaces that of an id for all users");
     }
 
     #[test]

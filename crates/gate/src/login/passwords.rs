@@ -17,8 +17,6 @@ use crate::visitor::Visitor;
 
 /// How many right passwords are remembered, and how many wrong ones.
 const REMEMBERED_MAX: usize = 10_000;
-/// How long a password from outside the cluster is remembered. Such a store does not report its changes.
-const FRESH_TIME: Duration = Duration::from_secs(300);
 /// How long a wrong password is not checked again, unless the users change.
 const MISTAKE_TIME: Duration = Duration::from_secs(10);
 /// The delay for a wrong password that comes again.
@@ -51,7 +49,7 @@ pub(super) struct Record {
 }
 
 impl Shared {
-    pub(super) fn store(&self, source: Source) -> Option<&Arc<dyn UserStore>> {
+    pub(crate) fn store(&self, source: Source) -> Option<&Arc<dyn UserStore>> {
         self.config.stores.iter().find(|store| store.source() == source)
     }
 
@@ -64,9 +62,17 @@ impl Shared {
         )
     }
 
+    /// One line in each second is enough to find the cause.
+    pub(crate) fn log_store_error(&self, source: Source, error: &StoreError) {
+        let second = self.uptime().as_secs();
+        if self.logins.warned_at.swap(second, Ordering::Relaxed) != second {
+            tracing::error!(store = source.name(), %error, "logins fail, because a store of users does not answer");
+        }
+    }
+
     fn remembered(&self, fingerprint: &Fingerprint) -> Option<Login> {
         let login = self.logins.successes.lock().get(fingerprint).cloned()?;
-        (login.is_fresh(self.uptime()) && self.is_current(&self.view().state, &login)).then_some(login)
+        (login.is_fresh(self.uptime()) && self.end_of(&self.view().state, &login).is_none()).then_some(login)
     }
 
     /// Whether these credentials were wrong a moment ago, with the same users as now.
@@ -130,7 +136,7 @@ impl Visitor {
         }
         let Record { found, mut login } = self.look_up(name, Some(password)).await?;
         let (verifier, reason) = match found {
-            Found::Accepted { groups } => {
+            Found::Accepted { groups, .. } => {
                 login.identity.groups = groups.into();
                 (None, WRONG_PASSWORD)
             }
@@ -162,25 +168,24 @@ impl Visitor {
                 login.user_version = user.version;
                 return Ok(Record { found: Found::Verifiers(user.verifiers.clone()), login });
             };
+            let asked_at = gate.uptime();
             let found =
                 store.find(name, password).await.map_err(|error| self.store_is_away(source, Some(name), &error))?;
             match &found {
                 Found::Unknown => continue,
                 Found::Verifiers(verifiers) => login.user_version = verifiers.version(),
-                Found::Accepted { .. } | Found::Refused => {}
+                Found::Accepted { version, .. } => login.user_version = *version,
+                Found::Refused => {}
             }
-            login.fresh_until = Some(gate.uptime() + FRESH_TIME);
+            gate.follow_user(&mut login, &found, asked_at);
+            login.fresh_until = Some(asked_at + gate.config.revocation_time);
             return Ok(Record { found, login });
         }
         Ok(Record { found: Found::Unknown, login: Login::of(Identity::anonymous()) })
     }
 
     pub(super) fn store_is_away(&self, source: Source, name: Option<&str>, error: &StoreError) -> Refusal {
-        // One line in each second is enough to find the cause.
-        let second = self.gate().uptime().as_secs();
-        if self.gate().logins.warned_at.swap(second, Ordering::Relaxed) != second {
-            tracing::error!(store = source.name(), %error, "logins fail, because a store of users does not answer");
-        }
+        self.gate().log_store_error(source, error);
         let refusal = Refusal::Unavailable("the credentials cannot be checked now: see the server's log".to_owned());
         self.fail(name, "unavailable", &format!("the store `{}` does not answer: {error}", source.name()), refusal)
     }

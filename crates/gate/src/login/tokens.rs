@@ -1,6 +1,7 @@
 //! Gives tokens, and checks those of the cluster's servers and of an issuer.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::{AccessChange, AccessState, Authorized, Claims, DecoyKey, InvalidToken, Jws, Source, TokenKey};
@@ -9,7 +10,7 @@ use liftbridge_types::Timestamp;
 use crate::clock::now;
 use crate::gate::Shared;
 use crate::logins::Login;
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, RefusalKind};
 use crate::visitor::Visitor;
 
 /// How long a server waits for a key or a password that a token's server already has.
@@ -118,7 +119,12 @@ impl Visitor {
             (Ok(_), None) => Err(InvalidToken("the token is not from this cluster, and no issuer is configured")),
             (Err(invalid), _) => Err(invalid),
         };
-        checked.map_err(|invalid| self.fail(None, "failed", invalid.0, invalid.into()))
+        let login = checked.map_err(|invalid| self.fail(None, "failed", invalid.0, invalid.into()))?;
+        let name = Arc::clone(&login.identity.name);
+        self.gate().follow_token(login).await.map_err(|refusal| {
+            let result = if refusal.kind() == RefusalKind::Unavailable { "unavailable" } else { "failed" };
+            self.fail(Some(&name), result, &refusal.to_string(), refusal)
+        })
     }
 
     async fn check_own_token(&self, token: &Jws<'_>) -> Result<Result<Login, InvalidToken>, Refusal> {

@@ -1,10 +1,14 @@
 //! An entry that a search has found. The parser of `ldap3` panics on a malformed one.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use ldap3::asn1::StructureTag;
+
+use super::password_version::is_binary;
 
 pub(super) struct Entry {
     pub(super) dn: String,
-    attributes: Vec<(String, Vec<String>)>,
+    pub(super) attributes: Vec<(String, Vec<String>)>,
 }
 
 impl Entry {
@@ -13,8 +17,11 @@ impl Entry {
             let [name, list] = <[StructureTag; 2]>::try_from(tag.expect_constructed()?).ok()?;
             Some((text(name)?, list.expect_constructed()?.into_iter()))
         };
-        let attribute =
-            |tag| pair(tag).and_then(|(name, values)| Some((name, values.map(text).collect::<Option<_>>()?)));
+        let attribute = |tag| {
+            let (name, values) = pair(tag)?;
+            let value = if is_binary(&name) { encoded } else { text };
+            Some((name, values.map(value).collect::<Option<_>>()?))
+        };
         let (dn, attributes) = pair(entry)?;
         Some(Self { dn, attributes: attributes.map(attribute).collect::<Option<_>>()? })
     }
@@ -27,6 +34,10 @@ impl Entry {
 
 fn text(tag: StructureTag) -> Option<String> {
     String::from_utf8(tag.expect_primitive()?).ok()
+}
+
+fn encoded(tag: StructureTag) -> Option<String> {
+    Some(STANDARD.encode(tag.expect_primitive()?))
 }
 
 /// `staff` for `cn=staff,ou=groups`. A text that is no distinguished name stays as it is.

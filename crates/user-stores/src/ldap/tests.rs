@@ -20,7 +20,12 @@ async fn serve(mut stream: TcpStream) -> std::io::Result<()> {
     let attribute = |name, value| element(0x30, &[&text(name), &element(0x31, &[&text(value)])]);
     let result = |tag, code| element(tag, &[&[10, 1, code, 4, 0, 4, 0]]);
     loop {
-        let mut request = vec![0; usize::from(stream.read_u16().await? & 0x7f)];
+        let length = match stream.read_u16().await? & 0xff {
+            0x81 => stream.read_u8().await?.into(),
+            0x82 => stream.read_u16().await?,
+            length => length,
+        };
+        let mut request = vec![0; length.into()];
         stream.read_exact(&mut request).await?;
         let attributes = element(0x30, &[&attribute("uid", "ada"), &attribute("memberof", "cn=a\\2C b,dc=org")]);
         let answers = match request[3] {
@@ -45,8 +50,14 @@ async fn only_the_stored_spelling_with_the_right_password_logs_in() {
             tokio::spawn(serve(stream));
         }
     });
+    let version = password_version::of(&Entry { dn: String::new(), attributes: Vec::new() });
+    let accepted = Found::Accepted { groups: vec!["a, b".to_owned()], version };
+    assert_eq!(
+        [store.find_again("ada").await, store.find_again("bob").await],
+        [accepted.clone(), Found::Unknown].map(Ok)
+    );
     for (name, password, found) in [
-        ("ada", "right", Found::Accepted { groups: vec!["a, b".to_owned()] }),
+        ("ada", "right", accepted),
         ("ada", "wrong", Found::Refused),
         ("ada", "", Found::Refused),
         ("ADA", "right", Found::Refused),

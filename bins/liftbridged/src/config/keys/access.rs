@@ -25,6 +25,12 @@ pub(super) const KEYS: &[Key] = &[
     ),
     works("auth.token.lifetime", Kind::Duration, "15m", "How long a token of this server is valid, from 1s to 30d."),
     works(
+        "auth.revocation.time",
+        Kind::Duration,
+        "5m",
+        "How long a user that LDAP or SQL has removed or changed keeps its access at most, from 1s to 1h.",
+    ),
+    works(
         "auth.scram.iterations",
         Kind::Integer(*liftbridge_auth::ITERATIONS.start() as i64, *liftbridge_auth::ITERATIONS.end() as i64),
         "15000",

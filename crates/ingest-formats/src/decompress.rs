@@ -134,6 +134,16 @@ impl Decompressor {
         }
     }
 
+    /// How many bytes it was given.
+    pub fn pushed_bytes(&self) -> usize {
+        self.pushed_bytes
+    }
+
+    /// How many bytes it has decompressed. 0 for a body without compression.
+    pub fn given_bytes(&self) -> usize {
+        self.given_bytes
+    }
+
     /// Adds the next bytes of the body.
     pub fn push(&mut self, piece: Bytes) {
         self.pushed_bytes = self.pushed_bytes.saturating_add(piece.len());

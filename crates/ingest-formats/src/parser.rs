@@ -57,6 +57,8 @@ pub struct Parser {
     row_count: u64,
     row_at: usize,
     header_place: Option<Place>,
+    pushed_bytes: u64,
+    made_bytes: u64,
     draft: Draft,
     block: BytesMut,
 }
@@ -120,6 +122,8 @@ impl Parser {
             row_count: 0,
             row_at: 0,
             header_place: None,
+            pushed_bytes: 0,
+            made_bytes: 0,
             draft: Draft::default(),
             block: BytesMut::new(),
         }
@@ -127,6 +131,7 @@ impl Parser {
 
     /// Adds the next bytes of the body.
     pub fn push(&mut self, piece: &[u8]) {
+        self.pushed_bytes += piece.len() as u64;
         if self.has_failed {
             return;
         }
@@ -179,6 +184,7 @@ impl Parser {
                     (at, used, Err((fault, reach)))
                 }
             };
+            self.made_bytes += made.as_ref().map_or(self.draft.value.len(), |row| row.message.payload_bytes()) as u64;
             (self.row_at, self.read, self.row_count) = (start + at, start + used, self.row_count + 1);
             return Some(made.map_err(|(fault, reach)| self.bad_row(fault, reach)));
         }
@@ -187,6 +193,16 @@ impl Parser {
     /// Refuses the row that [`Parser::next_row`] has just given, for a reason of the caller.
     pub fn refuse_last(&mut self, reason: String) -> BadRow {
         self.bad_row(Fault::new(reason), Reach::Row)
+    }
+
+    /// How many bytes it was given.
+    pub fn pushed_bytes(&self) -> u64 {
+        self.pushed_bytes
+    }
+
+    /// The bytes of all rows so far. A bad row takes as long as a good one, so it counts, too.
+    pub fn made_bytes(&self) -> u64 {
+        self.made_bytes
     }
 
     /// The names of the columns of CSV, once its header row is read.

@@ -12,6 +12,7 @@ mod group_offsets;
 mod list_offsets;
 mod metadata;
 mod produce;
+mod produce_effort;
 mod replicas;
 mod sequences;
 mod topic_admin;
@@ -21,7 +22,9 @@ use std::hash::Hash;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use liftbridge_auth::Action;
 use liftbridge_broker::ReadBatches;
+use liftbridge_gate::Need;
 use liftbridge_kafka_codec::{APIS, Call, Frame, Reader, RequestHeader, messages as m};
 
 use crate::session::{Client, Closing, Session};
@@ -64,8 +67,25 @@ pub(crate) fn may_wait_long(frame: &[u8]) -> bool {
     frame.first_chunk().is_some_and(|key| matches!(i16::from_be_bytes(*key), FETCH | JOIN_GROUP | SYNC_GROUP))
 }
 
-/// Kafka closes the connection after a request that it does not understand, and clients expect that.
+/// A request that waits for other clients ends with its login. Kafka has no code for that, so the connection is closed.
 pub(crate) async fn answer(session: &mut Session, frame: Bytes) -> Result<Reply, Closing> {
+    let watched = session.caller().filter(|caller| may_wait_long(&frame) && !caller.identity().is_anonymous()).cloned();
+    let logged_out = async {
+        match &watched {
+            Some(caller) => Box::pin(caller.until_logged_out()).await,
+            None => std::future::pending().await,
+        }
+    };
+    // The login comes first, so that a response has nothing from after its end.
+    tokio::select! {
+        biased;
+        refusal = logged_out => Err(Closing::new("login", refusal)),
+        reply = answer_frame(session, frame) => reply,
+    }
+}
+
+/// Kafka closes the connection after a request that it does not understand, and clients expect that.
+async fn answer_frame(session: &mut Session, frame: Bytes) -> Result<Reply, Closing> {
     if session.expects_bare_frame() {
         let response = Box::pin(session.on_authenticate(&frame)).await?;
         return session.closing.take().map_or_else(|| Ok(Frame::bare(response.auth_bytes).into()), Err);
@@ -107,8 +127,15 @@ pub(crate) async fn answer(session: &mut Session, frame: Bytes) -> Result<Reply,
         }
         JOIN_GROUP => {
             let named = (session.client_id.clone(), format!("/{}", session.peer.ip().to_canonical()));
-            let joining = group_members::join(counted(session).await?, body(&header, reader)?, version, named);
-            header.response::<m::join_group::Request>(&Box::pin(joining).await).into()
+            let (client, request) = (counted(session).await?, body::<m::join_group::Request>(&header, reader)?);
+            let refused = client.caller.until_refused(&Need::on(Action::JoinConsumerGroup, &request.group_id));
+            // A join without the right gets its code at once. One that loses the right gets it on its next connection.
+            let response = tokio::select! {
+                biased;
+                response = Box::pin(group_members::join(client, request, version, named)) => response,
+                refusal = refused => return Err(Closing::new("login", refusal)),
+            };
+            header.response::<m::join_group::Request>(&response).into()
         }
         _ => answer_plain(counted(session).await?, &header, reader).await?.into(),
     })

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures_util::future::OptionFuture;
 use liftbridge_auth::{AccessMode, Action, Authorized, Limit, Resource};
 use liftbridge_broker::{AgreedStream, Broker};
 use liftbridge_gate::{Caller, Delay, Meter, Need, Pass, Visitor};
@@ -52,6 +53,7 @@ pub(crate) struct Client {
     /// The position of its listener in the configuration.
     listener: usize,
     pub(crate) pass: Pass,
+    pub(crate) produced: Meter,
     pub(crate) fetched: Meter,
     pub(crate) requests: Meter,
     /// No request is read until it is over.
@@ -102,7 +104,13 @@ impl Session {
         }
         let client = match self.client.take() {
             Some(client) => client,
-            None => self.client_of(self.visitor.caller(None, Some(&self.client_id)).await.map_err(refused)?),
+            None => {
+                let caller = self.visitor.caller(None, Some(&self.client_id)).await.map_err(refused)?;
+                let mut client = self.client_of(caller);
+                // Otherwise the first request of each new connection would pass.
+                self.context.stopping.run_until_cancelled(OptionFuture::from(client.delay.take())).await;
+                client
+            }
         };
         // Kafka's responses have no code for a missing login. Clients expect the connection to be closed.
         if !client.caller.is_logged_in() || (client.caller.identity().is_anonymous() && !client.caller.may(ANY_CLIENT))
@@ -112,17 +120,24 @@ impl Session {
         Ok(self.client.insert(client))
     }
 
+    /// The client as the gate knows it, once it has logged in.
+    pub(crate) fn caller(&self) -> Option<&Caller> {
+        self.client.as_ref().map(|client| &client.caller)
+    }
+
+    /// Only `Produce` and `Fetch` wait for a debt of bytes, so that a member of a group can still connect.
     fn client_of(&self, caller: Caller) -> Client {
-        let mut pass = caller.pass();
+        let mut requests = caller.meter(Limit::Requests);
         static CLIENT_COUNT: AtomicU64 = AtomicU64::new(0);
         Client {
             number: CLIENT_COUNT.fetch_add(1, Ordering::Relaxed),
             context: Arc::clone(&self.context),
             listener: self.listener,
-            delay: pass.first_delay(),
-            pass,
+            delay: requests.settle(),
+            pass: caller.pass(),
+            produced: caller.meter(Limit::Produce),
             fetched: caller.meter(Limit::Fetch),
-            requests: caller.meter(Limit::Requests),
+            requests,
             sequences: Sequences::default(),
             caller,
         }

@@ -24,6 +24,7 @@ pub(crate) const PUBLISH_STREAMS: &str = "liftbridge_publish_streams";
 pub(crate) const HTTP_ROWS: &str = "liftbridge_http_rows_total";
 /// Bytes of the bodies of HTTP requests. Label: `stage`, `received` or `decompressed`.
 pub(crate) const HTTP_BODY_BYTES: &str = "liftbridge_http_body_bytes_total";
+pub(crate) const HTTP_EXPANDED: &str = "liftbridge_http_expansion_refused_total";
 /// Open event streams and WebSockets. Label: `kind`, `events` or `websocket`.
 pub(crate) const HTTP_READERS: &str = "liftbridge_http_readers";
 
@@ -47,6 +48,7 @@ pub(crate) fn describe() {
     describe_counter!(CONNECTIONS_REFUSED, "Connections turned away, by listener and reason.");
     describe_gauge!(PUBLISH_STREAMS, "Open PublishAsync and Append calls.");
     describe_counter!(HTTP_ROWS, "Rows of HTTP requests, by format and outcome.");
+    describe_counter!(HTTP_EXPANDED, "HTTP bodies that were refused because they expand too far.");
     describe_counter!(HTTP_BODY_BYTES, Unit::Bytes, "Bytes of HTTP request bodies, before and after decompression.");
     describe_gauge!(HTTP_READERS, "Open event streams and WebSockets.");
     describe_counter!(PEER_MESSAGES_DROPPED, "Messages to other servers that were dropped, by reason.");

@@ -12,7 +12,7 @@ use liftbridge_types::{
 use thiserror::Error;
 
 use crate::batch::builder::{BatchBuilder, Standing};
-use crate::batch::header::{BatchHeader, HEADER_BYTES, LeaderPart, MAGIC, ProducerStamp};
+use crate::batch::header::{BatchHeader, FLAG_CODEC_MASK, FLAGS_AT, HEADER_BYTES, LeaderPart, MAGIC, ProducerStamp};
 use crate::batch::{BATCH_BYTES_MAX, Batch, BatchError, OpenBatch};
 use crate::codec::Cursor;
 use crate::compression;
@@ -150,6 +150,14 @@ impl EncodedBatch {
         let (payload_bytes, has_message_ids, has_trace_contexts) =
             check_records(&header, plain.as_deref().unwrap_or(&bytes), rules)?;
         Ok(Self { header, bytes, payload_bytes, has_message_ids, has_trace_contexts, copied_time: None })
+    }
+
+    /// About how many bytes [`Self::check`] goes through for these, whether it accepts them or not. It trusts nothing
+    /// in them: a claimed size counts up to the usual limit.
+    pub fn bytes_to_check(bytes: &[u8]) -> usize {
+        let flags = bytes.get(FLAGS_AT).and_then(<[u8]>::first_chunk).copied().map_or(0, u16::from_le_bytes);
+        let packed = bytes.get(HEADER_BYTES..).filter(|_| flags & FLAG_CODEC_MASK != 0);
+        packed.and_then(compression::plain_bytes).unwrap_or_default().min(PLAIN_BYTES_MAX).max(bytes.len())
     }
 
     /// A batch of another log, which keeps its times and the offsets that it covers. It loses its producer, whose other

@@ -69,7 +69,7 @@ const SPAN_UNKNOWN: u32 = u32::MAX;
 const PRODUCER_NONE: u64 = u64::MAX;
 
 // Flags. Stored on disk: never reuse a bit.
-const FLAG_CODEC_MASK: u16 = 0b111;
+pub(super) const FLAG_CODEC_MASK: u16 = 0b111;
 const FLAG_ENCRYPTED: u16 = 1 << 3;
 const FLAG_TRANSACTIONAL: u16 = 1 << 4;
 const FLAG_CONTROL: u16 = 1 << 5;

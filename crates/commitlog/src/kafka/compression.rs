@@ -17,29 +17,40 @@ const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
 /// Decompresses records into at most `limit` bytes.
 pub(super) fn unpack(codec: Codec, packed: &[u8], limit: usize) -> Result<Vec<u8>, KafkaBatchError> {
     let mut plain = Vec::with_capacity(packed.len().saturating_mul(3).min(limit));
-    let is_whole: Option<bool> = match codec {
+    match unpack_into(codec, packed, &mut plain, limit) {
+        Some(true) => Ok(plain),
+        Some(false) => Err(KafkaBatchError::TooLarge { limit, unit: "bytes after decompression" }),
+        None => Err(KafkaBatchError::Compressed { codec }),
+    }
+}
+
+/// How many bytes [`unpack`] writes until the end of the records, a fault in them, or the limit.
+pub(super) fn unpacked_bytes(codec: Codec, packed: &[u8], limit: usize) -> usize {
+    let mut plain = Vec::with_capacity(packed.len().saturating_mul(3).min(limit));
+    unpack_into(codec, packed, &mut plain, limit);
+    plain.len().min(limit)
+}
+
+/// Returns whether everything fitted. `None` if the bytes are invalid.
+fn unpack_into(codec: Codec, packed: &[u8], plain: &mut Vec<u8>, limit: usize) -> Option<bool> {
+    match codec {
         Codec::None => {
             plain.extend_from_slice(packed);
             Some(plain.len() <= limit)
         }
         #[cfg(feature = "gzip")]
-        Codec::Gzip => read(flate2::bufread::MultiGzDecoder::new(packed), &mut plain, limit),
+        Codec::Gzip => read(flate2::bufread::MultiGzDecoder::new(packed), plain, limit),
         #[cfg(feature = "snappy")]
-        Codec::Snappy => unpack_snappy(packed, &mut plain, limit),
+        Codec::Snappy => unpack_snappy(packed, plain, limit),
         #[cfg(feature = "lz4")]
-        Codec::Lz4 => unpack_lz4(packed, &mut plain, limit),
+        Codec::Lz4 => unpack_lz4(packed, plain, limit),
         #[cfg(feature = "zstd")]
         Codec::Zstd => ZSTD.with_borrow_mut(|context| {
             context.reset(zstd::zstd_safe::ResetDirective::SessionOnly).ok()?;
-            read(zstd::stream::read::Decoder::with_context(packed, context), &mut plain, limit)
+            read(zstd::stream::read::Decoder::with_context(packed, context), plain, limit)
         }),
         #[cfg(not(all(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd")))]
         _ => None,
-    };
-    match is_whole {
-        Some(true) => Ok(plain),
-        Some(false) => Err(KafkaBatchError::TooLarge { limit, unit: "bytes after decompression" }),
-        None => Err(KafkaBatchError::Compressed { codec }),
     }
 }
 

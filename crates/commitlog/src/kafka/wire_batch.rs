@@ -129,6 +129,15 @@ impl KafkaBatch {
         Ok(KafkaRecords { head: self.head, plain })
     }
 
+    /// The size of the records without compression, or `limit` if that is less. Kafka's formats do not tell it, so this
+    /// decompresses them. Of invalid records, the bytes before the fault count.
+    pub fn unpacked_bytes(&self, limit: usize) -> usize {
+        match self.head.codec {
+            Codec::None => self.packed().len().min(limit),
+            codec => compression::unpacked_bytes(codec, &self.packed(), limit),
+        }
+    }
+
     fn packed(&self) -> Bytes {
         self.section.slice(CHECKSUM_BYTES + HEAD_BYTES..)
     }

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use futures_util::future::select_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use liftbridge_auth::Action;
+use liftbridge_auth::{Action, Limit};
 use liftbridge_broker::{LedPartition, ReadBatches, ReadFailure, SubscribeError};
 use liftbridge_commitlog::kafka::KafkaBatch;
-use liftbridge_commitlog::kafka_offset;
+use liftbridge_commitlog::{BATCH_BYTES_MAX, kafka_offset};
 use liftbridge_gate::{Delay, Need};
 use liftbridge_kafka_codec::messages::fetch::{
     FetchPartition, FetchTopic, FetchableTopicResponse, PartitionData, Request, Response,
@@ -29,6 +29,8 @@ const RESPONSE_BYTES_MAX: usize = 50 * 1024 * 1024;
 /// The most bytes of one read.
 const READ_BYTES_MAX: usize = 8 * 1024 * 1024;
 const WAIT_MS_MAX: i32 = 5 * 60 * 1000;
+/// The longest wait of a response for the quota. Beyond it the response has no records, and says how long to wait.
+const QUOTA_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How much longer a response with nothing but gaps waits. Clients round their time down to milliseconds.
 const GAP_DELAY: Duration = Duration::from_millis(5);
 /// From this version on, topics are named by their ids.
@@ -61,6 +63,10 @@ struct Gathered {
     bytes: usize,
     room: usize,
     reads: Vec<ReadBatches>,
+    /// The bytes of one second of the client's quota, if it has one. A response has about as many at most.
+    quota: Option<usize>,
+    /// The bytes without compression. They are counted only under a quota, because that takes a decompression.
+    plain_bytes: usize,
 }
 
 pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i16) -> (Response, Vec<ReadBatches>) {
@@ -81,7 +87,7 @@ pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i1
         }
         names.push(admitted.map(|(_, name)| name).unwrap_or_default());
     }
-    let gathered = gather(client, &request, &names, (&mut readings, &leaders)).await;
+    let gathered = gather_within_quota(client, &request, &names, (&mut readings, &leaders)).await;
     let topic = |topic: FetchTopic| FetchableTopicResponse {
         topic: topic.topic,
         topic_id: topic.topic_id,
@@ -93,7 +99,7 @@ pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i1
             topic.partitions.push(reading.into_data(led.as_ref(), version));
         }
     }
-    let delays = [client.fetched.spend(gathered.bytes as u64), client.requests.spend(1)];
+    let delays = [client.fetched.settle(), client.requests.spend(1)];
     let throttle_time_ms = client.throttle(delays.into_iter().flatten().max_by_key(Delay::expected));
     (Response { throttle_time_ms, responses, ..Response::default() }, gathered.reads)
 }
@@ -123,6 +129,33 @@ fn name_of(client: &Client, topic: &FetchTopic, version: i16) -> Result<String, 
     }
 }
 
+/// Gathers batches, and waits for their turn in the quota. So fetches on many connections pass one by one.
+async fn gather_within_quota(
+    client: &mut Client,
+    request: &Request,
+    names: &[String],
+    (readings, leaders): (&mut [Reading], &[Option<LedPartition>]),
+) -> Gathered {
+    if client.fetched.settle().is_some_and(|debt| debt.expected() > QUOTA_WAIT_MAX) {
+        return Gathered::default();
+    }
+    let gathered = gather(client, request, names, (readings, leaders)).await;
+    let bytes = gathered.plain_bytes.max(gathered.bytes);
+    let is_in_turn = bytes == 0
+        || tokio::select! {
+            biased;
+            turn = client.caller.wait_for_turn(Limit::Fetch, bytes as u64, Some(QUOTA_WAIT_MAX)) => turn.is_ok(),
+            () = client.context.stopping.cancelled() => false,
+        };
+    if is_in_turn {
+        return gathered;
+    }
+    for reading in readings {
+        (reading.batches, reading.gap) = Default::default();
+    }
+    Gathered::default()
+}
+
 /// Reads until there are `min_bytes`, a partition has an error, nothing more fits, or the time is over. No read waits
 /// for the archive: all partitions wait together, for commits and for blocks alike.
 async fn gather(
@@ -132,7 +165,9 @@ async fn gather(
     (readings, leaders): (&mut [Reading], &[Option<LedPartition>]),
 ) -> Gathered {
     let end = Instant::now() + Duration::from_millis(request.max_wait_ms.clamp(0, WAIT_MS_MAX).unsigned_abs().into());
-    let mut gathered = Gathered { room: size(request.max_bytes).clamp(1, RESPONSE_BYTES_MAX), ..Gathered::default() };
+    let quota = client.caller.quota(Limit::Fetch).map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+    let room = size(request.max_bytes).min(quota.unwrap_or(usize::MAX)).clamp(1, RESPONSE_BYTES_MAX);
+    let mut gathered = Gathered { room, quota, ..Gathered::default() };
     loop {
         // Made before the partitions are looked at, so that no commit in between is missed.
         let changes = Vec::from_iter(leaders.iter().flatten().map(|led| Box::pin(led.changed())));
@@ -277,6 +312,11 @@ impl Reading {
         }
         (self.next, self.room) = (end, self.room.saturating_sub(bytes));
         (gathered.bytes, gathered.room) = (gathered.bytes + bytes, gathered.room.saturating_sub(bytes));
+        if let Some(quota) = gathered.quota {
+            gathered.plain_bytes += batch.unpacked_bytes(BATCH_BYTES_MAX as usize).max(bytes);
+            // The limit of a response also bounds the decompression under a large quota.
+            gathered.room = gathered.room.min(quota.min(RESPONSE_BYTES_MAX).saturating_sub(gathered.plain_bytes));
+        }
         self.batches.push(batch);
         self.gap = None;
     }

@@ -7,6 +7,7 @@ use liftbridge_auth::Kind;
 use liftbridge_broker::{AppendBatches, PublishError, PublishOutcome};
 use liftbridge_commitlog::kafka::{KafkaBatch, KafkaBatchError, KafkaProducer, NO_TIME};
 use liftbridge_commitlog::{EncodedBatch, KafkaRules, kafka_offset, kafka_time};
+use liftbridge_gate::Delay;
 use liftbridge_kafka_codec::messages::init_producer_id;
 use liftbridge_kafka_codec::messages::produce::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, Request, Response, TopicProduceResponse,
@@ -17,6 +18,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::Reply;
+use super::produce_effort::{Effort, until};
 use super::sequences::{Place, Stored};
 use crate::failure::Failure;
 use crate::session::{Client, Closing};
@@ -32,9 +34,16 @@ const PATIENCE_MS: (i32, i32) = (1000, 5 * 60 * 1000);
 const RECORD_ERRORS_MAX: usize = 1000;
 /// How many refusals of one response have a text. Otherwise a small request could ask for a huge response.
 const EXPLAINED_MAX: usize = 16;
-/// How long the batches of one request are checked before other connections get a turn.
-const TURN: Duration = Duration::from_millis(1);
 pub(super) const NO_TRANSACTIONS: &str = "transactions are not supported: remove `transactional.id` from the producer";
+
+/// The batches for one partition, after their check.
+#[derive(Debug)]
+struct Checked {
+    /// Each with the offset that it must get.
+    batches: Vec<(EncodedBatch, Option<Offset>)>,
+    /// What they count for the quota.
+    bytes: usize,
+}
 
 /// The batches for one partition, after they were handed over.
 #[derive(Debug)]
@@ -46,18 +55,16 @@ struct Handed {
 }
 
 pub(super) async fn produce(client: &mut Client, request: Request, header: RequestHeader) -> Reply {
-    let end = Instant::now()
-        + Duration::from_millis(request.timeout_ms.clamp(PATIENCE_MS.0, PATIENCE_MS.1).unsigned_abs().into());
-    let (mut topics, mut bytes) = (Vec::with_capacity(request.topic_data.len()), 0);
-    let (mut partition_count, mut refused_count, mut turn_began) = (0, 0, Instant::now());
+    let timeout = Duration::from_millis(request.timeout_ms.clamp(PATIENCE_MS.0, PATIENCE_MS.1).unsigned_abs().into());
+    let wants_response = request.acks != 0;
+    let (mut topics, mut effort) = (Vec::with_capacity(request.topic_data.len()), Effort::new(timeout, wants_response));
+    let (mut partition_count, mut refused_count) = (0, 0);
     for topic in request.topic_data {
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for partition in topic.partition_data {
             let records = partition.records.into_bytes();
-            bytes += records.len();
             let place = Place { topic: &topic.name, partition: partition.index };
-            let handing = hand_over(client, place, records.clone(), (request.acks, header.version));
-            let handed = timeout_at(end, handing).await.unwrap_or_else(|_| Err(ErrorCode::REQUEST_TIMED_OUT.into()));
+            let handed = hand_over(client, place, records.clone(), (request.acks, header.version), &mut effort).await;
             if handed.is_err() {
                 note_refused(client, place, records);
             }
@@ -65,16 +72,14 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
             let shortened =
                 |failure: Failure| if refused_count > EXPLAINED_MAX { failure.code.into() } else { failure };
             partitions.push((partition.index, handed.map_err(shortened)));
-            if turn_began.elapsed() > TURN {
-                tokio::task::yield_now().await;
-                turn_began = Instant::now();
-            }
+            effort.maybe_yield().await;
         }
         partition_count += partitions.len();
         topics.push((topic.name, partitions));
     }
-    let delay = client.pass.spend(bytes);
-    let (throttle_time_ms, wants_response) = (client.throttle(delay), request.acks != 0);
+    let delays = [client.produced.settle(), client.requests.spend(1)];
+    let (throttle_time_ms, end) =
+        (client.throttle(delays.into_iter().flatten().max_by_key(Delay::expected)), effort.end);
     let response = async move {
         let mut responses = Vec::with_capacity(topics.len());
         for (name, partitions) in topics {
@@ -101,6 +106,7 @@ async fn hand_over(
     place @ Place { topic, partition }: Place<'_>,
     records: Bytes,
     (acks, version): (i16, i16),
+    effort: &mut Effort,
 ) -> Result<Handed, Failure> {
     if !(-1..=1).contains(&acks) {
         return Err(ErrorCode::INVALID_REQUIRED_ACKS.into());
@@ -113,10 +119,14 @@ async fn hand_over(
     if client.broker().is_servers_stream(topic) {
         return Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, "the topic belongs to the servers"));
     }
-    let publisher = client.broker().append_batches(admitted).await?.without_others();
+    effort.begin(client, topic).await?;
+    let publisher =
+        until(effort.end, async { Ok(client.broker().append_batches(admitted).await?) }).await?.without_others();
     let kafka = client.broker().kafka();
     let rules = ProduceRules::of(publisher.settings(), kafka_time(kafka.now()), kafka.message_bytes_max());
-    let batches = checked_batches(records, &rules, version)?;
+    let Checked { batches, bytes } =
+        until(effort.end, checked_batches(client, records, &rules, version, effort)).await?;
+    effort.wait_for_quota(client, topic, bytes).await?;
     let mut handed = Handed {
         outcomes: Vec::new(),
         stored: None,
@@ -125,7 +135,8 @@ async fn hand_over(
     };
     for (batch, expected_offset) in batches {
         let stamp = stamp_of(client, place, &batch, &mut handed)?;
-        handed.outcomes.push(publisher.publish(batch, expected_offset, stamp).await?.outcome);
+        let publishing = async { Ok(publisher.publish(batch, expected_offset, stamp).await?) };
+        handed.outcomes.push(until(effort.end, publishing).await?.outcome);
     }
     Ok(handed)
 }
@@ -153,15 +164,21 @@ fn note_refused(client: &mut Client, place: Place<'_>, mut records: Bytes) {
     }
 }
 
-/// The batches, each with the offset that it must get. A producer sends exactly one, and the bridge sends several.
-fn checked_batches(
+/// A producer sends exactly one batch for a partition, and the bridge sends several.
+async fn checked_batches(
+    client: &mut Client,
     mut records: Bytes,
     rules: &ProduceRules,
     version: i16,
-) -> Result<Vec<(EncodedBatch, Option<Offset>)>, Failure> {
-    let mut batches = Vec::with_capacity(1);
+    effort: &mut Effort,
+) -> Result<Checked, Failure> {
+    let mut checked = Checked { batches: Vec::with_capacity(1), bytes: 0 };
     loop {
         let batch = KafkaBatch::take_from(&mut records)?;
+        // The batches of a partition pass together. The bridge would otherwise send the same ones for ever.
+        if checked.batches.is_empty() {
+            effort.allow(client, &batch)?;
+        }
         let is_copy = batch.leader_epoch == COPY_EPOCH;
         if let Some(reason) = rules.refusal(is_copy) {
             return Err(Failure::new(ErrorCode::POLICY_VIOLATION, reason));
@@ -170,7 +187,7 @@ fn checked_batches(
             return Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE.into());
         }
         // The source has accepted a copy, whatever the rules of this topic are.
-        let checked = if is_copy {
+        let (encoded, expected_offset) = if is_copy {
             let as_it_is = KafkaRules {
                 needs_keys: false,
                 times: i64::MIN..=i64::MAX,
@@ -178,7 +195,10 @@ fn checked_batches(
                 message_bytes_max: MESSAGE_BYTES_LIMIT,
                 is_copy,
             };
-            (EncodedBatch::of_kafka(&batch, &as_it_is)?, Some(Offset::new(batch.base_offset.cast_unsigned())))
+            (
+                EncodedBatch::of_kafka(&batch, &as_it_is).map_err(Failure::from),
+                Some(Offset::new(batch.base_offset.cast_unsigned())),
+            )
         } else if batch.wire_bytes() > rules.batch_bytes_max {
             let text = format!(
                 "the batch has {} bytes, and `max.message.bytes` is {}",
@@ -192,12 +212,16 @@ fn checked_batches(
                 "a request must have exactly one batch for each partition",
             ));
         } else {
-            (of_producer(&batch, rules)?, None)
+            (of_producer(&batch, rules), None)
         };
-        batches.push(checked);
+        let plain_bytes_max = || rules.records_with(batch.head().codec).plain_bytes_max();
+        let encoded = encoded.inspect_err(|_| effort.note_refused(client, &batch, plain_bytes_max()))?;
+        checked.bytes += effort.note_accepted(&batch, encoded.payload_bytes());
+        checked.batches.push((encoded, expected_offset));
         if records.is_empty() {
-            return Ok(batches);
+            return Ok(checked);
         }
+        effort.maybe_yield().await;
     }
 }
 

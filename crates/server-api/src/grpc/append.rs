@@ -47,6 +47,7 @@ impl ApiService {
             stream: String::new(),
             requests: request.into_inner(),
             publisher: None,
+            queued: None,
             taking: None,
             under_way: FuturesOrdered::new(),
             under_way_bytes: 0,
@@ -120,6 +121,8 @@ struct Appending {
     answers: mpsc::Sender<AppendResponse>,
     /// Set once the first request has named the partition.
     publisher: Option<Arc<BatchPublisher>>,
+    /// A batch that waits for its turn in the quota. So batches of many calls pass one by one.
+    queued: Option<(Checked, Instant)>,
     /// The batch that is being handed over. This can take a while, and earlier batches are answered meanwhile.
     taking: Option<BoxFuture<'static, Result<(UnderWay, usize), Status>>>,
     /// The batches that wait for their outcome, in order.
@@ -156,7 +159,7 @@ impl Appending {
                 Some(done) = self.under_way.next(), if !self.under_way.is_empty() => return Some(self.answer(done).await),
                 // The client may have begun another call. Batches of this one must not be stored after those.
                 () = self.answers.closed(), if self.end.is_none() => {
-                    self.taking = None;
+                    (self.queued, self.taking) = (None, None);
                     self.end = Some(Ok(()));
                 }
                 taken = taken(&mut self.taking), if self.taking.is_some() => {
@@ -169,9 +172,9 @@ impl Appending {
                         Err(refusal) => self.end = Some(Err(refusal)),
                     }
                 }
-                () = taken(&mut self.delay), if self.delay.is_some() => self.delay = None,
+                () = taken(&mut self.delay), if self.delay.is_some() => self.end_delay(),
                 // The stop reaches the call through its requests.
-                () = self.service.lifetime.stopping.cancelled(), if self.delay.is_some() => self.delay = None,
+                () = self.service.lifetime.stopping.cancelled(), if self.delay.is_some() => self.end_delay(),
                 request = self.requests.message(), if takes_more => match request {
                     Ok(Some(request)) => self.take_in(request).await,
                     Ok(None) => self.end = Some(Ok(())),
@@ -212,15 +215,31 @@ impl Appending {
     async fn take_in(&mut self, request: AppendRequest) {
         let arrived_at = Instant::now();
         match self.checked(request).await {
-            Ok(checked) => {
-                let giving_up = self.service.lifetime.giving_up.clone();
-                self.taking = Some(hand_over(checked, arrived_at, giving_up).boxed());
-            }
-            Err(refusal) => {
-                request_finished(APPEND, refusal.code(), arrived_at.elapsed());
-                self.end = Some(Err(refusal));
-            }
+            Ok(checked) if self.delay.is_some() => self.queued = Some((checked, arrived_at)),
+            Ok(checked) => self.begin_taking(checked, arrived_at),
+            Err(refusal) => self.refuse(refusal, arrived_at),
         }
+    }
+
+    fn end_delay(&mut self) {
+        self.delay = None;
+        let Some((checked, arrived_at)) = self.queued.take() else { return };
+        // The client may have lost its right while the batch waited.
+        match self.pass.caller().confirm(&Need::on(Action::Publish, &self.stream)) {
+            Ok(()) => self.begin_taking(checked, arrived_at),
+            Err(refusal) => self.refuse(refused(refusal), arrived_at),
+        }
+    }
+
+    fn begin_taking(&mut self, checked: Checked, arrived_at: Instant) {
+        self.taking = Some(hand_over(checked, arrived_at, self.service.lifetime.giving_up.clone()).boxed());
+        // The next batch stays with the client until this one is paid for.
+        self.delay = self.pass.first_delay();
+    }
+
+    fn refuse(&mut self, refusal: Status, arrived_at: Instant) {
+        request_finished(APPEND, refusal.code(), arrived_at.elapsed());
+        self.end = Some(Err(refusal));
     }
 
     async fn checked(&mut self, request: AppendRequest) -> Result<Checked, Status> {
@@ -237,10 +256,16 @@ impl Appending {
             }
         };
         let invalid = |error: &dyn Display| status::refused_for_good(Status::invalid_argument(error.to_string()));
-        let batch = publisher.check(batch.into()).map_err(|error| invalid(&error))?;
+        let checked_bytes = EncodedBatch::bytes_to_check(&batch);
+        let batch = publisher.check(batch.into()).inspect_err(|_| self.pass.count_refused(checked_bytes));
+        let batch = batch.map_err(|error| invalid(&error))?;
         let stamp = batch.producer().map(|it| it.to_stamp(after, first));
-        let stamp = stamp.transpose().map_err(|error| invalid(&error))?;
-        self.delay = self.pass.spend(batch.payload_bytes());
+        let stamp = stamp
+            .transpose()
+            .inspect_err(|_| self.pass.count_refused(checked_bytes))
+            .map_err(|error| invalid(&error))?;
+        // Empty messages take room, too.
+        self.delay = self.pass.take_turn(batch.payload_bytes().max(batch.bytes()));
         Ok(Checked { publisher, batch, expected_offset: expected_offset.map(Offset::new), stamp })
     }
 }

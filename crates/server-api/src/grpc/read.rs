@@ -22,26 +22,34 @@ pub(super) use route::{READ_PATH, serve_read};
 /// The answers of one call.
 pub(crate) struct Batches {
     partition_subject: BinaryMetadataValue,
-    answers: BoxStream<'static, Result<v1::ReadResponse, Status>>,
+    answers: BoxStream<'static, Result<Answer, Status>>,
     /// `None` once the gate has ended the call.
     guard: Option<DeliveryGuard>,
     /// Whether the empty first answer has left. No quota delays that one.
     is_greeted: bool,
 }
 
+/// One answer, and what it counts for the quota.
+#[derive(Default)]
+struct Answer {
+    response: v1::ReadResponse,
+    /// The size of its batches without compression.
+    plain_bytes: usize,
+}
+
 impl Batches {
     fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<v1::ReadResponse>, Status>> {
         let Some(guard) = &mut self.guard else { return Poll::Ready(Ok(None)) };
         if !std::mem::replace(&mut self.is_greeted, true) {
-            return self.answers.poll_next_unpin(context).map(Option::transpose);
+            return self.answers.poll_next_unpin(context).map_ok(|answer| answer.response).map(Option::transpose);
         }
         ready!(guard.poll_turn(context))?;
         // The check comes after the read, so that nothing is delivered that was stored after a revocation.
         let answer = self.answers.poll_next_unpin(context);
         guard.check(context)?;
         let answer = ready!(answer).transpose()?;
-        guard.spend(answer.iter().flat_map(|answer| &answer.batches).map(|batch| batch.len()).sum());
-        Poll::Ready(Ok(answer))
+        guard.spend(answer.as_ref().map_or(0, |answer| answer.plain_bytes));
+        Poll::Ready(Ok(answer.map(|answer| answer.response)))
     }
 }
 
@@ -87,19 +95,20 @@ impl ApiService {
     }
 }
 
-async fn answer(next: Next) -> Option<(Result<v1::ReadResponse, Status>, Next)> {
+async fn answer(next: Next) -> Option<(Result<Answer, Status>, Next)> {
     let mut subscription = match next {
         Next::Greeting(subscription) => {
-            return Some((Ok(v1::ReadResponse::default()), Next::Batches(subscription)));
+            return Some((Ok(Answer::default()), Next::Batches(subscription)));
         }
         Next::Batches(subscription) => subscription,
         Next::Nothing => return None,
     };
     match subscription.next_batches().await {
         Ok(BatchDelivery { batches, high_watermark, .. }) => {
+            let plain_bytes = batches.iter().map(|batch| batch.unpacked_bytes().max(batch.bytes().len())).sum();
             let batches = batches.iter().map(|batch| batch.bytes().clone()).collect();
             let response = v1::ReadResponse { batches, high_watermark: high_watermark.get() };
-            Some((Ok(response), Next::Batches(subscription)))
+            Some((Ok(Answer { response, plain_bytes }), Next::Batches(subscription)))
         }
         Err(end) => {
             let status = status::subscription_end(&end);

@@ -20,7 +20,7 @@ use crate::lifetime::Lifetime;
 /// How long a request waits for a broker that is starting, which usually takes milliseconds.
 const STARTING_PATIENCE: Duration = Duration::from_secs(1);
 /// How long a quota may delay a request. After that it gets a 503, which senders repeat.
-const DELAY_MAX: Duration = Duration::from_secs(1);
+pub(super) const DELAY_MAX: Duration = Duration::from_secs(1);
 /// How many readers may hold a whole read of the log, which has about 256 KiB. The others hold a few messages.
 const WHOLE_READS_MAX: usize = 128;
 /// Streams with the same hash share a counter of their turns.

@@ -4,8 +4,10 @@
 //! for that, because its rows can be far larger than the body. A longer body is published as it arrives.
 
 mod body;
+mod expansion;
 mod held;
 mod idempotency;
+mod payment;
 mod plan;
 mod report;
 mod routing;
@@ -19,7 +21,7 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use liftbridge_auth::{Action, Limit};
+use liftbridge_auth::{Action, Limit, Owner};
 use liftbridge_ingest_formats::{Format, Parser, Reach};
 use liftbridge_types::AckPolicy;
 use metrics::counter;
@@ -33,6 +35,7 @@ use crate::metrics::HTTP_ROWS;
 pub(super) use body::RequestBody;
 use held::HeldBody;
 pub(super) use idempotency::Idempotency;
+use payment::Payment;
 pub(super) use plan::{Plan, precision};
 pub(super) use report::Report;
 use routing::Routing;
@@ -91,8 +94,10 @@ pub(super) async fn ingest(
     let stream = caller.outline(Action::Publish, stream).await?;
     plan.check_against(&stream)?;
     caller.wait_for_turn(Limit::Produce).await?;
-    let mut held = HeldBody::read(api, body).await?;
-    plan.check_start(&held)?;
+    let mut payment = Payment::new(&caller);
+    let held = HeldBody::read(api, body).await.and_then(|held| plan.check_start(&held).map(|()| held));
+    let is_at_fault = |refusal: &Refusal| refusal.code != Code::Unavailable;
+    let mut held = held.inspect_err(|it| payment.pay_refused(if is_at_fault(it) { body.plain_bytes() } else { 0 }))?;
     let count_rows = |outcome, count| {
         counter!(HTTP_ROWS, "format" => plan.options.layout.format().name(), "outcome" => outcome).increment(count);
     };
@@ -100,11 +105,20 @@ pub(super) async fn ingest(
     let routing =
         Routing { context: (&plan.context, api.message_bytes_max), stream: &stream, named: plan.partition, keyless };
     let may_be_refused = !plan.skips_bad_rows || !stream.readonly_partitions.is_empty();
-    if plan.lists_offsets || (held.is_whole && may_be_refused) {
-        let checked = check_rows(plan, routing, &held).await;
-        checked.inspect_err(|refusal| count_rows("bad", u64::from(refusal.code == Code::BadRow)))?;
+    let is_checked = plan.lists_offsets || (held.is_whole && may_be_refused);
+    // A quota needs the size of the rows in advance.
+    if is_checked || (held.is_whole && caller.gate.quota(Limit::Produce).is_some()) {
+        let mut parser = Parser::new(plan.options.clone());
+        let checked = check_rows(plan, routing, &held, &mut parser, (body.sent_bytes(), caller.gate.owner())).await;
+        let bytes = expansion::expanded_bytes(&parser).max(body.plain_bytes());
+        if let Some(refusal) = checked.err().filter(|refusal| is_checked || refusal.code == Code::TooLarge) {
+            payment.pay_refused(bytes);
+            count_rows("bad", u64::from(refusal.code == Code::BadRow));
+            return Err(refusal);
+        }
+        payment.pay_whole(&caller, bytes).await?;
     }
-    let mut storing = Storing::new(api, &caller, &stream, plan, held.is_whole);
+    let mut storing = Storing::new(api, &caller, &stream, plan, payment);
     let mut parser = Parser::new(plan.options.clone());
     let passed = pass_rows(&mut parser, routing, &mut held, body, &mut storing).await;
     let (mut report, failure) = storing.finish().await;
@@ -124,16 +138,23 @@ pub(super) async fn ingest(
 }
 
 /// Parses a whole body, and publishes nothing.
-async fn check_rows(plan: &Plan, routing: Routing<'_>, held: &HeldBody<'_>) -> Result<(), Refusal> {
+async fn check_rows(
+    plan: &Plan,
+    routing: Routing<'_>,
+    held: &HeldBody<'_>,
+    parser: &mut Parser,
+    (sent_bytes, owner): (u64, &Owner),
+) -> Result<(), Refusal> {
     let too_many =
         || Refusal::new(Code::TooLarge, format!("`offsets=true` takes at most 16 MiB and {LISTED_OFFSETS_MAX} rows"));
     if !held.is_whole {
         return Err(too_many());
     }
-    let (mut parser, mut count) = (Parser::new(plan.options.clone()), 0);
+    let mut count = 0;
     for piece in held.pieces().map(Some).chain([None]) {
-        feed(&mut parser, piece);
-        while let Some(row) = routing.next_row(&mut parser) {
+        feed(parser, piece);
+        while let Some(row) = routing.next_row(parser) {
+            expansion::check(parser, sent_bytes, owner)?;
             match row {
                 Ok((partition, _)) => {
                     routing.check_writable(partition)?;
@@ -171,7 +192,9 @@ async fn pass_rows(
             }
         };
         feed(parser, piece.as_deref());
+        storing.follow(parser, body.sent_bytes()).await?;
         while let Some(row) = routing.next_row(parser) {
+            storing.follow(parser, body.sent_bytes()).await?;
             storing.add(row).await?;
             consume_budget().await;
         }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use liftbridge_client::{NewStream, Outgoing, SettingOverrides, StreamCompression};
 use liftbridge_proto::THROTTLED_MS;
+use liftbridge_proto::v1::batches_client::BatchesClient;
 use liftbridge_tests::server::next_check;
 use tokio::time::Instant;
 
@@ -136,4 +138,31 @@ async fn counts_refuse_with_their_limit_until_a_place_is_free() {
         [bob.publish("orders").await, Client::of(&server, "bob").await.publish("orders").await],
         [Code::Ok, Code::Unavailable]
     );
+}
+
+#[tokio::test]
+async fn compressed_batches_count_in_full_when_they_are_read_and_when_they_are_refused() {
+    let (server, root, _data) = guarded(enforcing()).await;
+    root.add(&["allow anonymous all stream:packed", "allow anonymous AttachSubject subject:packed"]).await;
+    let client = liftbridge_client::Client::builder([server.grpc.to_string()]).connect().await.unwrap();
+    let settings = SettingOverrides {
+        compression: Some(StreamCompression::Always("zstd".parse().unwrap())),
+        ..SettingOverrides::default()
+    };
+    client.create_stream(NewStream::new("packed").settings(settings)).await.unwrap();
+    client.publish_acked("packed", Outgoing::new("x".repeat(500_000))).await.unwrap();
+    root.limit(Holder::Default, Limit::Produce, 1000).await;
+    root.limit(Holder::Default, Limit::Fetch, 1000).await;
+    let mut batches = BatchesClient::connect(format!("http://{}", server.grpc)).await.unwrap();
+    let mut answers = batches.read(requests::subscribe("packed", 0)).await.unwrap().into_inner();
+    answers.message().await.unwrap();
+    let mut batch = within("a batch", answers.message()).await.unwrap().unwrap().batches[0].to_vec();
+    assert!(batch.len() < 1000);
+    *batch.last_mut().unwrap() ^= 1;
+    let request = v1::AppendRequest { stream: "packed".into(), batch: batch.into(), ..Default::default() };
+    let mut answers = batches.append(tokio_stream::iter([request])).await.unwrap().into_inner();
+    assert_eq!(code(answers.message().await), Code::InvalidArgument);
+    let explain = v1::ExplainQuotaRequest { client: Some(Holder::Network("127.0.0.1".parse().unwrap()).to_wire()) };
+    let quotas = root.access().explain_quota(explain).await.unwrap().into_inner().quotas;
+    assert!(quotas.len() == 2 && quotas.iter().all(|quota| quota.delay_ms > 400_000), "{quotas:?}");
 }

@@ -84,3 +84,22 @@ async fn a_whole_body_passes_and_the_next_request_is_told_to_wait() {
         assert_eq!(refused.header("retry-after"), Some("1"));
     }
 }
+
+#[tokio::test]
+async fn bodies_count_as_their_rows_and_pass_one_by_one_when_they_begin_together() {
+    let (server, root, _data) = guarded(enforcing()).await;
+    root.add(&["allow anonymous read,write stream:orders"]).await;
+    let publish = async |path: &str, rows: usize| {
+        let (name, path) = ("n".repeat(500_000), format!("/v1/streams/orders/publish/csv{path}"));
+        post(&server, &path, format!("{name}\n{}", "1\n".repeat(rows))).send().await
+    };
+    let refusal = publish("", 600).await.refusal(413, "too_large");
+    assert!(refusal["error"].as_str().unwrap().starts_with("the body expands to more than 256 MiB"), "{refusal}");
+    // The text of one body is within the burst, and its rows are not.
+    root.limit(Holder::Default, Limit::Produce, 1_000_000).await;
+    let answers =
+        futures_util::future::join_all(["", "", "?bad_rows=skip", "?bad_rows=skip"].map(|it| publish(it, 30)));
+    let mut statuses = Vec::from_iter(answers.await.iter().map(|answer| answer.status));
+    statuses.sort_unstable();
+    assert_eq!(statuses, [200, 503, 503, 503]);
+}

@@ -56,7 +56,8 @@ impl KafkaRules {
         Ok(())
     }
 
-    fn plain_bytes_max(&self) -> usize {
+    /// The most bytes of the records of one batch after decompression.
+    pub fn plain_bytes_max(&self) -> usize {
         self.message_bytes_max.saturating_add(SLACK_BYTES).max(PLAIN_BYTES_MAX)
     }
 }

@@ -64,6 +64,16 @@ impl RequestBody {
         self.encoding != Ok(ContentEncoding::Identity)
     }
 
+    /// How many bytes the client has sent so far.
+    pub(super) fn sent_bytes(&self) -> u64 {
+        self.decompressor.pushed_bytes() as u64
+    }
+
+    /// How many bytes they have given after decompression.
+    pub(super) fn plain_bytes(&self) -> u64 {
+        self.sent_bytes().max(self.decompressor.given_bytes() as u64)
+    }
+
     /// How much memory the decompressor may need by now.
     pub(in crate::http) fn decompressor_bytes(&self) -> usize {
         self.decompressor.memory_bytes()

@@ -5,12 +5,13 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use liftbridge_auth::Limit;
 use liftbridge_broker::{Publish, PublishReply, Publisher, QueuedOutcome, ReplyQueue, StreamOutline, Waiting};
-use liftbridge_gate::{Meter, Pass};
-use liftbridge_ingest_formats::{BadRow, Reach};
+use liftbridge_gate::Pass;
+use liftbridge_ingest_formats::{BadRow, Parser, Reach};
 use liftbridge_types::{AckPolicy, Message};
 
+use super::expansion::{self, expanded_bytes};
+use super::payment::Payment;
 use super::plan::Plan;
 use super::report::Report;
 use super::row_ledger::{Fate, RowLedger};
@@ -33,9 +34,10 @@ pub(super) struct Storing<'a> {
     name: Arc<str>,
     plan: &'a Plan,
     pass: Pass,
-    meter: Meter,
-    /// A whole body passes at once and is paid for afterwards. Its sender would otherwise time out and send it again.
-    is_whole: bool,
+    payment: Payment,
+    /// What the body has expanded to so far, and the bytes of the messages that were handed over.
+    expanded_bytes: u64,
+    handed_bytes: u64,
     publisher: Publisher,
     replies: ReplyQueue,
     outcomes: VecDeque<QueuedOutcome>,
@@ -57,7 +59,7 @@ impl<'a> Storing<'a> {
         caller: &'a Caller,
         stream: &'a StreamOutline,
         plan: &'a Plan,
-        is_whole: bool,
+        payment: Payment,
     ) -> Self {
         let report = Report {
             stream: stream.name.as_str().to_owned(),
@@ -72,8 +74,9 @@ impl<'a> Storing<'a> {
             name: stream.name.as_str().into(),
             plan,
             pass: caller.gate.pass(),
-            meter: caller.gate.meter(Limit::Produce),
-            is_whole,
+            payment,
+            expanded_bytes: 0,
+            handed_bytes: 0,
             publisher: Publisher::new(caller.broker.answering_within(plan.timeout)),
             replies: ReplyQueue::new(),
             outcomes: VecDeque::new(),
@@ -85,6 +88,18 @@ impl<'a> Storing<'a> {
             report,
             failure: None,
         }
+    }
+
+    /// Notes how far the body has expanded. Bad rows and empty lines give no message, and wait for the quota here.
+    ///
+    /// # Errors
+    /// When the body expands too far.
+    pub(super) async fn follow(&mut self, parser: &Parser, sent_bytes: u64) -> Result<(), Refusal> {
+        if self.payment.unpaid(self.expanded_bytes) >= 2 * GATHERED_BYTES_MAX as u64 {
+            self.wait_for_quota().await;
+        }
+        self.expanded_bytes = expanded_bytes(parser);
+        expansion::check(parser, sent_bytes, self.caller.gate.owner())
     }
 
     /// Takes the next row. Waits while the server has no room for more messages.
@@ -112,15 +127,13 @@ impl<'a> Storing<'a> {
     /// Hands the gathered rows over, and takes outcomes until there is room for more rows.
     pub(super) async fn pass_on(&mut self) {
         self.hand_over().await;
-        if let Some(delay) = self.meter.settle().filter(|_| !self.is_whole) {
-            self.api.lifetime.stopping.run_until_cancelled(delay).await;
-        }
         self.wait_for_outcomes(self.window()).await;
     }
 
     /// Hands the last rows over and waits for all outcomes. Also gives the reason if a good row was not acknowledged.
     pub(super) async fn finish(mut self) -> (Report, Option<Refusal>) {
         self.hand_over().await;
+        self.payment.pay_refused(self.expanded_bytes);
         let waits = self.plan.ack_policy != AckPolicy::None;
         self.wait_for_outcomes(if waits { 0 } else { usize::MAX }).await;
         if self.failure.is_some() {
@@ -145,10 +158,11 @@ impl<'a> Storing<'a> {
         if self.gathered.is_empty() {
             return;
         }
+        self.handed_bytes += self.gathered_bytes as u64;
+        self.wait_for_quota().await;
         if let Err(refusal) = self.caller.check_exists(self.stream) {
             self.fail(refusal);
         }
-        self.meter.owe(self.gathered_bytes as u64);
         let mut gathered = std::mem::take(&mut self.gathered);
         if self.stream.partition_count > 1 {
             gathered.sort_by_key(|(partition, ..)| *partition);
@@ -176,6 +190,12 @@ impl<'a> Storing<'a> {
         (self.gathered, self.gathered_bytes) = (gathered, 0);
         if let Some(waiting) = self.publisher.hand_over() {
             self.wait_for_admission(waiting).await;
+        }
+    }
+
+    async fn wait_for_quota(&mut self) {
+        if let Some(delay) = self.payment.pay(self.expanded_bytes.max(self.handed_bytes)) {
+            self.api.lifetime.stopping.run_until_cancelled(delay).await;
         }
     }
 

@@ -2,8 +2,6 @@
 
 #![no_main]
 
-use std::path::Path;
-
 use libfuzzer_sys::fuzz_target;
 
 use server::config::{self, Config, Settings};
@@ -17,10 +15,10 @@ mod server {
 }
 
 fuzz_target!(|text: &str| {
-    let mut settings = Settings::default();
-    if let Err(error) = settings.add_file(Path::new("liftbridge.yaml"), text) {
-        return check_text(&error.to_string());
-    }
+    let file = std::env::temp_dir().join(format!("liftbridge-fuzz-{}.yaml", std::process::id()));
+    std::fs::write(&file, text).unwrap();
+    let mut settings = Settings::collect_all(Some(&file), [], Vec::new());
+    settings.take_mistakes().iter().for_each(|mistake| check_text(&mistake.to_string()));
     if let Err(error) = Config::new(settings, |_| None) {
         check_text(&error.to_string());
     }

@@ -34,7 +34,9 @@ const BACKGROUND: &[Step] = &[
     }),
     ("packages", || done(packages::run())),
     ("clippy", || {
-        done(run_cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]))
+        // The feature adds the fuzz targets, which no other step compiles.
+        let all = ["clippy", "--quiet", "--workspace", "--all-targets", "--features", "liftbridge-fuzz/check"];
+        done(run_cargo(&[&all[..], &["--locked", "--", "-D", "warnings"]].concat()))
     }),
     ("lint", || done(lint::run())),
     ("docs", || {

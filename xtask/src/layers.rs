@@ -57,6 +57,11 @@ const LAYERS: &[Layer] = &[
         never: &["tokio", "tonic", "prost", "axum", "hyper", "raft", "rand"],
     },
     Layer {
+        name: "liftbridge-pool",
+        may_use: MayUse::Only(&["liftbridge-auth"]),
+        never: &["tonic", "prost", "axum", "hyper", "raft"],
+    },
+    Layer {
         name: "liftbridge-access-wire",
         may_use: MayUse::Only(&["liftbridge-types", "liftbridge-proto", "liftbridge-auth"]),
         never: &["tokio", "tonic"],
@@ -111,6 +116,8 @@ const LAYERS: &[Layer] = &[
         name: "liftbridge-partition",
         may_use: MayUse::Only(&[
             "liftbridge-types",
+            "liftbridge-auth",
+            "liftbridge-pool",
             "liftbridge-trace",
             "liftbridge-commitlog",
             "liftbridge-replication",
@@ -133,6 +140,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-gate",
         may_use: MayUse::Only(&[
+            "liftbridge-pool",
             "liftbridge-types",
             "liftbridge-auth",
             "liftbridge-audit",
@@ -144,6 +152,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-nats",
         may_use: MayUse::Only(&[
+            "liftbridge-pool",
             "liftbridge-gate",
             "liftbridge-types",
             "liftbridge-proto",
@@ -162,6 +171,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-kafka",
         may_use: MayUse::Only(&[
+            "liftbridge-pool",
             "liftbridge-gate",
             "liftbridge-types",
             "liftbridge-auth",
@@ -185,6 +195,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-server-api",
         may_use: MayUse::Only(&[
+            "liftbridge-pool",
             "liftbridge-access-wire",
             "liftbridge-gate",
             "liftbridge-ingest-formats",
@@ -260,6 +271,7 @@ const LAYERS: &[Layer] = &[
     Layer { name: "liftbridge-tests", may_use: MayUse::Everything, never: &[] },
     Layer { name: "liftbridge-released", may_use: MayUse::Only(&["liftbridge-admin"]), never: &[] },
     Layer { name: "liftbridge-benches", may_use: MayUse::Everything, never: &[] },
+    Layer { name: "liftbridge-fuzz", may_use: MayUse::Everything, never: &[] },
     Layer { name: "xtask", may_use: MayUse::Only(&[]), never: &["tokio"] },
     // Built before the programs, so it depends on nothing.
     Layer { name: "liftbridge-install", may_use: MayUse::Only(&[]), never: &["clap", "serde"] },

@@ -14,6 +14,8 @@ use crate::queue::Entry;
 
 /// How many combinations have a count of their own. All further ones share one.
 pub(crate) const COMBINATIONS_MAX: usize = 65_536;
+/// How many of them one user has. Its further requests are counted by door and call, without their resource.
+pub(crate) const USER_COMBINATIONS_MAX: usize = 1024;
 
 /// Counts the requests of one combination. It stays valid for as long as a call keeps it.
 #[derive(Clone, Debug, Default)]
@@ -31,8 +33,9 @@ impl Counter {
     }
 }
 
-/// The source and name of the client, the door, the call, and the kind and name of the resource.
-type Key<Text> = (Source, Text, &'static str, &'static str, Kind, Text);
+/// The source and name of the client, the door, the call, and the kind and name of the resource, if it is
+/// told apart.
+type Key<Text> = (Source, Text, &'static str, &'static str, Option<Kind>, Text);
 
 #[derive(Debug)]
 struct Combination {
@@ -46,6 +49,8 @@ struct Table {
     /// By the hash of the key, so that a lookup needs no owned key.
     by_hash: HashMap<u64, Vec<Combination>>,
     count: usize,
+    /// The number of combinations, by the hash of their user.
+    user_counts: HashMap<u64, usize>,
 }
 
 impl Table {
@@ -72,24 +77,42 @@ impl Counters {
 
     pub(crate) fn of(&self, actor: &Actor, call: &'static str, on: Resource<'_>) -> Counter {
         let (user, name) = (short_name(&actor.identity.name), short_name(on.name));
-        let key = (actor.identity.source, user, actor.door, call, on.kind, name);
-        let hash = self.hasher.hash_one(key);
-        if let Some(counter) = self.table.read().find(hash, key) {
+        let key = (actor.identity.source, user, actor.door, call, Some(on.kind), name);
+        if let Ok(counter) = self.look_up(&self.table.read(), key) {
             return counter;
         }
         let mut table = self.table.write();
-        if let Some(counter) = table.find(hash, key) {
-            return counter;
-        }
+        let key = match self.look_up(&table, key) {
+            Ok(counter) => return counter,
+            Err(key) => key,
+        };
+        let (hash, user_hash, has_room) =
+            (self.hasher.hash_one(key), self.hasher.hash_one((key.0, user)), key.4.is_some());
         if table.count >= COMBINATIONS_MAX {
             return self.overflow();
         }
-        let event = Event { actor: Some(actor), on: Some(on), ..Event::new(Class::Data, call) };
-        let (key, counter) = ((key.0, user.into(), key.2, call, on.kind, name.into()), Counter::default());
+        let (on, reason) = (has_room.then_some(on), (!has_room).then_some("too many resources in a minute"));
+        let event = Event { actor: Some(actor), on, reason, ..Event::new(Class::Data, call) };
+        let (key, counter) = ((key.0, user.into(), key.2, call, key.4, key.5.into()), Counter::default());
         let combination = Combination { key, fields: event.fields_without_tls(None), counter: counter.clone() };
         table.by_hash.entry(hash).or_insert_with(|| Vec::with_capacity(1)).push(combination);
         table.count += 1;
+        *table.user_counts.entry(user_hash).or_default() += 1;
         counter
+    }
+
+    /// The counter for a key, or the key under which it has to be added.
+    fn look_up<'a>(&self, table: &Table, key: Key<&'a str>) -> Result<Counter, Key<&'a str>> {
+        if let Some(counter) = table.find(self.hasher.hash_one(key), key) {
+            return Ok(counter);
+        }
+        let (source, user, door, call, ..) = key;
+        let count = table.user_counts.get(&self.hasher.hash_one((source, user)));
+        if count.is_none_or(|count| *count < USER_COMBINATIONS_MAX) {
+            return Err(key);
+        }
+        let key = (source, user, door, call, None, "");
+        table.find(self.hasher.hash_one(key), key).ok_or(key)
     }
 
     /// The records for the counts since the last time. Forgets the combinations that no call keeps.
@@ -109,6 +132,11 @@ impl Counters {
             !combinations.is_empty()
         });
         table.count = table.by_hash.values().map(Vec::len).sum();
+        let mut user_counts = HashMap::new();
+        for Combination { key, .. } in table.by_hash.values().flatten() {
+            *user_counts.entry(self.hasher.hash_one((key.0, &*key.1))).or_default() += 1;
+        }
+        table.user_counts = user_counts;
         let count = self.overflow.take();
         if count > 0 {
             let reason = format!("more than {COMBINATIONS_MAX} combinations of user, call and resource");

@@ -35,6 +35,7 @@ pub use counters::Counter;
 pub use directory::{FileError, files_in};
 pub use event::{Actor, Event};
 pub use log::AuditLog;
+pub use merging::CLIENT_RECORDS_MAX;
 pub use ocsf::to_ocsf;
 pub use reader::Reader;
 pub use record::Record;

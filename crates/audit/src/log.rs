@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use liftbridge_auth::Resource;
+use liftbridge_auth::{Owner, Resource};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
@@ -51,9 +51,9 @@ impl Shared {
 
     /// The records of the merged and the counted events. A new minute begins.
     pub(crate) fn take_counts(&self) -> Vec<Entry> {
-        let merging = std::mem::take(&mut *self.merging.lock());
+        let merging = self.merging.lock().take();
         let counted = self.counters.take().into_iter().filter(|_| self.config.classes.contains(&Class::Data));
-        merging.into_entries().chain(counted).collect()
+        merging.into_iter().chain(counted).collect()
     }
 }
 
@@ -113,15 +113,15 @@ impl AuditLog {
         self.0.recorded.load(Ordering::Relaxed) & class.bit() != 0
     }
 
-    /// Records an event, if its class is recorded. Equal denials and logins after the tenth of a minute become one
-    /// record with a count.
+    /// Records an event, if its class is recorded. Floods of denials, logins and failed changes become records
+    /// with a count.
     pub fn record(&self, event: &Event<'_>) {
         if !self.records(event.class) {
             return;
         }
-        if matches!(event.class, Class::Denied | Class::Login) {
+        if Merging::applies_to(event) {
             let fields = event.fields_without_port();
-            if self.0.merging.lock().merges(fields) {
+            if self.0.merging.lock().merges(event, fields) {
                 return;
             }
         }
@@ -155,6 +155,11 @@ impl AuditLog {
             return counters.overflow();
         }
         counters.of(actor, call, on)
+    }
+
+    /// Some clients that have had all their [records of a minute](crate::CLIENT_RECORDS_MAX) lately.
+    pub fn flooders(&self) -> Vec<Owner> {
+        self.0.merging.lock().flooders()
     }
 
     /// Why records are lost now.

@@ -12,13 +12,26 @@ use crate::event::Event;
 pub(crate) const QUEUE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 const LOST: &str = "liftbridge_audit_lost_total";
+const MERGED: &str = "liftbridge_audit_merged_total";
 const QUEUE_BYTES: &str = "liftbridge_audit_queue_bytes";
 
 /// Describes the metrics, and shows them before the first loss.
 pub(crate) fn describe_metrics() {
     metrics::describe_counter!(LOST, Unit::Count, "Audit records that could not be written.");
     metrics::describe_gauge!(QUEUE_BYTES, Unit::Bytes, "Audit records that wait in memory for the disk.");
+    metrics::describe_counter!(
+        MERGED,
+        Unit::Count,
+        "Events of clients with too many records, which were only counted."
+    );
     metrics::counter!(LOST).increment(0);
+}
+
+/// Counts events that have lost their details.
+pub(crate) fn count_merged(count: u64) {
+    if count > 0 {
+        metrics::counter!(MERGED).increment(count);
+    }
 }
 
 /// A record before it gets its place in the chain.

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::clock::now;
 use crate::needs::{Need, shortened};
 
-/// Beyond this many kinds of denied requests, the older half is forgotten. The audit log has all.
+/// Beyond this many kinds of denied requests, half of them are forgotten.
 const DENIALS_MAX: usize = 4096;
 
 /// Equal requests of one client that were denied.
@@ -39,7 +39,9 @@ struct Entry {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Denials(Mutex<HashMap<(Identity, Action, String), Entry>>);
+pub(crate) struct Denials(Mutex<Entries>);
+
+type Entries = HashMap<(Identity, Action, String), Entry>;
 
 impl Denials {
     /// Notes a denial. The caller counts it, and further equal ones, with the result.
@@ -48,9 +50,7 @@ impl Denials {
         let resource = Resource { name: shortened(need.resource.name), ..need.resource }.to_string();
         let mut entries = self.0.lock();
         if entries.len() >= DENIALS_MAX {
-            let mut times: Vec<Timestamp> = entries.values().map(|entry| entry.denial.last_at).collect();
-            let middle = *times.select_nth_unstable(DENIALS_MAX / 2).1;
-            entries.retain(|_, entry| entry.denial.last_at > middle);
+            forget_half(&mut entries);
         }
         let entry = entries.entry((identity, action, resource)).or_insert_with_key(|(identity, _, resource)| {
             let (identity, resource) = (identity.clone(), resource.clone());
@@ -81,5 +81,39 @@ impl Denials {
             Vec::from_iter(entries.values().map(|it| &it.denial).filter(|it| it.last_at >= since).cloned());
         denials.sort_by_key(|denial| std::cmp::Reverse(denial.last_at));
         denials
+    }
+}
+
+/// Keeps the latest denial of each client first, then the one before it, and so on. So a client with many denials
+/// loses its own, and not those of the others.
+fn forget_half(entries: &mut Entries) {
+    let mut latest_first = Vec::from_iter(entries.drain());
+    latest_first.sort_by_key(|(_, entry)| std::cmp::Reverse(entry.denial.last_at));
+    let mut counts = HashMap::<Identity, usize>::new();
+    let ranked = latest_first.into_iter().map(|(key, entry)| {
+        let rank = counts.entry(key.0.clone()).and_modify(|count| *count += 1).or_default();
+        (*rank, key, entry)
+    });
+    let mut ranked = Vec::from_iter(ranked);
+    ranked.sort_by_key(|(rank, ..)| *rank);
+    entries.extend(ranked.into_iter().take(DENIALS_MAX / 2).map(|(_, key, entry)| (key, entry)));
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_auth::Source;
+
+    use super::*;
+
+    #[test]
+    fn a_client_with_many_denials_does_not_push_out_those_of_another() {
+        let denials = Denials::default();
+        let deny = |user, stream: &str| {
+            denials.counter(&Identity::new(Source::Certificate, user), Need::on(Action::Publish, stream), None);
+        };
+        deny("bob", "orders");
+        (0..2 * DENIALS_MAX).for_each(|number| deny("ada", &number.to_string()));
+        let kept = denials.since(Timestamp::EPOCH);
+        assert!(kept.len() <= DENIALS_MAX && kept.iter().any(|denial| denial.resource == "stream:orders"));
     }
 }

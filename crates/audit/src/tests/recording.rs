@@ -8,8 +8,9 @@ use tempfile::tempdir;
 
 use super::*;
 use crate::chain::Head;
-use crate::counters::COMBINATIONS_MAX;
+use crate::counters::{COMBINATIONS_MAX, USER_COMBINATIONS_MAX};
 use crate::event::{LINE_BYTES_MAX, push_name};
+use crate::merging::{ADDRESSES_MAX, CLIENT_RECORDS_MAX, NAMELESS_RECORDS_MAX};
 use crate::queue::QUEUE_BYTES_MAX;
 use crate::writer::Writer;
 use crate::{Actor, AuditConfig, AuditLog, Class, Enabled, Event, to_ocsf};
@@ -124,11 +125,80 @@ fn a_kept_counter_gives_one_record_a_minute_and_an_exact_sum() {
 #[test]
 fn combinations_beyond_the_limit_share_one_count() {
     let (log, ada) = (AuditLog::start(AuditConfig::new("unused"), "a"), actor("ada", 1));
-    (0..COMBINATIONS_MAX + 7).for_each(|name| log.counter(&ada, "Publish", Resource::stream(&name.to_string())).add(1));
+    let count_for = |user: usize| log.counter(&actor(&user.to_string(), 1), "Publish", Resource::stream("s")).add(1);
+    (0..COMBINATIONS_MAX + 7).for_each(count_for);
     let entries = log.0.take_counts();
     assert_eq!((entries.len(), entries.last().unwrap().count), (COMBINATIONS_MAX + 1, 7));
     log.counter(&ada, "Publish", Resource::stream("new")).add(1);
     assert!(log.0.take_counts()[0].fields.contains("stream:new"));
+}
+
+#[test]
+fn a_user_with_many_resources_takes_no_count_of_another_user() {
+    let (log, ada) = (AuditLog::start(AuditConfig::new("unused"), "a"), actor("ada", 1));
+    (0..COMBINATIONS_MAX).for_each(|name| log.counter(&ada, "Publish", Resource::stream(&name.to_string())).add(1));
+    log.counter(&actor("bob", 1), "Publish", Resource::stream("orders")).add(1);
+    let entries = log.0.take_counts();
+    assert_eq!(entries.len(), USER_COMBINATIONS_MAX + 2);
+    assert_eq!(entries.iter().map(|entry| entry.count).sum::<u64>(), COMBINATIONS_MAX as u64 + 1);
+    assert!(entries.iter().any(|entry| entry.fields.contains("stream:orders")));
+    assert!(entries.iter().all(|entry| entry.fields.contains(r#""user":"#)));
+}
+
+/// The records of a class after `flood` and the end of its minute.
+fn recorded_by(class: Class, flood: impl FnOnce(&AuditLog)) -> Vec<Record> {
+    let directory = tempdir().unwrap();
+    let (log, mut writer) = stepped(AuditConfig::new(directory.path()));
+    flood(&log);
+    writer.step(after_minutes(1));
+    records(directory.path()).into_iter().filter(|record| record.class == class.name()).collect()
+}
+
+fn record_on(log: &AuditLog, actor: &Actor, event: Event<'_>, name: usize) {
+    log.record(&Event { actor: Some(actor), on: Some(Resource::stream(&name.to_string())), ..event });
+}
+
+#[test]
+fn different_events_of_one_user_are_counted_and_those_of_another_stay_exact() {
+    for (class, outcome) in [(Class::Denied, "denied"), (Class::Denied, "observed"), (Class::Change, "failed")] {
+        let event = Event { outcome, ..Event::new(class, "CreateStream") };
+        let records = recorded_by(class, |log| {
+            (0..5000).for_each(|name| record_on(log, &actor("ada", 1), event, name));
+            record_on(log, &actor("bob", 2), event, 7);
+            assert_eq!(log.flooders(), [liftbridge_auth::Owner::user("ada")]);
+        });
+        let [.., of_bob, rest] = &records[..] else { panic!("no records") };
+        assert_eq!(records.len() as u64, CLIENT_RECORDS_MAX + 2);
+        assert_eq!((of_bob.user.as_deref(), of_bob.on.as_deref()), (Some("bob"), Some("stream:7")));
+        assert_eq!((rest.user.as_deref(), rest.outcome.as_str()), (Some("ada"), outcome));
+        assert_eq!((rest.on.as_deref(), rest.count), (None, 5000 - CLIENT_RECORDS_MAX));
+    }
+}
+
+#[test]
+fn changes_that_were_made_are_never_merged() {
+    let event = Event::new(Class::Change, "CreateStream");
+    let records = recorded_by(Class::Change, |log| (0..500).for_each(|_| record_on(log, &actor("ada", 1), event, 0)));
+    assert_eq!(records.len(), 500);
+}
+
+#[test]
+fn failed_logins_with_new_names_and_addresses_are_counted_and_hide_no_successful_one() {
+    let failed = Event { outcome: "failed", ..Event::new(Class::Login, "Login") };
+    let limits = [(1, CLIENT_RECORDS_MAX + 1), (5000, NAMELESS_RECORDS_MAX + ADDRESSES_MAX as u64 + 1)];
+    for (address_count, record_count) in limits {
+        let records = recorded_by(Class::Login, |log| {
+            for number in 0..5000_u32 {
+                let from = Some((std::net::Ipv4Addr::from(0x0a00_0007 + number % address_count), 1).into());
+                let identity = Identity::new(Source::Anonymous, &format!("guess{number}"));
+                log.record(&Event { actor: Some(&Actor { identity, from, ..actor("", 1) }), ..failed });
+            }
+            log.record(&Event { actor: Some(&actor("bob", 1)), ..Event::new(Class::Login, "Login") });
+        });
+        assert_eq!(records.len() as u64, record_count + 1);
+        assert_eq!(records.iter().map(|record| record.count).sum::<u64>(), 5001);
+        assert!(records.iter().any(|record| record.user.as_deref() == Some("bob")));
+    }
 }
 
 #[test]

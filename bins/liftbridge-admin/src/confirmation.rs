@@ -1,8 +1,9 @@
 //! Asks the user for confirmation before a command does something that cannot be undone.
 
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, BufRead, IsTerminal};
 
 use crate::failure::Failure;
+use crate::output::{note, to_stderr};
 
 /// For commands that a script may run only with `--yes`.
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -28,7 +29,7 @@ impl ConfirmationArguments {
 
     /// Like [`Self::confirm`], after it has shown the `plan` on standard error.
     pub(crate) fn confirm_after(self, plan: &str, deed: &str) -> Result<(), Failure> {
-        let _ = writeln!(io::stderr(), "{plan}");
+        note!("{plan}");
         self.confirm(deed)
     }
 
@@ -55,7 +56,7 @@ impl TerminalConfirmationArguments {
 
 fn ask(deed: &str) -> Result<(), Failure> {
     // If standard error is closed, the user cannot see the question, so an answer would not count.
-    let _ = write!(io::stderr(), "{deed}? This cannot be undone. [y/N] ");
+    to_stderr(&format!("{deed}? This cannot be undone. [y/N] "));
     let mut answer = String::new();
     let read = io::stdin().lock().read_line(&mut answer);
     if read.is_ok() && is_yes(&answer) { Ok(()) } else { Err(Failure::NotConfirmed) }

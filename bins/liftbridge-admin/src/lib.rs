@@ -2,11 +2,15 @@
 //! arguments, the output and the exit codes. It talks to clusters through `liftbridge-client` and reads data
 //! directories through `liftbridge-commitlog`.
 
+// `output` escapes what these macros would print unchanged.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod arguments;
 mod commands;
 mod confirmation;
 mod connection;
 mod credentials;
+mod exported_csv;
 mod failure;
 mod message_columns;
 mod message_view;

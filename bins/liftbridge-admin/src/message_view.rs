@@ -102,19 +102,6 @@ impl<'a> MessageView<'a> {
         view
     }
 
-    /// The key and the value as text. Bytes that are not UTF-8 are shown in base64, with a prefix that says so.
-    pub(crate) fn texts(&self) -> (String, String) {
-        let key = match &self.key {
-            KeyView::Key(text) => text.unwrap_or_default().to_owned(),
-            KeyView::KeyBase64(text) => format!("base64:{text}"),
-        };
-        let value = match &self.value {
-            ValueView::Value(text) => (*text).to_owned(),
-            ValueView::ValueBase64(text) => format!("base64:{text}"),
-        };
-        (key, value)
-    }
-
     /// The view of a message from a server. It leaves out the headers `subject` and `reply`, which servers add: the
     /// view has fields for both.
     pub(crate) fn received(message: &'a ReceivedMessage) -> Self {

@@ -14,6 +14,9 @@ const INTRODUCTION: &str = "\
 
 `liftbridge-admin COMMAND` and `liftbridge admin COMMAND` are the same. `liftbridge server` starts `liftbridged`, whose flags are in
 [configuration.md](configuration.md#flags). Each command has `--help`.
+
+Output shows control characters and marks for the direction of text as escapes, such as `\\u{1b}`, and in JSON as `\\u001b`. Only CSV and
+the values of messages keep them, when they go to a file or a pipe.
 ";
 
 fn page() -> String {

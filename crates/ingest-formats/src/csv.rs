@@ -1,6 +1,7 @@
 //! CSV as people save it. Each row becomes a JSON object with the names of the header row, or keeps its bytes.
 
 mod columns;
+mod export;
 mod fields;
 mod header;
 mod options;
@@ -13,6 +14,7 @@ mod value;
 use bytes::Bytes;
 use liftbridge_types::{Header, MESSAGE_ID_BYTES_MAX, MESSAGE_ID_HEADER};
 
+pub use export::Cells;
 pub use options::{ColumnType, ColumnTypes, CsvOptions, HeaderRow, OptionNames, Quotes};
 
 use crate::bad_row::{Fault, Reach};
@@ -41,6 +43,7 @@ pub(crate) struct Csv {
     /// The header row without its line end. It comes again in a file that was joined from several.
     header: Option<Vec<u8>>,
     repeated_header_count: u64,
+    kept_mark_count: u64,
     quoting: Quoting,
     fields: Vec<Field>,
     /// A field without its doubled quotes.
@@ -190,9 +193,12 @@ impl Csv {
     fn write_row(&mut self, row: &[u8], draft: &mut Draft) -> Result<(), Fault> {
         let Some(columns) = &self.columns else { return Ok(()) };
         let CsvOptions { keeps_rows, option_names, .. } = self.options;
+        let has_marks = columns.export_timestamp.map(|column| export::has_marks(&self.fields, column));
         for (number, column) in columns.each.iter().enumerate() {
             let field = self.fields.get(number).copied().unwrap_or_default();
             let text = field.text(row, &mut self.unquoted);
+            self.kept_mark_count += u64::from(has_marks == Some(false) && export::looks_marked(text));
+            let text = if has_marks == Some(true) { export::without_mark(text) } else { text };
             let in_column = |fault: Fault| fault.in_column(columns.names[number].as_bytes());
             if columns.key == Some(number) {
                 draft.set_key(Some(text).filter(|key| !key.is_empty()).ok_or_else(|| in_column(key_field::empty()))?);
@@ -280,6 +286,10 @@ impl Syntax for Csv {
 
     fn repeated_header_count(&self) -> u64 {
         self.repeated_header_count
+    }
+
+    fn kept_mark_count(&self) -> u64 {
+        self.kept_mark_count
     }
 }
 

@@ -39,7 +39,7 @@ mod testing;
 mod text_decoder;
 
 pub use bad_row::{BadRow, Place, Reach};
-pub use csv::{ColumnType, ColumnTypes, CsvOptions, HeaderRow, OptionNames, Quotes};
+pub use csv::{Cells, ColumnType, ColumnTypes, CsvOptions, HeaderRow, OptionNames, Quotes};
 pub use decompress::{ContentEncoding, DecompressError, Decompressor};
 pub use format::Format;
 pub use json::JsonOptions;

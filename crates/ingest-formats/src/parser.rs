@@ -225,6 +225,11 @@ impl Parser {
         self.syntax.repeated_header_count()
     }
 
+    /// How many cells of exported messages look marked, in rows that do not say so. They have kept their `'`.
+    pub fn kept_mark_count(&self) -> u64 {
+        self.syntax.kept_mark_count()
+    }
+
     /// The column of the character at `position`, and the text from `start` up to it. Later text may not have come yet.
     fn point_at(&mut self, start: usize, position: usize) -> String {
         self.place_at(position);

@@ -90,6 +90,11 @@ pub(crate) trait Syntax: Send + Sync {
         0
     }
 
+    /// How many cells of an export have kept what looks like a mark.
+    fn kept_mark_count(&self) -> u64 {
+        0
+    }
+
     /// The names of the columns, for a format that has a header row.
     fn columns(&self) -> Option<&[String]> {
         None

@@ -5,6 +5,7 @@ mod histograms;
 
 use std::sync::Arc;
 
+use liftbridge_types::escape_unprintable;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 use thiserror::Error;
@@ -54,7 +55,7 @@ impl MetricsPage {
     pub(crate) fn render(&self) -> String {
         let mut page = self.handle.render();
         self.histograms.render(&mut page);
-        page
+        printable(&page)
     }
 
     /// Renders the page. It includes the metrics that `show` records now. They are not kept.
@@ -65,6 +66,19 @@ impl MetricsPage {
         page.push_str(&shown.render());
         page
     }
+}
+
+/// Labels have names that clients have chosen, and people read the page in terminals. The format has no escape for
+/// such characters, so the label gets the text `\u{1b}`, with its backslash doubled as the format requires.
+fn printable(page: &str) -> String {
+    // Otherwise a name with the text `\u{1b}` would share its series with a name that has the character.
+    let page = page.replace(r"\\u{", r"\\u{5c}u{");
+    let escape = |character: char, page: &mut String| match character {
+        // The library has escaped those in labels.
+        '\n' => page.push('\n'),
+        _ => page.extend(std::iter::once('\\').chain(character.escape_unicode())),
+    };
+    escape_unprintable(&page, escape).into_owned()
 }
 
 /// Records the metrics of a page. It has its own histograms, because those of the library keep every value until the
@@ -125,6 +139,18 @@ mod tests {
         };
         assert_eq!(lines("a"), ["kept 1", "shown{stream=\"a\"} 1"]);
         assert_eq!(lines("b"), ["kept 1", "shown{stream=\"b\"} 1"]);
+    }
+
+    #[test]
+    fn labels_cannot_control_a_terminal_and_stay_distinct() {
+        let page = MetricsPage::detached().render_with(|| {
+            for group in ["a\u{1b}[2J\r\u{202e}\n", "\u{1b}", r"\u{1b}"] {
+                metrics::gauge!("lag", "group" => group).set(1.0);
+            }
+        });
+        for label in [r"a\\u{1b}[2J\\u{d}\\u{202e}\n", r"\\u{1b}", r"\\u{5c}u{1b}"] {
+            assert!(page.lines().any(|line| line == format!("lag{{group=\"{label}\"}} 1")), "{label} in\n{page}");
+        }
     }
 
     #[test]

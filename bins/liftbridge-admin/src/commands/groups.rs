@@ -12,7 +12,7 @@ use clap::Subcommand;
 use liftbridge_client::{Client, ExplainedLog, KafkaGroupInfo, PartitionName};
 
 use crate::failure::Failure;
-use crate::output::{Output, printable};
+use crate::output::{Output, note, printable};
 
 /// How long a command about one of Liftbridge's groups looks for a Kafka group of the same name.
 const NAMESAKE_PATIENCE: Duration = Duration::from_secs(1);
@@ -71,7 +71,7 @@ impl GroupArguments {
             return Ok(client.describe_kafka_group(group).await?.map_or(Meant::Own, |it| Meant::Kafka(Some(it))));
         }
         if let Ok(Ok(Some(_))) = tokio::time::timeout(NAMESAKE_PATIENCE, client.describe_kafka_group(group)).await {
-            eprintln!(
+            note!(
                 "note: this is Liftbridge's group `{}`. Kafka's clients have one too: choose it with --kafka",
                 printable(group)
             );

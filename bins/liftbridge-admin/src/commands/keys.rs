@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::backup;
 use crate::failure::Failure;
-use crate::output::{Output, printable, table};
+use crate::output::{Output, note, printable, table};
 
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub(crate) enum KeysCommand {
@@ -62,11 +62,9 @@ async fn warn_of_archive(client: &Client, rows: &[KeyRow]) {
     for key in older {
         let names = backup::names(backups.iter().filter(|backup| backup.master_keys.contains(key)));
         let key = printable(key);
-        eprintln!(
-            "`archive upload` switches archived messages to the current key. Earlier catalogues still need `{key}`"
-        );
+        note!("`archive upload` switches archived messages to the current key. Earlier catalogues still need `{key}`");
         if let Some(names) = names {
-            eprintln!("these backups need `{key}`: {names}");
+            note!("these backups need `{key}`: {names}");
         }
     }
 }

@@ -26,7 +26,7 @@ use crate::commands::publish::input::{Entry, Input};
 use crate::commands::publish::saved_text::NamedEncoding;
 use crate::commands::publish::unacknowledged::Unacknowledged;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, note};
 use crate::progress;
 use crate::values;
 
@@ -126,7 +126,7 @@ async fn connect(builder: ClientBuilder, timeout: Duration) -> Result<Client, Fa
         match builder.clone().connect().await {
             Err(error) if error.retryable() && started.elapsed() + CONNECT_PAUSE < timeout => {
                 if !std::mem::replace(&mut has_said, true) {
-                    eprintln!("no server answers yet, trying for {timeout:?}: {error}");
+                    note!("no server answers yet, trying for {timeout:?}: {error}");
                 }
                 tokio::time::sleep(CONNECT_PAUSE).await;
             }
@@ -151,7 +151,7 @@ async fn warn_of_short_window(client: &Client, stream: &str) {
         let Ok(known) = client.describe_producers(stream, partition).await else { return };
         if known.duplicate_window.is_zero() || known.kept_window < known.duplicate_window {
             let ids = partitions::ids_text(&known);
-            return eprintln!("warning: a second run may store rows again. Ids in partition {partition}: {ids}");
+            return note!("warning: a second run may store rows again. Ids in partition {partition}: {ids}");
         }
     }
 }

@@ -6,7 +6,7 @@ use liftbridge_client::{Client, ReplicaChange, ReplicaMove, TroubledPage};
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::output::{Output, table};
+use crate::output::{Output, note, table};
 
 /// How often the command checks whether every partition has moved.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -58,7 +58,7 @@ async fn until_moved(client: &Client) -> Result<(), Failure> {
             return Ok(());
         }
         if moving_before.replace(moving) != Some(moving) {
-            eprintln!("{moving} partitions are moving");
+            note!("{moving} partitions are moving");
         }
         tokio::time::sleep(LOOK_INTERVAL).await;
     }

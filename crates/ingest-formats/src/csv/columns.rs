@@ -18,6 +18,8 @@ pub(super) struct Columns {
     pub(super) key: Option<usize>,
     /// The number of the field with the message id.
     pub(super) id: Option<usize>,
+    /// The number of the field `timestamp`, if these are the columns of exported messages.
+    pub(super) export_timestamp: Option<usize>,
     pub(super) delimiter: u8,
     /// Whether neither the sender nor the header row has shown the separator.
     pub(super) is_delimiter_assumed: bool,
@@ -68,7 +70,8 @@ impl Columns {
         let id = options.id_column.as_deref().map(only).transpose()?;
         let decimal = options.decimal.or((delimiter != b';').then_some(b'.'));
         let is_delimiter_assumed = written.len() == 1 && options.delimiter.is_none() && options.columns.is_none();
-        Ok(Self { names, each, key, id, delimiter, is_delimiter_assumed, decimal })
+        let export_timestamp = super::export::timestamp_column(&names);
+        Ok(Self { names, each, key, id, export_timestamp, delimiter, is_delimiter_assumed, decimal })
     }
 }
 

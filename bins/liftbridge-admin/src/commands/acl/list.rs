@@ -1,8 +1,7 @@
 //! `acl list`: shows rules as a table, as JSON or as CSV.
 
-use std::io;
-
 use liftbridge_auth::{Named, Resource, Rule, Target};
+use liftbridge_ingest_formats::Cells;
 use serde::Serialize;
 
 use crate::arguments::ConnectionArguments;
@@ -20,6 +19,9 @@ pub(crate) struct ListArguments {
     /// Write CSV. A cell that a spreadsheet would take for a formula begins with `'`.
     #[arg(long)]
     csv: bool,
+    /// Put no `'` before cells. Do not open such a file in a spreadsheet.
+    #[arg(long, requires = "csv")]
+    exact: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -55,7 +57,7 @@ pub(super) async fn run(
     let affecting = arguments.affecting.as_deref().map(|text| Resource::parse(text).unwrap_or(Resource::stream(text)));
     let rules = connection.connect().await?.access().rules(arguments.to.as_ref(), affecting).await?.rules;
     if arguments.csv {
-        output.bytes(&csv(&rules)?)?;
+        output.bytes(csv(&rules, if arguments.exact { Cells::Exact } else { Cells::Marked }).as_bytes())?;
         return output.flush();
     }
     output.result(&rules.iter().map(RuleView::of).collect::<Vec<_>>(), || rule_table(&rules))
@@ -71,17 +73,12 @@ pub(super) fn rule_table(rules: &[Rule]) -> String {
     table(&["EFFECT", "TO", "ACTIONS", "RESOURCE"], rules.iter().map(cells))
 }
 
-fn csv(rules: &[Rule]) -> io::Result<Vec<u8>> {
-    let as_text = |cell: String| {
-        if cell.trim_start().starts_with(['=', '+', '-', '@', '\'']) { format!("'{cell}") } else { cell }
+fn csv(rules: &[Rule], cells: Cells) -> String {
+    let row = |RuleView { effect, to, actions, kind, name, prefix }| {
+        cells.row(&[effect, &to, &actions.join(","), kind, &name.unwrap_or_default(), &prefix.to_string()])
     };
-    let mut writer = csv::Writer::from_writer(Vec::new());
-    writer.write_record(["effect", "to", "actions", "kind", "name", "prefix"])?;
-    for RuleView { effect, to, actions, kind, name, prefix } in rules.iter().map(RuleView::of) {
-        let (to, name) = (as_text(to), as_text(name.unwrap_or_default()));
-        writer.write_record([effect, &to, &actions.join(","), kind, &name, &prefix.to_string()])?;
-    }
-    writer.into_inner().map_err(csv::IntoInnerError::into_error)
+    let header = cells.row(&["effect", "to", "actions", "kind", "name", "prefix"]);
+    std::iter::once(header).chain(rules.iter().map(RuleView::of).map(row)).collect()
 }
 
 #[cfg(test)]
@@ -91,7 +88,7 @@ mod tests {
     #[test]
     fn names_in_csv_stay_text() {
         let rules = ["deny =1+1 read,write stream:a-*".parse().unwrap()];
-        let text = String::from_utf8(csv(&rules).unwrap()).unwrap();
+        let text = csv(&rules, Cells::Marked);
         assert_eq!(text, "effect,to,actions,kind,name,prefix\ndeny,'=1+1,\"read,write\",stream,a-,true\n");
     }
 }

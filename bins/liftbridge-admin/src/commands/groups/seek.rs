@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::{GroupArguments, Meant, log_of};
 use crate::commands::partitions::of_streams;
 use crate::failure::Failure;
-use crate::output::{Output, table};
+use crate::output::{Output, note, table};
 use crate::values;
 
 #[derive(Debug, clap::Args)]
@@ -64,9 +64,7 @@ pub(super) async fn run(arguments: &SeekArguments, client: &Client, output: &mut
     let SeekArguments { positions, to } = arguments;
     let (meant, mut moves) = (positions.check(client).await?, Vec::new());
     if let (Meant::Kafka(_), Start::Time(_)) = (&meant, to) {
-        eprintln!(
-            "note: this goes by when messages were stored; `kafka-consumer-groups` goes by their producers' times"
-        );
+        note!("note: this goes by when messages were stored; `kafka-consumer-groups` goes by their producers' times");
     }
     for name in positions.partitions(client).await? {
         let from = positions.find(&meant, &name, client).await?;

@@ -13,6 +13,7 @@ use clap::ArgGroup;
 use indicatif::ProgressBar;
 use liftbridge_client::{AckPolicy, Offset, Outgoing, PartitionId, Partitioner, Start, Stop, Timestamp};
 use liftbridge_commitlog::{ForwardReader, LogError, LogView, ReadError, Record, TimeLookupError};
+use liftbridge_ingest_formats::Cells;
 
 use crate::arguments::ConnectionArguments;
 use crate::commands::log::directory::{DirectoryArgument, FoundLog, LogName, rehearse};
@@ -45,6 +46,9 @@ pub(crate) struct ExportArguments {
     /// line feed.
     #[arg(long = "as", value_enum, value_name = "FORM", default_value_t = Form::Json)]
     form: Form,
+    /// Put no `'` before cells of CSV. Do not open such a file in a spreadsheet: a publisher can put formulas into it.
+    #[arg(long, conflicts_with = "publish")]
+    exact: bool,
     /// Publish them to this stream instead, each acknowledged by all in-sync replicas. They get new offsets and
     /// times. They must be of one stream: --stream names it where the directory has several.
     #[arg(long, value_name = "STREAM")]
@@ -73,11 +77,12 @@ pub(super) async fn run(
 impl ExportArguments {
     fn write(&self, logs: &[FoundLog], unread: &mut Unread, output: &mut Output) -> Result<(), Failure> {
         let has_names = !self.directory.is_one_log()?;
+        let cells = if self.exact { Cells::Exact } else { Cells::Marked };
         self.form.write_header(has_names, output)?;
         for log in logs {
             let Some(mut messages) = unread.found(Messages::of(self, &log.directory))? else { continue };
             while let Some(record) = unread.found(messages.next())?.flatten() {
-                self.form.write(&record, has_names.then_some(&log.name), output)?;
+                self.form.write(&record, has_names.then_some(&log.name), cells, output)?;
             }
             output.flush()?;
             unread.damaged += messages.finish();

@@ -1,6 +1,8 @@
 //! The flags of `publish --csv`. They mean the same as the parameters of the HTTP API.
 
-use liftbridge_ingest_formats::{Charset, ColumnTypes, CsvOptions, HeaderRow, Layout, OptionNames, Options, Quotes};
+use liftbridge_ingest_formats::{
+    Charset, ColumnType, ColumnTypes, CsvOptions, HeaderRow, Layout, OptionNames, Options, Quotes,
+};
 
 use crate::commands::publish::lines::LINE_BYTES_MAX;
 
@@ -25,6 +27,9 @@ pub(super) struct CsvArguments {
     /// Publish each CSV record as a JSON object with the names of the columns, as the HTTP API does.
     #[arg(long, requires = "csv")]
     json_rows: bool,
+    /// The CSV is from `log export`: publish its messages, with their keys and headers. They get new offsets and times.
+    #[arg(long, requires = "csv", conflicts_with_all = ["json_rows", "key_column", "id_column", "key"])]
+    pub(super) exported: bool,
     /// Take the key of each CSV record from this column. A record with an empty key is bad.
     #[arg(long, alias = "key-field", requires = "csv", conflicts_with = "key", value_name = "NAME")]
     key_column: Option<String>,
@@ -72,12 +77,12 @@ impl CsvArguments {
             skipped_lines: 0,
             header: self.header_line.map_or(HeaderRow::Detected, HeaderRow::InLine),
             columns: self.columns.as_ref().map(|names| names.iter().map(|name| name.trim().to_owned()).collect()),
-            default_type: types.of_all,
+            default_type: if self.exported { ColumnType::Text } else { types.of_all },
             types: types.named,
             fills_short_rows: self.short_rows.as_deref() == Some("null"),
             quotes: self.quotes.unwrap_or_default(),
             id_column: self.id_column.clone(),
-            keeps_rows: !self.json_rows,
+            keeps_rows: !self.json_rows && !self.exported,
             option_names: &FLAGS,
         };
         let key_field = self.key_column.clone();

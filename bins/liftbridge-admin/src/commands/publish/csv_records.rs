@@ -8,7 +8,8 @@ use liftbridge_ingest_formats::{BadRow, FORMAT_HEADER, Layout, Options, Parser, 
 use crate::commands::publish::input::Entry;
 use crate::commands::publish::saved_text::why_no_text;
 use crate::failure::{self, Failure};
-use crate::output::printable;
+use crate::output::{note, printable};
+use crate::{exported_csv, values};
 
 /// The most bytes of one read.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -19,6 +20,7 @@ pub(super) struct CsvRecords<R> {
     reading: Reading,
     parser: Parser,
     keeps_rows: bool,
+    row_count: u64,
     piece: Vec<u8>,
     is_at_start: bool,
     is_at_end: bool,
@@ -33,6 +35,8 @@ pub(super) struct Reading {
     /// Whether reading never has to wait for data.
     pub(super) is_file: bool,
     pub(super) skips_bad_rows: bool,
+    /// Whether each row is a message as `log export` writes it.
+    pub(super) is_exported: bool,
     /// Whether the rows that are not published are named on standard error.
     pub(super) tells: bool,
 }
@@ -44,6 +48,7 @@ impl<R: Read> CsvRecords<R> {
             reading,
             keeps_rows: matches!(&options.layout, Layout::Csv(csv) if csv.keeps_rows),
             parser: Parser::new(options),
+            row_count: 0,
             piece: vec![0; PIECE_BYTES],
             is_at_start: true,
             is_at_end: false,
@@ -54,9 +59,12 @@ impl<R: Read> CsvRecords<R> {
     fn next_entry(&mut self) -> Result<Option<Entry>, Failure> {
         loop {
             let row = self.parser.next_row();
+            self.row_count += u64::from(row.is_some());
+            let row = row.map(|row| row.and_then(|row| self.entry(row)));
             self.tell_header();
             match row {
-                Some(Ok(row)) => return Ok(Some(self.entry(row))),
+                Some(Ok(Some(entry))) => return Ok(Some(entry)),
+                Some(Ok(None)) => {}
                 Some(Err(bad)) if !self.reading.skips_bad_rows || bad.reach != Reach::Row => {
                     return Err(self.refusal(&bad));
                 }
@@ -90,25 +98,40 @@ impl<R: Read> CsvRecords<R> {
         Ok(())
     }
 
-    fn entry(&mut self, Row { mut message, .. }: Row) -> Entry {
+    /// `None` for an exported message that has expired. It must not be stored again as a new one.
+    fn entry(&mut self, Row { mut message, .. }: Row) -> Result<Option<Entry>, BadRow> {
+        let place = self.parser.place_of_last();
+        let (line, number) = (line_of(place), self.row_count);
+        if self.reading.is_exported {
+            let bad =
+                |reason: &str| BadRow { place, number, column: None, reason: reason.to_owned(), reach: Reach::Row };
+            let record = exported_csv::record(&message.value).map_err(bad)?.to_store_anew(values::now());
+            return Ok(record.map(|it| Entry { key: it.key, headers: it.headers, value: it.value, line }));
+        }
         // Readers take a message with this header for a JSON object.
         message.headers.retain(|header| !self.keeps_rows || header.name != FORMAT_HEADER);
-        let line = line_of(self.parser.place_of_last());
-        Entry { key: message.key, headers: message.headers, value: message.value, line }
+        Ok(Some(Entry { key: message.key, headers: message.headers, value: message.value, line }))
     }
 
     fn tell_header(&mut self) {
         let Some(line) = self.parser.place_of_header().and_then(line_of) else { return };
         if self.reading.tells && !std::mem::replace(&mut self.has_told_header, true) {
             let names = self.parser.columns().unwrap_or_default().join(", ");
-            eprintln!("header in line {line}, not published: {}", printable(&names));
+            note!("header in line {line}, not published: {}", printable(&names));
         }
     }
 
     fn end(&self) -> Result<(), Failure> {
         let count = self.parser.repeated_header_count();
         if self.reading.tells && count > 0 {
-            eprintln!("rows that repeat the header, not published: {count}");
+            note!("rows that repeat the header, not published: {count}");
+        }
+        let count = self.parser.kept_mark_count();
+        if self.reading.tells && count > 0 {
+            failure::warn(&format!(
+                "cells that look marked and have kept their `'`: {count}. That is right for an export with --exact. If \
+                 another program has saved the file, publish the export itself"
+            ));
         }
         self.parser.columns().map(drop).ok_or_else(|| self.in_first_line("there is no header row"))
     }

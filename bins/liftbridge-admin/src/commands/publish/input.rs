@@ -14,6 +14,7 @@ use crate::commands::publish::csv_records::{CsvRecords, Reading};
 use crate::commands::publish::lines::Lines;
 use crate::commands::publish::saved_text::{NamedEncoding, SavedText};
 use crate::failure::Failure;
+use crate::output::note;
 
 /// The most messages that are read ahead.
 const READ_AHEAD_MAX: usize = 1024;
@@ -56,7 +57,8 @@ impl Input {
         };
         if arguments.csv.csv {
             let options = arguments.csv.options(arguments.encoding.and_then(NamedEncoding::charset));
-            let reading = Reading { place, is_file, skips_bad_rows: arguments.csv.skips_bad_rows(), tells: true };
+            let (skips_bad_rows, is_exported) = (arguments.csv.skips_bad_rows(), arguments.csv.exported);
+            let reading = Reading { place, is_file, skips_bad_rows, is_exported, tells: true };
             // A file is read twice, so that a bad row stores nothing and the mended file can be published whole.
             if is_file {
                 let (file, _) = open_file(&reading.place)?;
@@ -90,7 +92,7 @@ impl Input {
                 is_empty = false;
             }
             if is_empty {
-                eprintln!("the input has nothing to publish");
+                note!("the input has nothing to publish");
             }
         };
         thread::Builder::new().name("input".to_owned()).spawn(read).map_err(Failure::Runtime)?;

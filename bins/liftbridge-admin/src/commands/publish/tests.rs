@@ -26,7 +26,13 @@ fn arguments(flags: &[&str]) -> PublishArguments {
 
 fn records<'a>(text: &'a [u8], flags: &[&str]) -> CsvRecords<&'a [u8]> {
     let csv = arguments(&[&["--stdin", "--csv"], flags].concat()).csv;
-    let reading = Reading { place: "test".into(), is_file: true, skips_bad_rows: csv.skips_bad_rows(), tells: false };
+    let reading = Reading {
+        place: "test".into(),
+        is_file: true,
+        skips_bad_rows: csv.skips_bad_rows(),
+        is_exported: csv.exported,
+        tells: false,
+    };
     CsvRecords::new(text, csv.options(None), reading)
 }
 
@@ -184,4 +190,34 @@ fn the_id_of_a_record_comes_from_its_column_and_must_not_be_empty() {
     assert_eq!(first.key.unwrap(), "Oslo");
     let error = records.next().unwrap().unwrap_err().to_string();
     assert!(error.contains("line 4") && error.contains("the id needs 1 to 256 bytes"), "{error}");
+}
+
+#[test]
+fn an_export_gives_its_messages_back_with_every_byte() {
+    use liftbridge_client::{Offset, Timestamp};
+    use liftbridge_commitlog::Record;
+    use liftbridge_ingest_formats::Cells;
+    use liftbridge_types::Header;
+
+    let pieces: [&[u8]; 13] =
+        [b"", b"'", b"=", b"-5", b" ", b"\t", b"\r", b"\n", b"\"", b",", b"\0", b"\xff", b"base64:"];
+    let texts = pieces.iter().flat_map(|start| pieces.iter().map(move |end| Bytes::from([*start, *end].concat())));
+    let record = |(number, text): (u64, Bytes)| Record {
+        offset: Offset::new(number),
+        time: Timestamp::EPOCH,
+        key: (number != 1).then(|| text.clone()),
+        headers: Vec::from_iter((number % 2 == 0).then(|| Header { name: "=name".into(), value: text.clone() })),
+        value: text,
+    };
+    let sent = Vec::from_iter((0..).zip(texts).map(record));
+    for (cells, place) in [(Cells::Marked, &[][..]), (Cells::Marked, &["-s", "0"][..]), (Cells::Exact, &[][..])] {
+        let rows: String = sent.iter().map(|record| crate::exported_csv::row(record, place, cells)).collect();
+        let file = cells.export_header(!place.is_empty()) + &rows;
+        let read = Vec::from_iter(records(file.as_bytes(), &["--exported"]).map(Result::unwrap));
+        assert_eq!(read.len(), sent.len());
+        for (read, sent) in read.iter().zip(&sent) {
+            assert_eq!((&read.key, &read.value, &read.headers), (&sent.key, &sent.value, &sent.headers));
+        }
+    }
+    assert!(records(b"timestamp,temp\n2026-01-01T00:00:00Z,5\n", &["--exported"]).next().unwrap().is_err());
 }

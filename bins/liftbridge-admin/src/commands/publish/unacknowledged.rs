@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use crate::failure::{self, Failure};
+use crate::output::note;
 
 /// The most ranges of lines that are printed on the terminal. The file has all of them.
 const RANGES_MAX: usize = 20;
@@ -63,13 +64,13 @@ impl Unacknowledged {
     /// sent at all.
     pub(super) fn tell(&mut self, last_sent: Option<u64>) {
         if self.may_be_stored.count > 0 {
-            eprintln!("may have been stored, and were not sent again: {}", self.may_be_stored);
+            note!("may have been stored, and were not sent again: {}", self.may_be_stored);
         }
         if self.not_stored.count > 0 {
-            eprintln!("not stored: {}", self.not_stored);
+            note!("not stored: {}", self.not_stored);
         }
         if let Some(line) = last_sent {
-            eprintln!("not sent: everything behind line {line}");
+            note!("not sent: everything behind line {line}");
         }
         let Some(mut list) = self.list.take() else { return };
         let flushed = list.file.flush();

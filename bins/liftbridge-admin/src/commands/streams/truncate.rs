@@ -9,7 +9,7 @@ use crate::commands::backup;
 use crate::commands::partitions::of_stream;
 use crate::confirmation::ConfirmationArguments;
 use crate::failure::Failure;
-use crate::output::{Output, table};
+use crate::output::{Output, note, table};
 use crate::values;
 
 #[derive(Debug, clap::Args)]
@@ -60,9 +60,9 @@ pub(super) async fn run(arguments: TruncateArguments, client: &Client, output: &
 /// Operators truncate to get rid of messages, so they have to know of the copies.
 async fn warn_of_archive(client: &Client) {
     let Some(backups) = backup::listed_soon(client).await else { return };
-    eprintln!("the archive keeps removed messages for two days or more, and a bucket with versions keeps them longer");
+    note!("the archive keeps removed messages for two days or more, and a bucket with versions keeps them longer");
     if let Some(names) = backup::names(&backups) {
-        eprintln!("these backups may still have them: {names}");
+        note!("these backups may still have them: {names}");
     }
 }
 

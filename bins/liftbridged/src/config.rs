@@ -73,6 +73,8 @@ pub(crate) struct Config {
     /// `None` = there is no web console.
     pub(crate) console: Option<ConsoleConfig>,
     pub(crate) data_directory: PathBuf,
+    /// `false` = the umask alone decides who may read the server's files.
+    pub(crate) is_data_private: bool,
     /// `None` = a random id.
     pub(crate) server_id: Option<BrokerId>,
     pub(crate) logging: Logging,
@@ -224,6 +226,7 @@ impl Config {
             http_api: http_api(&settings)?,
             http_tls: http_tls(&settings, tls.as_ref())?,
             data_directory,
+            is_data_private: settings.flag("data.private"),
             server_id,
             logging: operations::logging(&settings),
             stopping: operations::stopping(&settings),

@@ -10,6 +10,7 @@ mod nats_endpoint;
 mod nats_servers;
 mod numbered_zone;
 mod peer_listener;
+mod privacy;
 mod reload;
 mod start_error;
 mod stop;
@@ -61,6 +62,7 @@ const SERVER_ID_LENGTH: usize = 8;
 
 /// Runs the server until it is asked to stop.
 pub(crate) fn run(config: Config, listed: Listed, arguments: Arguments) -> Result<(), StartError> {
+    privacy::hide_new_files(&config);
     let process = Process::new(Log::start(&config.logging), listed, config.data_directory.clone());
     for warning in &config.warnings {
         warn!("{warning}");
@@ -126,6 +128,7 @@ async fn start_and_serve(
     if let Some(configured) = config.server_id.as_ref().filter(|id| *id != broker.id()) {
         warn!(stored = %broker.id(), %configured, "using the server id stored in the data directory instead of the configured one");
     }
+    privacy::hide_present_files(&config, &broker.cluster_id());
     let mut live = Live::start(&config, arguments, process, broker.id().clone());
     tokio::spawn(broker.admin().measure_rates());
     edges.guard.begin(&config).await?;

@@ -9,6 +9,7 @@ mod folder;
 mod measured;
 mod refusals;
 mod turns;
+mod umask;
 mod url;
 mod variables;
 
@@ -20,6 +21,7 @@ use liftbridge_tiered_storage::{Store, Stores};
 use bucket::BucketStore;
 use folder::FolderStore;
 use measured::Measured;
+pub use umask::narrow_umask;
 pub use url::{Provider, StoreUrl};
 
 /// How this process reaches the stores of one provider. It reaches others by their usual environment variables.

@@ -80,6 +80,11 @@ impl Tiered {
         })
     }
 
+    /// The store, if it is a folder.
+    pub(crate) fn folder(&self) -> Option<&std::path::Path> {
+        if let Some(StoreUrl::Folder(path)) = &self.url { Some(path) } else { None }
+    }
+
     pub(crate) fn for_broker(&self) -> ArchiveConfig {
         let Self { interval, uploads_newest, upload_rate, read_timeout, cache_bytes, .. } = *self;
         let (stores, url) = (Arc::new(self.access.clone()), self.url.as_ref().map(ToString::to_string));

@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -62,6 +62,12 @@ pub(super) async fn run(arguments: &BundleArguments, client: &Client, output: &m
         .mode(0o600)
         .open(&arguments.output)
         .map_err(unwritten)?;
+    // A file that was there has kept its mode. Some drives have no modes, and take the bundle all the same.
+    if file.metadata().is_ok_and(|it| it.is_file())
+        && let Err(error) = file.set_permissions(std::fs::Permissions::from_mode(0o600))
+    {
+        warn(&format!("other users may read `{}`: {error}", arguments.output.display()));
+    }
     let of_servers = join_all(members.iter().map(|member| of_server(client, member, arguments.log_since)));
     let (mut parts, of_servers) = tokio::join!(of_cluster(client), of_servers);
     let has_server = of_servers.iter().flatten().any(|(_, content)| content.is_ok());

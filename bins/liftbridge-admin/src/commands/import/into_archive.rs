@@ -26,6 +26,7 @@ pub(super) async fn run(
     report: &mut Report,
 ) -> Result<(), Failure> {
     let url = url.parse::<StoreUrl>().map_err(Failure::Usage)?.to_string();
+    liftbridge_object_stores::narrow_umask();
     let key =
         key.map(|key| MasterKey::new(VARIABLE_KEY_ID, key)).transpose().map_err(|it| Failure::Usage(it.to_string()))?;
     let keys = KeyRing::new(Vec::from_iter(key)).map_err(|error| Failure::Usage(error.to_string()))?;

@@ -11,6 +11,13 @@ pub(super) const KEYS: &[Key] = &[
          `~/.local/state`, else in `/var/lib`.",
     ),
     works(
+        "data.private",
+        Kind::Flag,
+        "true",
+        "Only the server's user may read its files, and those in a store of the type `local`. A umask or a folder's mode \
+         that admits only a group stays. With `false`, the umask alone decides.",
+    ),
+    works(
         "log.sync",
         Kind::Sync,
         "commit",

@@ -29,6 +29,8 @@ fn texts_that_fit_no_header_are_refused_and_secrets_are_not_shown() {
     let password = Password::new("x").unwrap();
     assert!(["", "a:b", "a\n"].iter().all(|user| Credentials::password(user, &password).is_err()));
     assert!(["", "a b", "a\n", "é"].iter().all(|token| Credentials::token(token).is_err()));
+    let of_length = |bytes| Credentials::token(&"t".repeat(bytes)).err();
+    assert_eq!([TOKEN_BYTES_MAX, TOKEN_BYTES_MAX + 1].map(of_length), [None, Some(InvalidCredentials::TokenTooLong)]);
     assert!(["", "é", "a\tb"].iter().all(|id| client_id_header(id).is_err()));
     let builder = Client::builder(["a"]).credentials(Credentials::token("hunter2").unwrap());
     assert!(!format!("{builder:?}").contains("hunter2"));

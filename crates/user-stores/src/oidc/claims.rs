@@ -33,15 +33,27 @@ pub(super) fn identity(
     let name = claim(&claims, &config.claim).as_str().filter(|name| !name.is_empty());
     let name = name.and_then(|name| check_name(&format!("{}{name}", Identity::OIDC_PREFIX)).ok());
     let name = name.ok_or(InvalidToken("the token has no valid name in the claim of `auth.oidc.claim`"))?;
+    let are_left_out = config.groups.as_ref().is_some_and(|name| is_left_out(&claims, name));
+    require(!are_left_out, InvalidToken::GROUPS_LEFT_OUT.0)?;
     let groups = config.groups.as_ref().map_or(Some(Vec::new()), |name| texts(claim(&claims, name)));
     let groups = groups.ok_or(InvalidToken("the token's groups are not texts"))?;
-    require(groups.len() <= GROUPS_MAX, "the token has too many groups")?;
+    require(groups.len() <= GROUPS_MAX, "the token has too many groups: the limit is 256. Let its issuer send fewer")?;
     Ok((Identity { source: Source::Oidc, name, groups: groups.into() }, end))
 }
 
 /// The claim of this name, or else that of a path such as `realm_access.roles`.
 fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {
     claims.get(name).unwrap_or_else(|| name.split('.').fold(claims, |inner, part| &inner[part]))
+}
+
+/// Whether the token says that the claim with the groups has values which are not in it.
+fn is_left_out(claims: &Value, name: &str) -> bool {
+    // OpenID Connect Core 5.6.2 lists the claims that are kept elsewhere. A path may lead through one of them.
+    let outermost = name.split('.').next().unwrap_or(name);
+    let is_elsewhere = [name, outermost].iter().any(|name| !claims["_claim_names"][name].is_null());
+    // Entra ID writes this in its implicit flow. It says nothing about another claim that is there, such as `roles`.
+    let has_groups = claims["hasgroups"] == true || claims["hasgroups"] == "true";
+    is_elsewhere || (has_groups && (name == "groups" || claim(claims, name).is_null()))
 }
 
 fn texts(claim: &Value) -> Option<Vec<String>> {

@@ -75,6 +75,9 @@ async fn only_a_signed_token_of_the_issuer_for_this_audience_and_time_names_a_cl
         (1, json!({"iss": "other"}), "another issuer"),
         (1, json!({"sub": "a\nb"}), "no valid name"),
         (1, json!({"realm": {"roles": [1]}}), "groups"),
+        (1, json!({"realm": null, "_claim_names": {"realm": "src1"}}), "left the groups out"),
+        (1, json!({"_claim_names": {"realm.roles": "src1"}}), "left the groups out"),
+        (1, json!({"realm": null, "hasgroups": true}), "left the groups out"),
         (1, json!({"alg": "none"}), "algorithm"),
         (1, json!({"alg": "HS256"}), "algorithm"),
         (1, json!({"alg": "ES256"}), "signature"),
@@ -83,6 +86,12 @@ async fn only_a_signed_token_of_the_issuer_for_this_audience_and_time_names_a_cl
         let error = mock.verify(number, changes, 100).await.unwrap_err();
         assert!(error.contains(reason), "{reason}: {error}");
     }
+}
+
+#[tokio::test]
+async fn groups_that_are_left_out_do_not_matter_if_another_claim_is_used() {
+    let left_out = json!({"_claim_names": {"groups": "src1"}, "hasgroups": true});
+    assert_eq!(*Mock::start().await.verify(1, left_out, 100).await.unwrap().groups, ["staff"]);
 }
 
 #[tokio::test]

@@ -109,6 +109,17 @@ fn an_operation_that_is_too_large_is_refused_before_it_has_arrived() {
 }
 
 #[test]
+fn only_a_connect_has_room_for_a_token() {
+    let options = "t".repeat(TOKEN_ROOM_BYTES);
+    let line = format!("CONNECT {options}\r\n");
+    let connect = Operation::Connect { options: options.as_bytes() };
+    assert_eq!(next(line.as_bytes(), &BOUNDS), Ok(Next::Operation(connect, line.len())));
+    for line in [format!("CONNECT {options}{options}"), format!("SUB {options}")] {
+        assert_eq!(next(line.as_bytes(), &BOUNDS), Err(Malformed::LineTooLong));
+    }
+}
+
+#[test]
 fn the_parser_tells_how_much_of_a_message_is_missing() {
     assert_eq!(next(b"PUB a 5\r\nhe", &BOUNDS), Ok(Next::Missing(5)));
     assert_eq!(next(b"PU", &BOUNDS), Ok(Next::Missing(1)));

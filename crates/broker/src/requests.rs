@@ -73,6 +73,8 @@ pub struct AddPartitions {
     pub name: String,
     /// The number of partitions afterwards.
     pub partitions: u32,
+    /// The stream that had this name when the request was made.
+    pub stream_id: Option<liftbridge_types::StreamId>,
     /// The subject that the stream listens on, and the number of partitions that it has now.
     pub listening: Option<(Subject, u32)>,
 }

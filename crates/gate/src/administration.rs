@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use liftbridge_auth::{
-    AccessChange, AccessMode, AccessState, Action, Authorized, Explanation, Identity, Kind, Member, Resource, Rule,
-    Source, Target, UserWrite, Verifiers,
+    AccessChange, AccessMode, AccessState, Action, Authorized, Explanation, Identity, Member, Resource, Rule, Source,
+    Target, UserWrite, Verifiers,
 };
 use liftbridge_broker::{Broker, ChangeAccessError};
 use liftbridge_types::{BrokerId, Timestamp};
@@ -177,31 +177,11 @@ impl Caller {
             (view.mode != AccessMode::Enforce, format!("the mode is `{}`, so nothing is refused", view.mode.name())),
         ];
         let mut notes = Vec::from_iter(notes.into_iter().filter_map(|(holds, note)| holds.then_some(note)));
-        notes.extend((sees_all && is_by_rules).then(|| self.way_by_subject(&standing, need)).flatten());
+        if sees_all && is_by_rules {
+            notes.extend(self.gate().ways_by_subject(&standing, need));
+        }
         let explanation = (sees_all && is_by_rules).then(|| standing.rights.explain(need.action, need.resource));
         Ok(Explained { is_allowed: standing.allows(need), explanation, notes })
-    }
-
-    /// Rights on a stream's subject reach its messages, whatever the rules for the stream say.
-    fn way_by_subject(&self, standing: &Standing, need: Need<'_>) -> Option<String> {
-        let ways: &[Action] = match need.action {
-            _ if need.resource.kind != Kind::Stream || standing.allows(need) => return None,
-            Action::Publish => &[Action::PublishToSubject],
-            Action::Subscribe => &[Action::SubscribeToSubject, Action::AttachSubject],
-            _ => return None,
-        };
-        let (broker, question) = (self.gate().broker().ok()?, Authorized::internal(()));
-        let subject = broker.describe_stream(&question, need.resource.name)?.subject;
-        if let Some(way) = ways.iter().find(|way| standing.allows(Need::on(**way, subject.as_str()))) {
-            return Some(format!(
-                "the client has `{way}` on the stream's subject `{subject}`, which reaches the same messages"
-            ));
-        }
-        let mut streams = broker.describe_all_streams(&question).into_iter().filter(|_| need.action == Action::Publish);
-        let other = streams.find(|it| {
-            subject.matches(it.subject.as_str()) && standing.allows(Need::on(Action::Publish, it.name.as_str()))
-        })?;
-        Some(format!("the client may publish to `{}`: with NATS, this stream gets a copy by its subject", other.name))
     }
 
     /// The limits that apply to another client, and their use on this server.

@@ -247,15 +247,22 @@ impl Caller {
         standing: &Standing,
         request: &impl Governed,
     ) -> Result<Option<(Arc<AtomicU64>, metrics::Counter)>, Refusal> {
-        let subject = request.further_subjects().find(|it| standing.denies(Need::on(Action::AttachSubject, it)));
         let lacking = request.needs(standing.view.file.is_some()).filter(|need| !standing.allows(*need));
         let mut observed = None;
         // In `observe`, every right that is lacking is listed. Otherwise operators would find them one by one.
-        for need in lacking.chain(subject.as_deref().map(|subject| Need::on(Action::AttachSubject, subject))) {
+        for need in lacking {
             if standing.view.mode == AccessMode::Enforce {
                 return Err(self.refuse(standing, need));
             }
             Tally { passed: None, observed: observed.replace(self.record_denial(standing, need, "observed")) }.count();
+        }
+        if let Some(lack) = request.attaches().and_then(|new| self.gate().lack_for(standing, &new)) {
+            if standing.view.mode == AccessMode::Enforce {
+                let refusal = self.refuse(standing, lack.need());
+                return Err(lack.explained(refusal));
+            }
+            let denial = self.record_denial(standing, lack.need(), "observed");
+            Tally { passed: None, observed: observed.replace(denial) }.count();
         }
         Ok(observed)
     }

@@ -44,7 +44,11 @@ impl Caller {
         }
         let mut record = self.begin_record(need.action.name(), need.resource);
         (record.before, record.after) = (self.settings_before(need), request.details());
+        let warning = request.attaches().and_then(|new| self.gate().sharing_warning(&new));
         let outcome = carry_out(Authorized::by_gate(request, self.owner())).await;
+        if let Some(warning) = warning.filter(|_| outcome.is_ok()) {
+            tracing::warn!("{warning}");
+        }
         record.finish(outcome.as_ref().err().map(ToString::to_string)).await;
         Ok(outcome)
     }

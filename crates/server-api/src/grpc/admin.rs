@@ -222,6 +222,9 @@ impl ApiService {
         Call { caller, request }: Call<v1::AddPartitionsRequest>,
     ) -> Result<v1::AddPartitionsResponse, Status> {
         let v1::AddPartitionsRequest { name, partitions } = request.into_inner();
+        if caller.may(Need::on(Action::AlterStream, &name)) {
+            self.broker.hear_of_stream(&name).await;
+        }
         let add = self.broker.request_partitions(name, partitions);
         let changed = caller.change(add, |it| self.broker.add_partitions(it)).await.map_err(status::refused)?;
         changed.map_err(|error| status::add_partitions(&error))?;

@@ -19,6 +19,7 @@ mod keys;
 mod log;
 mod login;
 mod partitions;
+mod producers;
 mod publish;
 mod quotas;
 mod replica_moves;
@@ -59,6 +60,9 @@ pub(crate) enum Command {
     /// Look at single partitions.
     #[command(subcommand)]
     Partitions(partitions::PartitionsCommand),
+    /// List the names of producers, give them to another user, or free them.
+    #[command(subcommand)]
+    Producers(producers::ProducersCommand),
     /// Look at consumer groups, and move those without members.
     #[command(subcommand)]
     Groups(groups::GroupsCommand),
@@ -127,6 +131,7 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Subscribe(command) => subscribe::run(command, &connection, &mut output).await,
         Command::Cluster(command) => cluster::run(&command, &connection.connect().await?, &mut output).await,
         Command::Partitions(command) => partitions::run(&command, &connection.connect().await?, &mut output).await,
+        Command::Producers(command) => producers::run(&command, &connection.connect().await?, &mut output).await,
         Command::Groups(command) => groups::run(&command, &connection.connect().await?, &mut output).await,
         Command::Cursors(command) => cursors::run(&command, &connection.connect().await?, &mut output).await,
         Command::Keys(command) => keys::run(command, &connection.connect().await?, &mut output).await,

@@ -86,7 +86,8 @@ pub use peers::{
 };
 pub use publish::{
     AckInbox, Announced, Audience, BatchPublisher, DescribedProducers, InboxAcks, Listener, ListenerPublisher,
-    Listeners, PublishedBatch, Publisher, SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply, Waiting,
+    Listeners, PublishedBatch, Publisher, ReleaseNames, SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply,
+    Waiting,
 };
 pub use read::{
     Circumstances, ConnectionId, Coordinator, CursorError, CursorKeeper, CursorName, Fetch, FetchAssignments,
@@ -121,5 +122,6 @@ pub use liftbridge_metadata_raft::{
 // Streams as the cluster has agreed on them.
 pub use liftbridge_metadata_raft::{Partition as AgreedPartition, Stream as AgreedStream};
 // The cluster's activity events, for crates that translate them for clients.
+pub use liftbridge_metadata_raft::NamedProducer;
 pub use liftbridge_metadata_raft::{Activity, ActivityEvent, BrokerChange, ReassignedPartition};
 pub use liftbridge_replication::{Body as ReplicaMessageBody, LogTail, Message as ReplicaMessage, ProducerSummary};

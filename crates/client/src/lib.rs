@@ -104,7 +104,10 @@ pub use liftbridge_types::{
     SettingOverrides, StreamCompression, StreamSetting, SyncPolicy, Timestamp, group_of_cursor,
 };
 pub use master_keys::{KeysChange, ServerKeys};
-pub use operations::{DescribedServer, DescribedServers, Diagnosis, ServerCalls, ShownSetting, UpgradeState};
+pub use operations::{
+    DescribedServer, DescribedServers, Diagnosis, ProducerNameInfo, ProducerNames, ServerCalls, ShownSetting,
+    UpgradeState,
+};
 pub use produce::{PendingAck, Record, Stored, StreamProducer, StreamProducerBuilder};
 pub use publish::{Ack, AckFuture, Outgoing, Partitioner, Producer, ProducerWindow, RoundRobin, partition_of_key};
 pub use replicas::{ReplicaChange, ReplicaMove};

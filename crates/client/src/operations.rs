@@ -1,5 +1,7 @@
 //! Maintenance, upgrades and diagnostics.
 
+mod producer_names;
+
 use std::time::Duration;
 
 use liftbridge_proto::v1 as wire;
@@ -9,6 +11,7 @@ use crate::admin::Member;
 use crate::client::Client;
 use crate::cluster::{Address, OperationsClient};
 use crate::error::CallError;
+pub use producer_names::{ProducerNameInfo, ProducerNames};
 
 /// How far an upgrade has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -197,7 +197,9 @@ fn of_publish(error: &PublishError) -> Code {
         | E::SequenceForgotten { .. }
         | E::UnknownProducer
         | E::PartlyStored => Code::OUT_OF_ORDER_SEQUENCE_NUMBER,
-        E::Fenced => Code::INVALID_PRODUCER_EPOCH,
+        E::Fenced | E::EpochNotGiven | E::EpochAhead => Code::INVALID_PRODUCER_EPOCH,
+        // Producers give up after this code. After the others they would raise their epoch, and keep the id.
+        E::ProducerOfAnother => Code::CLUSTER_AUTHORIZATION_FAILED,
         E::TooFewInSync { .. } | E::TooManyProducers | E::Overloaded { .. } => Code::NOT_ENOUGH_REPLICAS,
         E::NotCommitted => Code::NOT_ENOUGH_REPLICAS_AFTER_APPEND,
         E::DiskFull | E::FilesExhausted | E::Offline { .. } | E::WentOffline { .. } => Code::KAFKA_STORAGE_ERROR,

@@ -184,6 +184,7 @@ impl ClusterState {
             Command::DrainBroker(command) => self.drain_broker(index, &command),
             Command::RebalanceReplicas => Ok(self.rebalance_replicas(index)),
             Command::OpenProducer(command) => self.open_producer(command).map(|()| Vec::new()),
+            Command::ReleaseProducerNames(command) => Ok(self.release_producer_names(&command)),
             Command::AddPartitions(command) => self.add_partitions(index, &command),
             Command::AdvertiseKafka(command) => self.advertise_kafka(command).map(|()| Vec::new()),
             Command::FinalizeUpgrade(command) => self.finalize_upgrade(&command),

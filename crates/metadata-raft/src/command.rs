@@ -29,7 +29,7 @@ pub use archive::{
 pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
 pub use kafka::{AddPartitions, AdvertiseKafka, KAFKA_LEVEL};
 pub use operations::{FinalizeUpgrade, OPERATIONS_LEVEL, SetMaintenance};
-pub use producers::{OpenProducer, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL};
+pub use producers::{ChosenNames, OpenProducer, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, ReleaseProducerNames};
 pub use replicas::{AssignReplicas, DrainBroker, SetReplicaCount};
 
 /// The feature level from which a cluster may have rules, users and quotas.
@@ -100,6 +100,8 @@ pub enum Command {
     ChangeAccess(Box<AccessChange>),
     /// A process begins to publish under a producer's name.
     OpenProducer(OpenProducer),
+    /// Names of producers go to another user, or are freed.
+    ReleaseProducerNames(ReleaseProducerNames),
     /// Give a stream more partitions.
     AddPartitions(AddPartitions),
     /// A broker serves Kafka's clients.
@@ -132,6 +134,7 @@ impl Command {
             {
                 KAFKA_LEVEL
             }
+            Self::OpenProducer(OpenProducer { address: Some(_), .. }) | Self::ReleaseProducerNames(_) => OWNERS_LEVEL,
             Self::OpenProducer(_) => PRODUCERS_LEVEL,
             Self::CreateStream(create) if create.overrides.duplicate_window.is_some() => PRODUCERS_LEVEL,
             Self::AlterStream(AlterStream { changes, unset, .. })

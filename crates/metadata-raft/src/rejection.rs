@@ -135,7 +135,7 @@ pub enum Rejection {
     #[error("no other broker can coordinate the consumer group")]
     NoCoordinator,
     /// Another user has opened the producer's name first.
-    #[error("the name belongs to user `{owner}`")]
+    #[error("the name belongs to user `{owner}`: an operator can hand it over with `producers give`")]
     ProducerOfAnother {
         /// That user.
         owner: String,
@@ -145,6 +145,16 @@ pub enum Rejection {
     TooManyProducerNames {
         /// The limit.
         limit: u32,
+    },
+    /// A user, or the address of a client without a name, has as many names of producers as are still free.
+    #[error(
+        "this client has {held} names of producers, which is its share of the cluster's {}: use the same names again, \
+         or have an operator free some with `producers free`",
+        crate::command::PRODUCER_NAMES_MAX
+    )]
+    ProducerNamesShare {
+        /// How many it has.
+        held: u32,
     },
     /// A change of rules, users or quotas is not possible.
     #[error(transparent)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::num::NonZero;
 use std::time::Duration;
 
-use liftbridge_auth::AccessChange;
+use liftbridge_auth::{AccessChange, Owner};
 use liftbridge_types::{
     BrokerId, BrokerIncarnation, ConsumerId, GroupEpoch, GroupId, HostPort, LeaderEpoch, Offset, PartitionEpoch,
     PartitionId, ProducerId, ProducerName, SettingOverrides, StreamId, StreamName, StreamSetting, Subject, SyncPolicy,
@@ -15,10 +15,10 @@ use proptest::prelude::*;
 use crate::apply::MembershipChange;
 use crate::cluster_state::FEATURE_LEVEL;
 use crate::command::{
-    AddPartitions, AdvertiseKafka, AlterStream, AssignReplicas, BrokerLife, ChangeInSync, Command, CreateStream,
-    DeleteStream, DrainBroker, ElectUnclean, GiveWay, JoinGroup, LeaveGroup, Member, MoveLeader, OpenProducer,
-    PartitionName, PauseStream, PreferLeader, RegisterBroker, RemoveBroker, ReplicaCount, ReportCoordinator,
-    ResumeStream, SetReadonly, SetReplicaCount, TrimPartition,
+    AddPartitions, AdvertiseKafka, AlterStream, AssignReplicas, BrokerLife, ChangeInSync, ChosenNames, Command,
+    CreateStream, DeleteStream, DrainBroker, ElectUnclean, GiveWay, JoinGroup, LeaveGroup, Member, MoveLeader,
+    OpenProducer, PartitionName, PauseStream, PreferLeader, RegisterBroker, ReleaseProducerNames, RemoveBroker,
+    ReplicaCount, ReportCoordinator, ResumeStream, SetReadonly, SetReplicaCount, TrimPartition,
 };
 use crate::log_index::LogIndex;
 use crate::node_id::{DirectoryId, RaftId};
@@ -224,7 +224,13 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
         }),
         2 => ("[pq]", "(ada)?", 0..9u64, time()).prop_map(|(name, owner, id, at)| {
             let (name, fresh_id) = (ProducerName::new(&name).unwrap(), ProducerId::wrapping(id));
-            Command::OpenProducer(OpenProducer { name, owner, fresh_id, at })
+            let address = Owner::parse("address:10.0.0.7").filter(|_| owner.is_empty() && id % 2 == 0);
+            Command::OpenProducer(OpenProducer { name, owner, address, fresh_id, at })
+        }),
+        1 => (proptest::option::of("[pq]"), proptest::option::of("ada|bob")).prop_map(|(name, new_user)| {
+            let one = name.map(|name| ChosenNames::One(ProducerName::new(&name).unwrap()));
+            let names = one.unwrap_or_else(|| ChosenNames::AllOf(Owner::user("ada")));
+            Command::ReleaseProducerNames(ReleaseProducerNames { names, new_user })
         }),
         2 => (stream(), 0..7u32).prop_map(|(name, partitions)| grow(name.as_str(), partitions)),
         1 => ("[xyz]", 0..6u64).prop_map(|(id, incarnation)| advertise(life(&id, incarnation), "kafka.example", 9092)),

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use liftbridge_auth::Owner;
 use liftbridge_commitlog::{EncodedBatchRules, Journal, KeyRing};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -17,7 +18,7 @@ use crate::host_config::HostConfig;
 use crate::housekeeping::{CompactionPass, ScrubPass};
 use crate::metrics::{Metrics, as_gauge};
 use crate::partition::Partition;
-use crate::producers::AgreedProducers;
+use crate::producers::{AgreedProducers, ProducerMemoryUse};
 use crate::replica::{LeaseChange, MetadataRequest};
 use crate::server_resources::ServerResources;
 use crate::turn::{Upkeep, Workers};
@@ -125,6 +126,16 @@ impl PartitionHost {
     /// Makes all partitions go by this state of the metadata.
     pub fn set_agreed_producers(&self, agreed: AgreedProducers) {
         *self.server.agreed_producers.write() = agreed;
+    }
+
+    /// How full the memory for producers is.
+    pub fn producer_memory_use(&self) -> ProducerMemoryUse {
+        self.server.producers.present_use(self.server.now())
+    }
+
+    /// Has `tell` called with the owner of each new producer that is refused. Only the first call has an effect.
+    pub fn on_refused_producer(&self, tell: impl Fn(Option<&Owner>) + Send + Sync + 'static) {
+        self.server.producers.on_refusal(Box::new(tell));
     }
 
     /// Names the directories of all partitions that this server keeps. After a crash, the journal may have entries of

@@ -60,7 +60,7 @@ pub use links::{NoLinks, PartitionLinks, PartitionMessage};
 pub use metrics::{Metrics, as_gauge};
 pub use partition::Partition;
 pub use partition_spec::PartitionSpec;
-pub use producers::{AgreedProducers, ProducerLimits, ProducersQuery, ProducersReport};
+pub use producers::{AgreedProducers, ProducerLimits, ProducerMemoryUse, ProducersQuery, ProducersReport};
 pub use read::{ReadBatches, ReadFailure, Subscription, record_bytes, record_copy, record_memory_bytes};
 pub use replica::{LeaseChange, MetadataChange, MetadataRequest};
 pub use requests::{

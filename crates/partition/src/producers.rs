@@ -6,10 +6,11 @@
 mod agreed;
 mod batch_facts;
 mod memory;
+mod owners;
 mod report;
 
 pub use agreed::AgreedProducers;
 pub(crate) use batch_facts::{hashed_ids, is_remembered, stored_batch};
-pub use memory::ProducerLimits;
 pub(crate) use memory::{HeldProducers, ProducerCensus, ProducerMemory};
+pub use memory::{ProducerLimits, ProducerMemoryUse};
 pub use report::{ProducersQuery, ProducersReport};

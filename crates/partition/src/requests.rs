@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use liftbridge_auth::Owner;
 use liftbridge_commitlog::{Batch, Record};
 use liftbridge_types::{AckPolicy, Compression, Message, Offset, PartitionId, Stamp, StreamName, Subject, Timestamp};
 
@@ -29,6 +30,8 @@ pub struct Publish {
     pub expected_offset: i64,
     /// With a stamp, the message is stored at most once, however often it is published.
     pub stamp: Option<Stamp>,
+    /// Whose share of memory the producer counts towards. The broker sets it for a stamp that follows no other one.
+    pub owner: Option<Owner>,
     /// Further messages that are stored right behind this one, all of them or none. They have the next sequences. The
     /// answer is that of the first message.
     pub rest: Option<Arc<[Message]>>,
@@ -47,6 +50,7 @@ impl Publish {
             ack_policy,
             expected_offset: -1,
             stamp: None,
+            owner: None,
             rest: None,
         }
     }

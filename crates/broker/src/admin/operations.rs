@@ -24,12 +24,18 @@ pub struct SetMaintenance {
 #[derive(Clone, Copy, Debug)]
 pub struct FinalizeUpgrade;
 
-/// Maintenance was not changed, or an upgrade was not finalized.
+/// Maintenance or the names of producers were not changed, or an upgrade was not finalized.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum OperationError {
     /// There is no such server.
     #[error("the cluster has no server with this id")]
     NoServer,
+    /// No producer has the name, or the owner has no names.
+    #[error("the cluster has no such name of a producer: see `producers list`")]
+    NoProducerName,
+    /// The request is wrong.
+    #[error("{0}")]
+    Invalid(String),
     /// The feature level is too low.
     #[error(transparent)]
     Level(#[from] LevelNotReached),

@@ -15,7 +15,7 @@ pub enum OpenProducerError {
     /// The name belongs to another user.
     #[error(transparent)]
     OfAnother(Rejection),
-    /// The cluster keeps no more names.
+    /// The cluster keeps no more names for this user.
     #[error(transparent)]
     TooManyNames(Rejection),
     /// The name went to another process before this one could use it.

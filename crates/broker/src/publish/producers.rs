@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use liftbridge_auth::Authorized;
-use liftbridge_metadata_raft::{ClusterState, Command, OpenProducer, PRODUCERS_LEVEL, Rejection};
+use liftbridge_auth::{Authorized, Owner};
+use liftbridge_metadata_raft::{ClusterState, Command, OWNERS_LEVEL, OpenProducer, PRODUCERS_LEVEL, Rejection};
 use liftbridge_partition::{AgreedProducers, ProducersQuery, ProducersReport, PublishError};
 use liftbridge_types::{ProducerEpoch, ProducerId, ProducerName, StreamName};
 
 use crate::broker::Broker;
 use crate::errors::{DescribeProducersError, OpenProducerError};
 use crate::node::Node;
+use crate::publish::producer_ids::{Naming, new_id};
+use crate::publish::producer_names::NAMES;
 
 /// What the leader of a partition knows of its producers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,16 +42,28 @@ impl Node {
 impl Broker {
     /// The id for a producer without a name. Its epoch is 0.
     ///
-    /// It is 62 random bits. So it needs no write, other clusters do not have it, and other publishers cannot guess it.
+    /// The id says whose it is, so it needs no write.
     ///
     /// # Errors
     /// When some server is too old.
-    pub fn new_producer(&self, _request: &Authorized<()>) -> Result<ProducerId, OpenProducerError> {
-        self.check_producers_level()?;
-        Ok(ProducerId::wrapping(rand::random()))
+    pub fn new_producer(&self, request: &Authorized<()>) -> Result<ProducerId, OpenProducerError> {
+        self.new_producer_id(request.owner(), Naming::Unnamed)
     }
 
-    /// Gives a name to a process of the user `owner`, and fences the process that had it.
+    fn new_producer_id(&self, owner: Option<&Owner>, naming: Naming) -> Result<ProducerId, OpenProducerError> {
+        self.check_producers_level()?;
+        // An id that names its user would promise a protection that older servers do not give.
+        Ok(match self.has_owners() {
+            true => new_id(owner.and_then(Owner::user_name), naming),
+            false => ProducerId::wrapping(rand::random()),
+        })
+    }
+
+    fn has_owners(&self) -> bool {
+        self.node.member.metadata.state().feature_level() >= OWNERS_LEVEL
+    }
+
+    /// Gives a name to a process of the asking user, and fences the process that had it.
     ///
     /// # Errors
     /// See [`OpenProducerError`].
@@ -57,14 +71,18 @@ impl Broker {
         &self,
         request: &Authorized<()>,
         name: ProducerName,
-        owner: String,
     ) -> Result<(ProducerId, ProducerEpoch), OpenProducerError> {
-        let (fresh_id, at) = (self.new_producer(request)?, self.node.replicas.clock.now());
-        let command = Command::OpenProducer(OpenProducer { name: name.clone(), owner, fresh_id, at });
+        let (fresh_id, at) = (self.new_producer_id(request.owner(), Naming::Named)?, self.node.replicas.clock.now());
+        let owner = request.owner().and_then(Owner::user_name).unwrap_or_default().to_owned();
+        let address = request.owner().filter(|_| owner.is_empty() && self.has_owners()).cloned();
+        let command = Command::OpenProducer(OpenProducer { name: name.clone(), owner, address, fresh_id, at });
         self.reach(command).await.map_err(|error| {
             error.translate(OpenProducerError::Metadata, |rejection| match rejection {
                 Rejection::ProducerOfAnother { .. } => Some(OpenProducerError::OfAnother(rejection.clone())),
-                Rejection::TooManyProducerNames { .. } => Some(OpenProducerError::TooManyNames(rejection.clone())),
+                Rejection::TooManyProducerNames { .. } | Rejection::ProducerNamesShare { .. } => {
+                    self.node.shared_tables.refused(&NAMES, request.owner());
+                    Some(OpenProducerError::TooManyNames(rejection.clone()))
+                }
                 _ => None,
             })
         })?;
@@ -106,8 +124,8 @@ impl Broker {
         let report = replica.producers(query).await.filter(|report| report.is_authoritative);
         let report = report.ok_or(DescribeProducersError::NotLeader)?;
         let state = self.node.member.metadata.state();
-        let mut all: BTreeMap<_, _> = state.producers().iter().map(|it| (it.id, &it.opened.name)).collect();
-        let names = report.producers.iter().filter_map(|it| Some((it.id, all.remove(&it.id)?.clone()))).collect();
+        let named = report.producers.iter().filter_map(|it| state.producers().with_id(it.id));
+        let names = named.map(|it| (it.id, it.opened.name.clone())).collect();
         Ok(DescribedProducers { report, names })
     }
 }

@@ -7,12 +7,14 @@ use std::task::{Context, Poll};
 
 use liftbridge_auth::Authorized;
 use liftbridge_partition::{Publish, PublishError, PublishReply};
+use liftbridge_types::{ProducerEpoch, ProducerId};
 use tokio::task::JoinHandle;
 
 use crate::broker::Broker;
 use crate::publish::burst::Burst;
 use crate::publish::publish_one::Target;
 use crate::publish::relay::Others;
+use crate::publish::stamp_check::{SentStamp, with_owner};
 use crate::streams::Purpose;
 
 /// Work that must end before the publisher may go on: admission of its messages, or the resumption of a paused
@@ -53,13 +55,15 @@ pub struct Publisher {
     target: Option<Target>,
     /// The other receivers of these messages, looked up at the same time.
     others: Others,
+    /// The producer of these messages, if its stamps have passed the check.
+    checked: Option<(ProducerId, ProducerEpoch)>,
     burst: Burst,
 }
 
 impl Publisher {
     /// A publisher without messages.
     pub fn new(broker: Broker) -> Self {
-        Self { broker, target: None, others: Others::default(), burst: Burst::default() }
+        Self { broker, target: None, others: Others::default(), checked: None, burst: Burst::default() }
     }
 
     /// Takes in a message. Its outcome goes to `reply`, refusals included.
@@ -68,6 +72,19 @@ impl Publisher {
         let goes_on = self.target.as_ref().is_some_and(|target| target.is_of(request.request()));
         if !goes_on && let Some(handed_over) = self.hand_over() {
             return Some(self.publish_after(Some(handed_over), request, reply));
+        }
+        if let Some(sent) = SentStamp::of(&request)
+            && self.checked != Some((sent.stamp.producer, sent.stamp.epoch))
+        {
+            match self.broker.node.check_stamp(sent) {
+                Ok(()) => self.checked = Some((sent.stamp.producer, sent.stamp.epoch)),
+                // The name may have been opened through another server a moment ago.
+                Err(PublishError::EpochAhead) => {
+                    let handed_over = self.hand_over();
+                    return Some(self.publish_after(handed_over, request, reply));
+                }
+                Err(refusal) => return refuse(reply, refusal),
+            }
         }
         let is_first = self.target.is_none();
         let target = match self.target.take().map_or_else(|| self.target_of(request.request()), Ok) {
@@ -92,7 +109,8 @@ impl Publisher {
             let handed_over = self.hand_over();
             return Some(self.publish_after(handed_over, request, reply));
         }
-        let request = request.into_request();
+        self.burst.belongs_to(request.owner());
+        let request = with_owner(request);
         if self.others.audience && request.stamp.is_some() {
             reply = self.broker.announce_with_ack(target, &request, reply);
         } else if self.others.audience {
@@ -109,6 +127,7 @@ impl Publisher {
     /// Hands over the messages taken in. For the next message the partition is looked up again.
     #[must_use = "the publisher may have to wait"]
     pub fn hand_over(&mut self) -> Option<Waiting> {
+        self.checked = None;
         let partition = self.target.take()?.partition;
         let late = self.burst.hand_over_now(&self.broker, &partition, None)?;
         let broker = self.broker.clone();

@@ -328,7 +328,7 @@ impl SteppedPartitions {
         let order = BatchOrder::default();
         let reply = order.reply(take);
         partition.publish_batch(
-            PublishBatch { batch, ack_policy, expected_offset, stamp, order },
+            PublishBatch { batch, ack_policy, expected_offset, stamp, owner: None, order },
             reply,
             AdmissionPermit::none(),
         );

@@ -46,6 +46,7 @@ pub(crate) fn encode_rejection(rejection: Rejection) -> Vec<u8> {
         }),
         Rejection::NoCoordinator => Wire::NoCoordinator(NOTHING),
         Rejection::ProducerOfAnother { owner } => Wire::ProducerOfAnother(owner),
+        Rejection::ProducerNamesShare { held } => Wire::ProducerNamesShare(held),
         Rejection::TooManyProducerNames { limit } => Wire::TooManyProducerNames(limit),
         Rejection::Access(rejection) => Wire::Access(rejection.to_wire()),
     };
@@ -85,6 +86,7 @@ pub(crate) fn decode_rejection(bytes: &[u8]) -> Result<Rejection, DecodeError> {
         },
         Wire::NoCoordinator(_) => Rejection::NoCoordinator,
         Wire::ProducerOfAnother(owner) => Rejection::ProducerOfAnother { owner },
+        Wire::ProducerNamesShare(held) => Rejection::ProducerNamesShare { held },
         Wire::TooManyProducerNames(limit) => Rejection::TooManyProducerNames { limit },
         Wire::Access(wire) => Rejection::Access(AccessRejection::from_wire(wire)?),
     })
@@ -126,6 +128,7 @@ mod tests {
             Rejection::NoCoordinator,
             Rejection::ProducerOfAnother { owner: "ada".into() },
             Rejection::TooManyProducerNames { limit: 9 },
+            Rejection::ProducerNamesShare { held: 9 },
         ];
         for rejection in rejections {
             assert_eq!(decode_rejection(&encode_rejection(rejection.clone())), Ok(rejection));

@@ -96,10 +96,19 @@ pub enum PublishError {
     /// A later process has the producer's name.
     #[error("the producer is fenced: another process has opened its name")]
     Fenced,
+    /// The stamp has the id of a producer that is not the publisher's.
+    #[error("the producer's id belongs to another user: open a producer with this login, and use its id")]
+    ProducerOfAnother,
+    /// The stamp of a producer without a name has an epoch.
+    #[error("the cluster has not given out this epoch: a producer without a name has the epoch 0")]
+    EpochNotGiven,
+    /// The epoch of a producer with a name is higher than this server knows. Its metadata may be behind.
+    #[error("the cluster has not given out this epoch, as far as this server knows: use the one from opening the name")]
+    EpochAhead,
     /// The message has to follow another one, and the partition knows none of its producer.
     #[error("the partition knows no message of this producer that this one could follow")]
     UnknownProducer,
-    /// The memory for producers is full of producers that have published lately.
+    /// The publisher's share of the memory for producers is full of producers that have published lately.
     #[error("too many producers: publish again later, use fewer producers, or raise `limits.producers.bytes`")]
     TooManyProducers,
     /// Messages that are stored together or not at all are neither all new nor the repetition of a stored batch.
@@ -212,6 +221,8 @@ impl PublishError {
             | Self::StampNeedsAll
             | Self::OutOfSequence { .. }
             | Self::Fenced
+            | Self::ProducerOfAnother
+            | Self::EpochNotGiven
             | Self::UnknownProducer
             | Self::PartlyStored => Outcome::Refused(None),
             Self::Resume(_)
@@ -223,6 +234,7 @@ impl PublishError {
             | Self::NotLeader
             | Self::AfterRefused
             | Self::TooManyProducers
+            | Self::EpochAhead
             | Self::NoMajority(_)
             | Self::ShuttingDown => Outcome::RefusedForNow,
             Self::LeadershipMoved

@@ -11,9 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use liftbridge_auth::Owner;
 use liftbridge_commitlog::{AppendError, Batch, BatchHeader, CommitLog, Damage, LogError, OpenBatch, ReadError};
 use liftbridge_replication::{Lifetimes, Producers, StoredBatch};
-use liftbridge_types::Offset;
+use liftbridge_types::{Offset, ProducerId};
 
 use crate::context::PartitionContext;
 use crate::producers::{HeldProducers, hashed_ids, stored_batch};
@@ -70,6 +71,11 @@ impl LogProducers {
     pub(crate) fn set_window(&mut self, window: Duration) {
         self.lifetimes.ids = window;
         self.loaded.iter().for_each(|held| held.set_window(window));
+    }
+
+    /// Counts a producer that is new here towards the share of its owner.
+    pub(crate) fn note_owner(&self, id: ProducerId, owner: Option<&Owner>) {
+        self.loaded.iter().zip(owner).for_each(|(held, owner)| held.note_owner(id, owner));
     }
 
     /// Whether the log may have a producer or an id.

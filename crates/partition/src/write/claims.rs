@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use liftbridge_auth::Owner;
 use liftbridge_replication::{Claim, IdHash};
 use liftbridge_types::{Message, Stamp, message_id};
 
@@ -10,6 +11,8 @@ use liftbridge_types::{Message, Stamp, message_id};
 pub(crate) struct Claims {
     /// The stamp of the first message. The others have the next sequences.
     pub(crate) stamp: Option<Stamp>,
+    /// Whose share of memory the producer counts towards, if the partition does not know it yet.
+    pub(crate) owner: Option<Owner>,
     /// The ids, each with the position of its message, ascending.
     pub(crate) ids: Vec<(u32, IdHash)>,
     /// Whether the publisher wants an error if an id is known.
@@ -45,6 +48,7 @@ impl Claims {
         (0..count).map(move |position| Self {
             stamp: self.stamp.map(|first| first.plus(position)),
             ids: Vec::from_iter(ids.next_if(|(own, _)| *own == position).map(|(_, id)| (0, *id))),
+            owner: self.owner.clone(),
             ..*self
         })
     }

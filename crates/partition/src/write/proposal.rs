@@ -114,7 +114,7 @@ impl Terms<'_> {
         mut reply: PublishReply,
         permit: AdmissionPermit,
     ) -> Option<Proposal> {
-        let PublishBatch { mut batch, ack_policy, expected_offset, stamp, order } = publish;
+        let PublishBatch { mut batch, ack_policy, expected_offset, stamp, owner, order } = publish;
         let traces = self.tracer.as_ref().map(|tracer| tracer.publish_batch(&batch, &mut reply)).unwrap_or_default();
         if stamp.is_some() && ack_policy != AckPolicy::All {
             reply.answer(Err(PublishError::StampNeedsAll));
@@ -127,7 +127,7 @@ impl Terms<'_> {
         Some(Proposal {
             payload_bytes: batch.payload_bytes(),
             records: Records::Encoded(batch, order),
-            claims: Claims { stamp, ids, refuses_duplicate: false, is_atomic: true, is_kafka },
+            claims: Claims { stamp, owner, ids, refuses_duplicate: false, is_atomic: true, is_kafka },
             ack_policy,
             expected_offset: expected_offset.map_or(-1, |offset| i64::try_from(offset.get()).unwrap_or(i64::MAX)),
             reply,
@@ -236,6 +236,7 @@ impl GatheredProposal {
             records,
             claims: Claims {
                 stamp: first.stamp,
+                owner: first.owner.clone(),
                 refuses_duplicate,
                 is_atomic: first.rest.is_some(),
                 ..Claims::default()

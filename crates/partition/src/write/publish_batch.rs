@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use liftbridge_auth::Owner;
 use liftbridge_commitlog::{BatchBuilder, EncodedBatch};
 use liftbridge_types::{AckPolicy, Offset, Stamp};
 
@@ -19,6 +20,8 @@ pub struct PublishBatch {
     pub expected_offset: Option<Offset>,
     /// The stamp in the header of the batch, with the message that it has to follow.
     pub stamp: Option<Stamp>,
+    /// Whose share of memory the producer counts towards.
+    pub owner: Option<Owner>,
     /// The batches of which this is one.
     pub order: BatchOrder,
 }

@@ -53,6 +53,9 @@ pub struct ProducerSummary {
 }
 
 impl ProducerTable {
+    /// The least memory that one producer counts with.
+    pub const PRODUCER_BYTES_MIN: usize = PRODUCER_BYTES + RUNS_RESERVED * size_of::<Run>();
+
     /// The number of producers.
     pub fn len(&self) -> usize {
         self.producers.len()
@@ -88,9 +91,25 @@ impl ProducerTable {
     /// Forgets producers until the table takes at most `bytes`, if that is possible without a producer that may still
     /// repeat a message. Those lose their older runs.
     pub fn shrink_to(&mut self, bytes: usize, now: Timestamp) {
+        self.shrink_sparing(bytes, now, |_| false);
+    }
+
+    /// Like [`Self::shrink_to`], but the producers that `is_spared` accepts are not forgotten.
+    pub fn shrink_sparing(&mut self, bytes: usize, now: Timestamp, is_spared: impl Fn(ProducerId) -> bool) {
         // A time far ahead is from a clock that was wrong.
         let is_idle = |time: Timestamp| now.since(time).max(time.since(now)) >= BUSY_TIME;
-        while self.bytes() > bytes && self.forget_oldest_if(is_idle) {}
+        let mut start = Offset::ZERO;
+        while self.bytes() > bytes
+            && let Some((&end, &id)) = self.by_last_use.range(start..).next()
+            && self.producers.get(&id).is_none_or(|producer| is_idle(producer.last_time))
+        {
+            if is_spared(id) {
+                start = end.next();
+            } else {
+                self.by_last_use.remove(&end);
+                self.run_capacity -= self.producers.remove(&id).map_or(0, |producer| producer.runs.capacity());
+            }
+        }
         // With fewer runs, the walk through all producers would free little.
         if self.bytes() > bytes && self.run_capacity > RUNS_RESERVED * self.producers.len() {
             let committed = self.committed;

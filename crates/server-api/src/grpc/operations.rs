@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use liftbridge_auth::Action;
 use liftbridge_broker::{
-    DescribedServer, DescribedServers, FinalizeUpgrade, OperationError, SetMaintenance, UpgradeState,
+    DescribedServer, DescribedServers, FinalizeUpgrade, NamedProducer, OperationError, ReleaseNames, SetMaintenance,
+    UpgradeState,
 };
 use liftbridge_gate::Need;
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::operations_server::Operations;
+use liftbridge_types::ProducerName;
 use tonic::{Request, Response, Status};
 
 use super::admission::{Call, ask};
@@ -22,6 +24,20 @@ const METRICS_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 #[tonic::async_trait]
 impl Operations for ApiService {
+    async fn list_producer_names(
+        &self,
+        request: Request<v1::ListProducerNamesRequest>,
+    ) -> Result<Response<v1::ListProducerNamesResponse>, Status> {
+        unary!(self.on_list_producer_names(request) as "ListProducerNames")
+    }
+
+    async fn release_producer_names(
+        &self,
+        request: Request<v1::ReleaseProducerNamesRequest>,
+    ) -> Result<Response<v1::ReleaseProducerNamesResponse>, Status> {
+        unary!(self.on_release_producer_names(request) as "ReleaseProducerNames")
+    }
+
     async fn describe_servers(
         &self,
         request: Request<v1::DescribeServersRequest>,
@@ -89,6 +105,35 @@ impl ApiService {
         changed.map_err(status::refused)?.map(|()| v1::SetMaintenanceResponse {}).map_err(failed)
     }
 
+    async fn on_list_producer_names(
+        &self,
+        call: Call<v1::ListProducerNamesRequest>,
+    ) -> Result<v1::ListProducerNamesResponse, Status> {
+        let (caller, v1::ListProducerNamesRequest { after }) = call.into_parts();
+        let admitted = ask(&caller, DIAGNOSE)?;
+        let after = (!after.is_empty()).then(|| ProducerName::new(&after)).transpose();
+        let after = after.map_err(|error| Status::invalid_argument(format!("after: {error}")))?;
+        let listed = |NamedProducer { opened, id, epoch, .. }| v1::ListedProducerName {
+            name: opened.name.as_str().to_owned(),
+            owner: opened.holder().map(|owner| owner.as_str().to_owned()).unwrap_or_default(),
+            id: id.get(),
+            epoch: epoch.get().into(),
+            opened_at: opened.at.as_nanos(),
+        };
+        let names = self.broker.admin().producer_names(&admitted, after.as_ref());
+        Ok(v1::ListProducerNamesResponse { names: names.into_iter().map(listed).collect() })
+    }
+
+    async fn on_release_producer_names(
+        &self,
+        call: Call<v1::ReleaseProducerNamesRequest>,
+    ) -> Result<v1::ReleaseProducerNamesResponse, Status> {
+        let (caller, v1::ReleaseProducerNamesRequest { name, all_of, new_user }) = call.into_parts();
+        let release = ReleaseNames { name, all_of, new_user };
+        let changed = caller.change(release, |it| self.broker.admin().release_producer_names(it)).await;
+        changed.map_err(status::refused)?.map(|count| v1::ReleaseProducerNamesResponse { count }).map_err(failed)
+    }
+
     async fn on_show_settings(&self, call: Call<v1::ShowSettingsRequest>) -> Result<v1::ShowSettingsResponse, Status> {
         ask(&call.caller, DIAGNOSE)?;
         let shown =
@@ -149,7 +194,8 @@ fn described(described: DescribedServers) -> v1::DescribeServersResponse {
 
 fn failed(error: OperationError) -> Status {
     match error {
-        OperationError::NoServer => Status::not_found(error.to_string()),
+        OperationError::NoServer | OperationError::NoProducerName => Status::not_found(error.to_string()),
+        OperationError::Invalid(_) => Status::invalid_argument(error.to_string()),
         OperationError::Level(_) | OperationError::Blocked(_) => Status::failed_precondition(error.to_string()),
         OperationError::Metadata(_) => Status::unavailable(error.to_string()),
     }

@@ -57,8 +57,7 @@ impl ApiService {
         // Names are few, so only a client that may publish somewhere gets one.
         let stream = self.broker.find_stream(|stream| caller.may(Need::on(Action::Publish, stream)));
         let admitted = ask(&caller, Need::on(Action::Publish, stream.as_ref().map_or("*", |it| it.as_str())))?;
-        let owner = if caller.identity().is_anonymous() { String::new() } else { caller.identity().to_string() };
-        let opened = self.broker.open_producer(&admitted, name, owner).await;
+        let opened = self.broker.open_producer(&admitted, name).await;
         let (id, epoch) = opened.map_err(|error| status::open_producer(&error))?;
         Ok(v1::OpenProducerResponse { id: id.get(), epoch: epoch.get().into() })
     }

@@ -137,7 +137,9 @@ pub(crate) fn publish(error: &PublishError) -> Status {
         | PublishError::TooManyHeaders { .. }
         | PublishError::InvalidMessageId(_)
         | PublishError::StampNeedsAll
+        | PublishError::EpochNotGiven
         | PublishError::InvalidTimeToLive(_) => Code::InvalidArgument,
+        PublishError::ProducerOfAnother => Code::PermissionDenied,
         PublishError::OutOfSequence { .. }
         | PublishError::SequenceForgotten { .. }
         | PublishError::Fenced
@@ -158,6 +160,7 @@ pub(crate) fn publish(error: &PublishError) -> Status {
         | PublishError::TooFewInSync { .. }
         | PublishError::AfterRefused
         | PublishError::TooManyProducers
+        | PublishError::EpochAhead
         | PublishError::ShuttingDown => Code::Unavailable,
         // The message may have been stored. No client publishes again on its own after this code, and all clients
         // treat it as a missing ack.
@@ -188,7 +191,9 @@ pub(crate) fn publish_async(error: &PublishError) -> PublishAsyncError {
         | PublishError::InvalidMessageId(_)
         | PublishError::StampNeedsAll
         | PublishError::PartlyStored
+        | PublishError::EpochNotGiven
         | PublishError::InvalidTimeToLive(_) => Code::BadRequest,
+        PublishError::ProducerOfAnother => Code::PermissionDenied,
         PublishError::OutOfSequence { .. } | PublishError::SequenceForgotten { .. } => Code::OutOfSequence,
         PublishError::Fenced => Code::Fenced,
         PublishError::UnknownProducer => Code::UnknownProducer,
@@ -210,6 +215,7 @@ pub(crate) fn publish_async(error: &PublishError) -> PublishAsyncError {
         | PublishError::Stopped
         | PublishError::ShuttingDown
         | PublishError::TooManyProducers
+        | PublishError::EpochAhead
         | PublishError::NotCommitted
         | PublishError::OthersReached { .. } => Code::Internal,
     };

@@ -171,6 +171,8 @@ fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
         ("DescribeServers", Vec::new(), &["ClusterStatus cluster"]),
         ("FinalizeUpgrade", Vec::new(), maintain),
         ("SetMaintenance", message!(v1::SetMaintenanceRequest { server: "none" }), maintain),
+        ("ListProducerNames", Vec::new(), diagnose),
+        ("ReleaseProducerNames", message!(v1::ReleaseProducerNamesRequest { name: "none" }), maintain),
         ("ShowSettings", Vec::new(), diagnose),
         ("SetLogLevels", Vec::new(), diagnose),
         ("Diagnose", Vec::new(), diagnose),

@@ -84,8 +84,11 @@ impl Cycle<'_> {
             self.append();
             return self.refusal_after_failure().map_or_else(|| self.judge(claims, count), Err);
         }
-        if is_new_producer && verdict == Verdict::Store && !server.producers.takes_new_producer(now) {
-            return Err(PublishError::TooManyProducers);
+        if let Some(stamp) = claims.stamp.filter(|_| is_new_producer && verdict == Verdict::Store) {
+            if !server.producers.takes_new_producer(claims.owner.as_ref(), now) {
+                return Err(PublishError::TooManyProducers);
+            }
+            open.producers.note_owner(stamp.producer, claims.owner.as_ref());
         }
         Ok(verdict)
     }

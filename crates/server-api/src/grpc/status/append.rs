@@ -20,6 +20,7 @@ pub(crate) fn append(error: &PublishError) -> Status {
         | PublishError::Overloaded { .. }
         | PublishError::AfterRefused
         | PublishError::TooManyProducers
+        | PublishError::EpochAhead
         | PublishError::ShuttingDown => not_stored_yet(status),
         PublishError::NoStream
         | PublishError::StreamNotFound { .. }
@@ -33,6 +34,8 @@ pub(crate) fn append(error: &PublishError) -> Status {
         | PublishError::StampNeedsAll
         | PublishError::OutOfSequence { .. }
         | PublishError::Fenced
+        | PublishError::ProducerOfAnother
+        | PublishError::EpochNotGiven
         | PublishError::UnknownProducer
         | PublishError::PartlyStored
         | PublishError::Readonly { .. }

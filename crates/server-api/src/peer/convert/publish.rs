@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use liftbridge_auth::Owner;
 use liftbridge_broker::{
     Acked, Copies, Duplicate, MetadataUnavailable, PartitionRoute, Publish, PublishError, PublishOutcome, QueuedOutcome,
 };
@@ -41,7 +42,8 @@ pub(crate) fn publish(wire: v1::ForwardedPublish) -> Publish {
         partition: wire.partition,
         ack_policy,
         expected_offset: wire.expected_offset,
-        stamp: wire.stamp.map(stamp),
+        owner: wire.stamp.as_ref().and_then(|stamp| Owner::parse(&stamp.owner)),
+        stamp: wire.stamp.as_ref().map(stamp),
         rest: (!wire.rest.is_empty()).then(|| wire.rest.into_iter().map(further_message).collect()),
     }
 }
@@ -51,7 +53,7 @@ fn further_message(wire: v1::ForwardedMessage) -> Message {
 }
 
 /// The other server has checked the numbers.
-fn stamp(wire: v1::ForwardedStamp) -> Stamp {
+fn stamp(wire: &v1::ForwardedStamp) -> Stamp {
     let sequence = |number: u32| Sequence::wrapping(number.into());
     Stamp {
         producer: ProducerId::new(wire.producer).unwrap_or_default(),
@@ -61,9 +63,10 @@ fn stamp(wire: v1::ForwardedStamp) -> Stamp {
     }
 }
 
-fn wire_stamp(Stamp { producer, epoch, sequence, after }: Stamp) -> v1::ForwardedStamp {
+fn wire_stamp(Stamp { producer, epoch, sequence, after }: Stamp, owner: Option<&Owner>) -> v1::ForwardedStamp {
     let (epoch, after) = (epoch.get().into(), after.map(Sequence::get));
-    v1::ForwardedStamp { producer: producer.get(), epoch, sequence: sequence.get(), after }
+    let owner = owner.map(|owner| owner.as_str().to_owned()).unwrap_or_default();
+    v1::ForwardedStamp { producer: producer.get(), epoch, sequence: sequence.get(), after, owner }
 }
 
 fn wire_message(Message { key, value, headers }: Message) -> v1::ForwardedMessage {
@@ -82,6 +85,7 @@ pub(crate) fn forwarded(publish: Publish, correlation: u64) -> v1::ForwardedPubl
         ack_policy,
         expected_offset,
         stamp,
+        owner,
         rest,
     } = publish;
     let ack_policy = match ack_policy {
@@ -100,7 +104,7 @@ pub(crate) fn forwarded(publish: Publish, correlation: u64) -> v1::ForwardedPubl
         arrived_on: arrived_on.map(|subject| subject.as_str().to_owned()),
         reply_subject,
         compression: if compression == Compression::NONE { String::new() } else { compression.to_string() },
-        stamp: stamp.map(wire_stamp),
+        stamp: stamp.map(|stamp| wire_stamp(stamp, owner.as_ref())),
         rest: rest.iter().flat_map(|rest| rest.iter().cloned()).map(wire_message).collect(),
         value: message.value,
     }
@@ -210,6 +214,10 @@ fn refusal(error: PublishError) -> v1::PublishRefusal {
         PublishError::SequenceForgotten { last } => Reason::SequenceForgotten(last.get()),
         PublishError::StampNeedsAll => Reason::StampNeedsAll(NOTHING),
         PublishError::Fenced => Reason::Fenced(NOTHING),
+        // The server that has the client checks these, before it forwards a message.
+        PublishError::ProducerOfAnother | PublishError::EpochNotGiven | PublishError::EpochAhead => {
+            Reason::Fenced(NOTHING)
+        }
         PublishError::UnknownProducer => Reason::UnknownProducer(NOTHING),
         PublishError::TooManyProducers => Reason::TooManyProducers(NOTHING),
         PublishError::PartlyStored => Reason::PartlyStored(NOTHING),
@@ -335,10 +343,11 @@ mod tests {
                         ack_policy,
                         expected_offset: -1,
                         stamp: Stamp::from_wire((7, 2, 9), Some(5), false).ok().filter(|_| key.is_some()),
+                        owner: key.as_ref().map(|_| Owner::user("ada")),
                         rest: key.clone().map(|value| [Message { value, ..Message::default() }].into()),
                     };
                     let arrived = publish(forwarded(sent.clone(), 7));
-                    assert_eq!((arrived.stamp, arrived.rest), (sent.stamp, sent.rest));
+                    assert_eq!((arrived.stamp, arrived.owner, arrived.rest), (sent.stamp, sent.owner, sent.rest));
                     assert_eq!((arrived.stream, arrived.partition), (sent.stream, sent.partition));
                     assert_eq!((arrived.message, arrived.ack_policy), (sent.message, sent.ack_policy));
                     assert_eq!((arrived.arrived_on, arrived.reply_subject), (sent.arrived_on, sent.reply_subject));

@@ -29,6 +29,7 @@ impl Process {
             ack_policy: publish.ack_policy,
             expected_offset: publish.expected_offset.map_or(-1, |offset| offset.get().cast_signed()),
             stamp: None,
+            owner: None,
             rest: None,
         };
         let report = self.reporter(partition, leadership, vec![publish]);

@@ -90,7 +90,7 @@ impl World {
         let name = ProducerName::new("named").expect("a legal name");
         if self.dice.percent(4) {
             let (fresh_id, at) = (self.fresh_id(), self.servers[&1].wall(self.now));
-            let open = OpenProducer { name: name.clone(), owner: String::new(), fresh_id, at };
+            let open = OpenProducer { name: name.clone(), owner: String::new(), address: None, fresh_id, at };
             self.ask(Command::OpenProducer(open), None)?;
         }
         let state = self.furthest_state();

@@ -6,9 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
-from server import DEADLINE, run, wait_until
-
 from raw_requests import Connection, batch
+from server import DEADLINE, run, wait_until
 
 GZIP = 1
 NOT_ENOUGH_REPLICAS = 19

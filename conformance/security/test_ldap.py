@@ -119,7 +119,8 @@ def element(tag, *parts):
 
 def replaced(entry, attribute, value):
     values = element(0x30, element(4, attribute.encode()), element(0x31, element(4, value.encode())))
-    return element(0x66, element(4, f"{entry},{BASE}".encode()), element(0x30, element(0x30, element(10, b"\2"), values)))
+    changes = element(0x30, element(0x30, element(10, b"\2"), values))
+    return element(0x66, element(4, f"{entry},{BASE}".encode()), changes)
 
 
 def test_running_calls_end_with_a_group_a_password_or_an_entry_and_with_nothing_else(slapd, start_server):

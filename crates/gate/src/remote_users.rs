@@ -220,7 +220,7 @@ impl Gate {
                 && !is_within(logged_at, self.0.config.revocation_time, now)
             {
                 logged_at = Some(now);
-                error!(%error, "a store does not say whether its users still exist: their logins hold for up to an hour");
+                error!(%error, "a store of users does not answer: its logins hold for up to an hour");
             }
             sleep_until(end).await;
         }

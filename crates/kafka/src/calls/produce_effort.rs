@@ -53,7 +53,7 @@ impl Effort {
         }
     }
 
-    /// Waits for the client's debt before the first check. Refused batches have no later turn, and would not wait at all.
+    /// Waits for the client's debt before the first check. A refused batch would not wait otherwise.
     pub(super) async fn begin(&mut self, client: &Client, topic: &str) -> Result<(), Failure> {
         match std::mem::replace(&mut self.has_begun, true) {
             true => Ok(()),

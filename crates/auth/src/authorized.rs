@@ -30,6 +30,11 @@ impl<T> Authorized<T> {
         &self.request
     }
 
+    /// The owner and the request by value.
+    pub fn into_parts(self) -> (Option<Owner>, T) {
+        (self.owner, self.request)
+    }
+
     /// The request by value, for carrying it out.
     pub fn into_request(self) -> T {
         self.request

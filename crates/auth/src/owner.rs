@@ -85,7 +85,7 @@ mod tests {
     /// What each of these owners holds after they have taken turns until all are refused.
     fn filled(size: u64, owners: usize) -> Vec<u64> {
         let mut held = vec![0; owners];
-        for turn in 0..size as usize * owners {
+        for turn in 0..1000 {
             let share = Share { size, used: held.iter().sum(), held: held[turn % owners] };
             held[turn % owners] += u64::from(share.allows(1));
         }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use liftbridge_auth::Owner;
 use liftbridge_metadata_raft::{Command, Heartbeat, HeartbeatAnswer, LogIndex, Rejection};
 use liftbridge_partition::{PartitionLinks, PartitionMessage, Publish, PublishError, PublishReply};
 use liftbridge_types::{BrokerId, GroupId, Offset, PartitionId, StreamId};
@@ -140,6 +141,8 @@ pub struct PositionCorrection {
     pub log_end: Option<Offset>,
     /// The message that the group processes next if its stored position was moved back, or if none is stored.
     pub goes_on_at: Offset,
+    /// The owner of the position, if it is new.
+    pub owner: Option<Owner>,
 }
 
 /// Partitions assigned to members of a consumer group that do not read them.
@@ -227,7 +230,13 @@ pub trait Peers: PartitionLinks {
     ) -> PeerCall<'_, Result<FoundCursor, CursorError>>;
 
     /// Asks `to`, which leads the partition, to read it for a client of this server.
-    fn fetch(&self, to: &BrokerId, fetch: Fetch, patience: Duration) -> PeerCall<'_, Result<Fetched, FetchError>>;
+    fn fetch(
+        &self,
+        to: &BrokerId,
+        owner: Option<Owner>,
+        fetch: Fetch,
+        patience: Duration,
+    ) -> PeerCall<'_, Result<Fetched, FetchError>>;
 
     /// Tells `to`, which coordinates the group, which partitions led here are not read.
     fn tell_unread(&self, to: &BrokerId, unread: UnreadPartitions) -> PeerCall<'_, ()>;
@@ -394,7 +403,13 @@ impl Peers for NoPeers {
         Self::unreachable(to.as_str())
     }
 
-    fn fetch(&self, to: &BrokerId, _fetch: Fetch, _patience: Duration) -> PeerCall<'_, Result<Fetched, FetchError>> {
+    fn fetch(
+        &self,
+        to: &BrokerId,
+        _owner: Option<Owner>,
+        _fetch: Fetch,
+        _patience: Duration,
+    ) -> PeerCall<'_, Result<Fetched, FetchError>> {
         Self::unreachable(to.as_str())
     }
 

@@ -6,6 +6,8 @@ use std::time::Duration;
 use liftbridge_auth::{CertificateField, ITERATIONS_DEFAULT, Source, Superuser, TokenIssuer, UserStore};
 use liftbridge_policy_file::PolicyFile;
 
+use crate::room::DoorLimits;
+
 /// The settings of a gate. They are local: no agreed state can lock the superusers out.
 #[derive(Clone, Debug)]
 pub struct GateConfig {
@@ -33,6 +35,8 @@ pub struct GateConfig {
     pub allows_plaintext: bool,
     /// How long a rate is saved up for a client that is idle.
     pub quota_burst: Duration,
+    /// The memory and the time that clients get.
+    pub limits: DoorLimits,
 }
 
 impl Default for GateConfig {
@@ -50,6 +54,7 @@ impl Default for GateConfig {
             scram_iterations: ITERATIONS_DEFAULT,
             allows_plaintext: false,
             quota_burst: Duration::from_secs(1),
+            limits: DoorLimits::default(),
         }
     }
 }

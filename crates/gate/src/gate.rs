@@ -19,6 +19,7 @@ use crate::denials::Denials;
 use crate::logins::Logins;
 use crate::metrics::POLICY_VERSION;
 use crate::refusal::Refusal;
+use crate::room::Pools;
 
 /// The gate of one server. Cheap to clone; all clones are the same gate.
 #[derive(Clone, Debug)]
@@ -36,6 +37,7 @@ pub(crate) struct Shared {
     pub(crate) changes: watch::Sender<()>,
     pub(crate) logins: Logins,
     pub(crate) accounts: Accounts,
+    pub(crate) pools: Pools,
     pub(crate) denials: Denials,
     began: Instant,
 }
@@ -63,6 +65,7 @@ impl Gate {
             logins: Logins::new(),
             accounts: Accounts::new(config.quota_burst),
             denials: Denials::default(),
+            pools: Pools::new(config.limits),
             began: Instant::now(),
             config,
         }))
@@ -77,7 +80,8 @@ impl Gate {
 
     /// From now on the gate decides by the broker's agreed state, and records to `audit`.
     pub fn attach(&self, broker: &Broker, audit: AuditLog) {
-        if self.0.attached.set((broker.clone(), audit)).is_ok() {
+        if self.0.attached.set((broker.clone(), audit.clone())).is_ok() {
+            crate::audit_floods::show_floods(broker, audit);
             let follower: Weak<Shared> = Arc::downgrade(&self.0);
             broker.follow_access(follower);
         }

@@ -16,6 +16,7 @@ pub(crate) const QUOTA_REFUSED: &str = "liftbridge_quota_refused_total";
 
 /// Registers a description of each metric.
 pub fn describe_metrics() {
+    liftbridge_pool::describe_metrics();
     describe_counter!(LOGINS, "Logins, by result and store.");
     describe_counter!(RECHECKS, "Questions to LDAP or SQL about users that are logged in, by result and store.");
     describe_counter!(DENIED, "Requests that the rules deny, by action.");

@@ -16,6 +16,17 @@ pub enum Refusal {
         /// The name in the request, or `*` for the cluster.
         resource: String,
     },
+    /// A partition would share its subject with another stream, and the client lacks the right for that.
+    #[error(
+        "The client is not authorized to call AttachSubject on resource {resource}: another stream listens on \
+         `{shared}`, and each would get the other's messages. Choose another subject, or ask for that right"
+    )]
+    SubjectInUse {
+        /// The subject on which the client needs the right.
+        resource: String,
+        /// The subject of the new partition.
+        shared: String,
+    },
     /// Only a superuser may do this.
     #[error("only a superuser may {0}")]
     NoSuperuser(&'static str),
@@ -56,6 +67,9 @@ pub enum Refusal {
         /// How long the request would have had to wait.
         wait: Duration,
     },
+    /// The client has used up its part of the memory or of the connections.
+    #[error(transparent)]
+    Full(#[from] liftbridge_pool::Full),
     /// The gate cannot decide at the moment.
     #[error("{0}")]
     Unavailable(String),
@@ -76,7 +90,7 @@ impl Refusal {
     /// What the client can do about it.
     pub const fn kind(&self) -> RefusalKind {
         match self {
-            Self::Denied { .. } | Self::NoSuperuser(_) => RefusalKind::Denied,
+            Self::Denied { .. } | Self::SubjectInUse { .. } | Self::NoSuperuser(_) => RefusalKind::Denied,
             Self::NoCredentials
             | Self::WrongPassword
             | Self::Malformed(_)
@@ -84,7 +98,9 @@ impl Refusal {
             | Self::Token(_)
             | Self::LoginEnded
             | Self::Plaintext => RefusalKind::Unauthenticated,
-            Self::TooMany { .. } | Self::Throttled { .. } | Self::Unavailable(_) => RefusalKind::Unavailable,
+            Self::TooMany { .. } | Self::Throttled { .. } | Self::Full(_) | Self::Unavailable(_) => {
+                RefusalKind::Unavailable
+            }
         }
     }
 

@@ -1,11 +1,12 @@
 //! One connection at the gate. It remembers the logins of its last requests.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use liftbridge_audit::Actor;
-use liftbridge_auth::{AccessMode, Identity, Limit, Source};
+use liftbridge_auth::{AccessMode, Identity, Limit, Owner, Source};
+use liftbridge_pool::Place;
 use liftbridge_types::NAME_BYTES_MAX;
 use parking_lot::Mutex;
 
@@ -16,6 +17,7 @@ use crate::credentials::Credentials;
 use crate::gate::{Gate, Shared};
 use crate::logins::{Fingerprint, Login};
 use crate::refusal::Refusal;
+use crate::room::Room;
 
 /// How many logins a connection remembers. A proxy sends those of many users over one connection.
 const CALLERS_MAX: usize = 8;
@@ -36,6 +38,7 @@ struct Connection {
     door: Door,
     /// The client as far as the connection shows it.
     actor: Actor,
+    room: Room,
     /// Its place in the quota of its address.
     place: Result<Option<Slot>, Refusal>,
     /// Its places in the quotas of its users.
@@ -45,8 +48,13 @@ struct Connection {
 }
 
 impl Gate {
-    /// Begins to serve a connection.
-    pub fn visit(&self, Arrival { door, transport }: Arrival<'_>) -> Visitor {
+    /// Begins to serve a connection that counts for no listener.
+    pub fn visit(&self, arrival: Arrival<'_>) -> Visitor {
+        self.visit_at(None, arrival)
+    }
+
+    /// Begins to serve a connection that has this place at its listener.
+    pub fn visit_at(&self, place: Option<Place>, Arrival { door, transport }: Arrival<'_>) -> Visitor {
         let (identity, from, tls) = match transport {
             Transport::Plain(from) => (Identity::anonymous(), Some(from), false),
             Transport::Tls(from, der) => {
@@ -60,10 +68,11 @@ impl Gate {
             Door::Nats => "nats",
             Door::Kafka => "kafka",
         };
+        let room = Room::new(place, Owner::of(&identity, from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip())));
         let (actor, (slots, callers)) = (Actor { identity, from, door: name, tls }, Default::default());
         let place =
             from.map_or(Ok(None), |from| self.0.accounts.place_of_address(&self.state(), from.ip(), self.0.uptime()));
-        Visitor(Arc::new(Connection { gate: self.clone(), door, actor, place, slots, callers }))
+        Visitor(Arc::new(Connection { gate: self.clone(), door, actor, room, place, slots, callers }))
     }
 
     fn identity_in(&self, certificate: &[u8], from: SocketAddr) -> Identity {
@@ -92,6 +101,27 @@ impl Visitor {
     /// # Errors
     /// When the credentials are wrong, or the client has too many connections.
     pub async fn caller(&self, credentials: Option<&Credentials>, client_id: Option<&str>) -> Result<Caller, Refusal> {
+        let caller = self.identify(credentials, client_id).await?;
+        self.count_connection(&caller).map(|()| caller)
+    }
+
+    /// Like [`Self::caller`], for a probe that a full server must still answer.
+    ///
+    /// # Errors
+    /// When the credentials are wrong, or a quota of connections is reached.
+    pub async fn probing_caller(
+        &self,
+        credentials: Option<&Credentials>,
+        client_id: Option<&str>,
+    ) -> Result<Caller, Refusal> {
+        let caller = self.identify(credentials, client_id).await?;
+        match self.count_connection(&caller) {
+            Ok(()) | Err(Refusal::Full(_)) => Ok(caller),
+            Err(refusal) => Err(refusal),
+        }
+    }
+
+    async fn identify(&self, credentials: Option<&Credentials>, client_id: Option<&str>) -> Result<Caller, Refusal> {
         let gate = self.gate();
         gate.broker()?;
         let credentials =
@@ -99,7 +129,7 @@ impl Visitor {
         let fingerprint = credentials.map(|credentials| gate.logins.fingerprint(credentials));
         let client_id = client_id.filter(|id| is_name(id));
         let remembered = self.find(&self.0.callers.lock(), fingerprint.as_ref(), client_id);
-        let caller = match remembered {
+        Ok(match remembered {
             Some(caller) => caller,
             None => {
                 let login = match credentials {
@@ -108,8 +138,7 @@ impl Visitor {
                 };
                 self.remember(fingerprint, login, client_id)
             }
-        };
-        self.count_connection(&caller).map(|()| caller)
+        })
     }
 
     /// The client of a connection whose door has checked its password itself.
@@ -142,12 +171,16 @@ impl Visitor {
         &self.0.gate.0
     }
 
+    pub(crate) fn room(&self) -> &Room {
+        &self.0.room
+    }
+
     pub(crate) fn actor(&self) -> &Actor {
         &self.0.actor
     }
 
     pub(crate) fn address(&self) -> IpAddr {
-        self.0.actor.from.map_or(std::net::Ipv4Addr::LOCALHOST.into(), |from| from.ip().to_canonical())
+        self.0.actor.from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip().to_canonical())
     }
 
     fn find(
@@ -192,7 +225,7 @@ impl Visitor {
                 slots.push(slot);
             }
         }
-        Ok(())
+        self.0.room.admit(caller)
     }
 }
 

@@ -42,10 +42,10 @@ impl RequestHeader {
     ///
     /// # Errors
     /// When the rest of the frame is no such request.
-    pub fn body<C: Call>(&self, mut reader: Reader) -> Result<C, DecodeError> {
+    pub fn body<C: Call>(&self, reader: &mut Reader) -> Result<C, DecodeError> {
         reader.form = C::API.form(self.version);
         reader.skip_tagged_fields()?;
-        C::read(&mut reader)
+        C::read(reader)
     }
 
     /// The frame of a request with this header.

@@ -49,6 +49,11 @@ impl Reader {
         self.form.version
     }
 
+    /// How many elements of arrays were read.
+    pub fn element_count(&self) -> usize {
+        ELEMENTS_MAX - self.elements_left
+    }
+
     /// Skips the tagged fields at the end of a struct. They are all optional.
     ///
     /// # Errors

@@ -26,6 +26,7 @@ use liftbridge_auth::Action;
 use liftbridge_broker::ReadBatches;
 use liftbridge_gate::Need;
 use liftbridge_kafka_codec::{APIS, Call, Frame, Reader, RequestHeader, messages as m};
+use liftbridge_pool::{ALLOWANCE_BYTES, Claim};
 
 use crate::session::{Client, Closing, Session};
 pub(crate) use sequences::Sequences;
@@ -54,6 +55,9 @@ impl From<Frame> for Reply {
     }
 }
 
+/// About the memory of one decoded element of an array, which can take a single byte in its frame.
+const ELEMENT_BYTES: usize = 128;
+
 const PRODUCE: i16 = m::produce::Request::API.key;
 const FETCH: i16 = m::fetch::Request::API.key;
 const API_VERSIONS: i16 = m::api_versions::Request::API.key;
@@ -62,13 +66,20 @@ const SASL_AUTHENTICATE: i16 = m::sasl_authenticate::Request::API.key;
 const JOIN_GROUP: i16 = m::join_group::Request::API.key;
 const SYNC_GROUP: i16 = m::sync_group::Request::API.key;
 
+/// How much room a frame needs before it is decoded. Small frames and batches need no more than they have.
+pub(crate) fn room_to_decode(frame: &[u8]) -> usize {
+    const PLAIN_BYTES_MAX: usize = 4096;
+    let is_plain = frame.len() <= PLAIN_BYTES_MAX || frame.starts_with(&PRODUCE.to_be_bytes());
+    if is_plain { frame.len() } else { frame.len() + ALLOWANCE_BYTES }
+}
+
 /// Whether the request in this frame may wait for other clients. Its client may leave meanwhile.
 pub(crate) fn may_wait_long(frame: &[u8]) -> bool {
     frame.first_chunk().is_some_and(|key| matches!(i16::from_be_bytes(*key), FETCH | JOIN_GROUP | SYNC_GROUP))
 }
 
 /// A request that waits for other clients ends with its login. Kafka has no code for that, so the connection is closed.
-pub(crate) async fn answer(session: &mut Session, frame: Bytes) -> Result<Reply, Closing> {
+pub(crate) async fn answer(session: &mut Session, frame: Bytes, claim: &mut Claim) -> Result<Reply, Closing> {
     let watched = session.caller().filter(|caller| may_wait_long(&frame) && !caller.identity().is_anonymous()).cloned();
     let logged_out = async {
         match &watched {
@@ -80,12 +91,12 @@ pub(crate) async fn answer(session: &mut Session, frame: Bytes) -> Result<Reply,
     tokio::select! {
         biased;
         refusal = logged_out => Err(Closing::new("login", refusal)),
-        reply = answer_frame(session, frame) => reply,
+        reply = answer_frame(session, frame, claim) => reply,
     }
 }
 
 /// Kafka closes the connection after a request that it does not understand, and clients expect that.
-async fn answer_frame(session: &mut Session, frame: Bytes) -> Result<Reply, Closing> {
+async fn answer_frame(session: &mut Session, frame: Bytes, claim: &mut Claim) -> Result<Reply, Closing> {
     if session.expects_bare_frame() {
         let response = Box::pin(session.on_authenticate(&frame)).await?;
         return session.closing.take().map_or_else(|| Ok(Frame::bare(response.auth_bytes).into()), Err);
@@ -103,7 +114,7 @@ async fn answer_frame(session: &mut Session, frame: Bytes) -> Result<Reply, Clos
         let text = format!("`{name}` has version {}, and only {first} to {last} are supported", header.version);
         return Err(Closing::new("request", text + ": configure the client for Kafka 2.1 or later"));
     }
-    let version = header.version;
+    let (version, reader) = (header.version, Undecoded { reader, claim });
     Ok(match header.key {
         PRODUCE => produce::produce(session.client().await?, body(&header, reader)?, header).await,
         FETCH => {
@@ -151,7 +162,7 @@ async fn counted(session: &mut Session) -> Result<&Client, Closing> {
 
 /// Answers the requests that need nothing but their client and their version. Each is boxed, so that a connection does
 /// not keep memory for the largest of them.
-async fn answer_plain(client: &Client, header: &RequestHeader, reader: Reader) -> Result<Frame, Closing> {
+async fn answer_plain(client: &Client, header: &RequestHeader, reader: Undecoded<'_>) -> Result<Frame, Closing> {
     macro_rules! route {
         ($($api:ident => $answer:path,)*) => {
             $(if header.key == m::$api::Request::API.key {
@@ -195,10 +206,19 @@ async fn answer_plain(client: &Client, header: &RequestHeader, reader: Reader) -
     Err(Closing::new("request", format!("the request with the key {} has no answer", header.key)))
 }
 
-fn body<C: Call>(header: &RequestHeader, reader: Reader) -> Result<C, Closing> {
+/// The part of a request after its header, and the memory of the request.
+struct Undecoded<'a> {
+    reader: Reader,
+    claim: &'a mut Claim,
+}
+
+fn body<C: Call>(header: &RequestHeader, Undecoded { mut reader, claim }: Undecoded<'_>) -> Result<C, Closing> {
     let malformed =
         |error| Closing::new("request", format!("`{}` of version {}: {error}", C::API.name, header.version));
-    header.body(reader).map_err(malformed)
+    let request = header.body(&mut reader).map_err(malformed)?;
+    // A fetch keeps its elements for minutes.
+    claim.force(claim.size() + reader.element_count() * ELEMENT_BYTES);
+    Ok(request)
 }
 
 /// Keeps the first of the items with the same key. Otherwise a small request could ask for a huge response.

@@ -7,32 +7,30 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt as _;
-use liftbridge_kafka_codec::{Frame, read_body, read_length};
+use liftbridge_kafka_codec::Frame;
+use liftbridge_pool::Claim;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
-use tokio::sync::{SemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::calls::{self, Reply};
-use crate::context::Context;
+use crate::requests::Requests;
 use crate::session::{Closing, Session};
 
-/// Kafka closes idle connections after this time, too. Clients connect again without a word.
-const IDLE_TIME_MAX: Duration = Duration::from_mins(10);
-/// How long a client may take to send one request, or to take one response.
+/// How long a client may take to take one response.
 const TRANSFER_TIME_MAX: Duration = Duration::from_mins(2);
 /// How many responses of one connection may wait. Beyond that, no request is read.
 const WAITING_REPLIES_MAX: usize = 64;
-/// Smaller requests take no share of the memory for requests, so heartbeats never wait for it.
-const SMALL_REQUEST_BYTES: usize = 64 * 1024;
-/// Clients send no more by default. Larger requests share other memory, so a few slow ones delay no usual producer.
-const USUAL_REQUEST_BYTES: usize = 2 * 1024 * 1024;
-/// The most bytes of a request before the client may do anything. Kafka has the same limit.
-const STRANGER_REQUEST_BYTES_MAX: usize = 512 * 1024;
+/// A larger response is written before the next request is read.
+const SMALL_RESPONSE_BYTES: usize = 64 * 1024;
 const READ_BUFFER_BYTES: usize = 8 * 1024;
-/// The first byte of a TLS handshake.
-const TLS_HANDSHAKE: usize = 0x16;
+
+/// A response, and its memory until it is written.
+struct Counted {
+    reply: Reply,
+    claim: Claim,
+}
 
 pub(crate) async fn serve((source, target): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin), mut session: Session) {
     let (replies, waiting) = mpsc::channel(WAITING_REPLIES_MAX);
@@ -55,16 +53,18 @@ pub(crate) async fn serve((source, target): (impl AsyncRead + Unpin, impl AsyncW
 async fn read_requests(
     mut source: BufReader<impl AsyncRead + Unpin>,
     session: &mut Session,
-    replies: mpsc::Sender<Reply>,
+    replies: mpsc::Sender<Counted>,
 ) -> Result<(), Closing> {
     let context = std::sync::Arc::clone(&session.context);
     let mut stopping = pin!(context.stopping.cancelled());
+    let mut requests = Requests::default();
     loop {
         let next = async {
             session.wait_for_quotas().await;
-            read_frame(&mut source, &context, session.is_stranger()).await
+            requests.next(&mut source, session).await
         };
-        let Some((frame, _room)) = (tokio::select! { biased; () = &mut stopping => None, next = next => next? }) else {
+        let Some((frame, mut claim)) = (tokio::select! { biased; () = &mut stopping => None, next = next => next? })
+        else {
             return Ok(());
         };
         let may_wait_long = calls::may_wait_long(&frame);
@@ -73,11 +73,16 @@ async fn read_requests(
                 std::future::pending::<()>().await;
             }
         };
-        let reply =
-            tokio::select! { biased; reply = calls::answer(session, frame) => reply?, () = gone => return Ok(()) };
+        let reply = tokio::select! { biased; reply = calls::answer(session, frame, &mut claim) => reply?, () = gone => return Ok(()) };
         // A client that does not read must not pile up large responses.
-        let is_large = reply.bytes() > SMALL_REQUEST_BYTES;
-        if replies.send(reply).await.is_err() {
+        let is_large = reply.bytes() > SMALL_RESPONSE_BYTES;
+        // Batches count in the memory for reads.
+        let bytes = if matches!(&reply, Reply::Now(_, batches) if !batches.is_empty()) { 0 } else { reply.bytes() };
+        if is_large && !claim.try_resize(bytes) {
+            return Err(Closing::new("limit", claim.refuse()));
+        }
+        claim.force(bytes);
+        if replies.send(Counted { reply, claim }).await.is_err() {
             return Ok(());
         }
         if is_large {
@@ -87,41 +92,16 @@ async fn read_requests(
     }
 }
 
-/// `None` if the connection has ended or was idle for too long.
-async fn read_frame<'a>(
-    source: &mut (impl AsyncRead + Unpin),
-    context: &'a Context,
-    is_stranger: bool,
-) -> Result<Option<(Bytes, Option<SemaphorePermit<'a>>)>, Closing> {
-    let Ok(Ok(length)) = timeout(IDLE_TIME_MAX, read_length(source)).await else { return Ok(None) };
-    let limit = if is_stranger { STRANGER_REQUEST_BYTES_MAX } else { context.config.request_bytes_max };
-    if length > limit {
-        let text = match (length >> 24, is_stranger) {
-            (TLS_HANDSHAKE, _) => "the client seems to begin TLS, and `kafka.tls` is off".to_owned(),
-            (_, true) => format!("a request before the login has {length} bytes, and the limit is {limit}"),
-            (_, false) => format!("a request has {length} bytes, and `kafka.request.max.bytes` is {limit}"),
-        };
-        return Err(Closing::new("size", text));
-    }
-    let memory = if length > USUAL_REQUEST_BYTES { &context.huge_request_room } else { &context.request_room };
-    let room = match length > SMALL_REQUEST_BYTES {
-        true => memory.acquire_many(u32::try_from(length).unwrap_or(u32::MAX)).await.ok(),
-        false => None,
-    };
-    let body = timeout(TRANSFER_TIME_MAX, read_body(source, length)).await;
-    Ok(body
-        .map_err(|_| Closing::new("slow", "the client has not sent the rest of a request"))?
-        .ok()
-        .map(|body| (body, room)))
-}
-
-async fn write_replies(mut target: impl AsyncWrite + Unpin, mut waiting: mpsc::Receiver<Reply>) -> Result<(), Closing> {
+async fn write_replies(
+    mut target: impl AsyncWrite + Unpin,
+    mut waiting: mpsc::Receiver<Counted>,
+) -> Result<(), Closing> {
     let mut next = waiting.recv().await;
-    while let Some(mut reply) = next.take() {
-        let (mut frames, mut held) = (Vec::new(), Vec::new());
+    while let Some(mut counted) = next.take() {
+        let (mut frames, mut held, mut claims) = (Vec::new(), Vec::new(), Vec::new());
         // Responses that are ready together share one write.
         loop {
-            match reply {
+            match counted.reply {
                 Reply::Now(frame, batches) => {
                     frames.push(frame);
                     held.extend(batches);
@@ -129,18 +109,22 @@ async fn write_replies(mut target: impl AsyncWrite + Unpin, mut waiting: mpsc::R
                 Reply::Later(frame, _) if frames.is_empty() => frames.extend(frame.await?),
                 Reply::Later(mut frame, bytes) => match (&mut frame).now_or_never() {
                     Some(ready) => frames.extend(ready?),
-                    None => next = Some(Reply::Later(frame, bytes)),
+                    None => {
+                        next = Some(Counted { reply: Reply::Later(frame, bytes), claim: counted.claim });
+                        break;
+                    }
                 },
             }
-            let has_room = next.is_none() && frames.iter().map(Frame::bytes).sum::<usize>() < SMALL_REQUEST_BYTES;
+            claims.push(counted.claim);
+            let has_room = frames.iter().map(Frame::bytes).sum::<usize>() < SMALL_RESPONSE_BYTES;
             let Some(further) = has_room.then(|| waiting.try_recv().ok()).flatten() else { break };
-            reply = further;
+            counted = further;
         }
         let written = timeout(TRANSFER_TIME_MAX, Frame::write_all(&frames, &mut target)).await;
         if written.map_err(|_| Closing::new("slow", "the client does not read its responses"))?.is_err() {
             return Ok(());
         }
-        drop((frames, held));
+        drop((frames, held, claims));
         if next.is_none() {
             next = waiting.recv().await;
         }

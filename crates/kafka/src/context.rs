@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use liftbridge_broker::Broker;
 use liftbridge_gate::Gate;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::KafkaConfig;
@@ -20,10 +19,6 @@ pub(crate) struct Context {
     pub(crate) coordinator: Arc<Coordinator>,
     pub(crate) topic_ids: TopicIds,
     pub(crate) metrics: Metrics,
-    /// One permit for each byte of the large requests that may be in memory.
-    pub(crate) request_room: Semaphore,
-    /// The same for requests that are much larger than usual.
-    pub(crate) huge_request_room: Semaphore,
     /// Cancelled when connections have to take no more requests.
     pub(crate) stopping: CancellationToken,
 }

@@ -19,6 +19,7 @@ mod failure;
 mod groups;
 mod listener;
 mod metrics;
+mod requests;
 mod session;
 mod topic_configs;
 mod topics;

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use liftbridge_broker::{AdvertiseError, Broker};
 use liftbridge_gate::{Arrival, Door, Gate, Transport};
+use liftbridge_pool::{Entrance, Place};
 use liftbridge_types::HostPort;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
@@ -32,8 +32,6 @@ const ADVERTISE_RETRY: Duration = Duration::from_millis(200);
 /// How long the start of the server waits until the cluster knows the listeners.
 const START_PATIENCE: Duration = Duration::from_secs(3);
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
-/// The memory for usual requests of all connections. Huge ones have as much again, unless one may be larger.
-const REQUEST_ROOM_BYTES: usize = 128 * 1024 * 1024;
 
 /// An address cannot be listened on.
 #[derive(Debug, Error)]
@@ -88,18 +86,16 @@ impl KafkaListener {
             coordinator: Coordinator::start(broker.clone(), self.config.groups.clone(), self.stopping.clone()),
             topic_ids: TopicIds::of_cluster(&broker.cluster_id()),
             metrics: Metrics::new(),
-            request_room: Semaphore::new(REQUEST_ROOM_BYTES),
-            huge_request_room: Semaphore::new(self.config.request_bytes_max.max(REQUEST_ROOM_BYTES)),
             config: self.config.clone(),
             broker: broker.clone(),
             gate,
             stopping: self.stopping.clone(),
         });
-        let free = Arc::new(Semaphore::new(self.config.connections_max));
+        let entrance = context.gate.entrance(Door::Kafka, self.config.connections_max);
         let reception = Arc::new(Reception {
             context,
             tls: self.tls.clone(),
-            free,
+            entrance,
             tasks: self.tasks.clone(),
             cut: self.cut.clone(),
         });
@@ -139,7 +135,7 @@ async fn advertise(context: &Context) {
 struct Reception {
     context: Arc<Context>,
     tls: Option<CurrentTls>,
-    free: Arc<Semaphore>,
+    entrance: Entrance,
     tasks: TaskTracker,
     cut: CancellationToken,
 }
@@ -155,24 +151,30 @@ impl Reception {
                     continue;
                 }
             };
-            let Ok(place) = Arc::clone(&self.free).try_acquire_owned() else {
+            // A client without a place may stay for its login, which can show that it is another user.
+            let may_stay = |place: &Place| !place.is_refused() || self.context.gate.heeds_credentials();
+            let Some(place) = self.entrance.arrive(peer.ip()).filter(may_stay) else {
                 Closing::new("limit", "`limits.connections` is reached").report(&self.context, peer, "");
                 continue;
             };
             let reception = Arc::clone(&self);
             self.tasks.spawn(async move {
                 reception.context.metrics.connections.increment(1.0);
-                reception.cut.run_until_cancelled(reception.receive(stream, listener, peer)).await;
+                tokio::select! {
+                    biased;
+                    () = reception.receive(stream, place.clone(), listener, peer) => {}
+                    () = place.until_over() => {}
+                    () = reception.cut.cancelled() => {}
+                }
                 reception.context.metrics.connections.decrement(1.0);
-                drop(place);
             });
         }
     }
 
-    async fn receive(&self, mut stream: TcpStream, listener: usize, peer: SocketAddr) {
+    async fn receive(&self, mut stream: TcpStream, place: Place, listener: usize, peer: SocketAddr) {
         let _ = stream.set_nodelay(true);
         let session = |transport: Transport<'_>| {
-            let visitor = self.context.gate.visit(Arrival { door: Door::Kafka, transport });
+            let visitor = self.context.gate.visit_at(Some(place), Arrival { door: Door::Kafka, transport });
             Session::new(Arc::clone(&self.context), visitor, listener, peer)
         };
         let Some(tls) = &self.tls else { return serve(stream.split(), session(Transport::Plain(peer))).await };

@@ -66,7 +66,7 @@ pub(crate) struct Client {
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) context: Arc<Context>,
-    visitor: Visitor,
+    pub(crate) visitor: Visitor,
     listener: usize,
     pub(crate) peer: SocketAddr,
     /// The name in the client's last request.

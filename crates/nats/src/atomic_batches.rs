@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use liftbridge_auth::Owner;
 use liftbridge_broker::{Broker, SubjectMessage};
+use liftbridge_pool::{Claim, Pool, Purpose};
 use liftbridge_types::{ATOMIC_BYTES_MAX, Header, Message};
 use parking_lot::Mutex;
 use thiserror::Error;
@@ -23,9 +25,10 @@ const COMMIT_HEADER: &str = "Nats-Batch-Commit";
 const ID_BYTES_MAX: usize = 64;
 const MESSAGES_MAX: usize = 1000;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// The most batches that wait at once, and the most memory for them.
+/// The most batches of one user that wait at once, and the most memory for them. Other users have a reserve.
 const OPEN_MAX: usize = 1000;
 const HELD_BYTES_MAX: usize = 64 * 1024 * 1024;
+const PURPOSE: Purpose = Purpose { label: "nats_atomic_batches", refusal: "too many batches wait for their commit" };
 
 /// Why a batch is given up. None of its messages is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -54,10 +57,16 @@ pub struct AtomicBatches {
     connections: AtomicU64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct OpenBatches {
     by_id: HashMap<(BatchOwner, Vec<u8>), OpenBatch>,
-    held_bytes: usize,
+    memory: Pool,
+}
+
+impl Default for OpenBatches {
+    fn default() -> Self {
+        Self { by_id: HashMap::new(), memory: Pool::new(PURPOSE, HELD_BYTES_MAX, HELD_BYTES_MAX / 4) }
+    }
 }
 
 #[derive(Debug)]
@@ -66,6 +75,7 @@ struct OpenBatch {
     messages: Vec<Message>,
     payload_bytes: usize,
     held_bytes: usize,
+    claim: Claim,
     heard_at: Instant,
 }
 
@@ -82,9 +92,15 @@ impl AtomicBatches {
     }
 
     /// Adds a message to its batch. Returns the batch if the message commits it. Otherwise answers the sender.
-    pub(crate) fn take<'a>(&self, owner: BatchOwner, arrival: Arrival<'a>, acks: &Acks) -> Option<Arrival<'a>> {
+    pub(crate) fn take<'a>(
+        &self,
+        owner: BatchOwner,
+        user: Option<&Owner>,
+        arrival: Arrival<'a>,
+        acks: &Acks,
+    ) -> Option<Arrival<'a>> {
         let Arrival { message: last, recipient } = arrival;
-        let taken = self.open.lock().take(owner, last.subject, &last.message, Instant::now());
+        let taken = self.open.lock().take(owner, user, last.subject, &last.message, Instant::now());
         match taken {
             Ok(None) => recipient.iter().for_each(|recipient| acks.confirm_held(recipient)),
             Ok(Some(messages)) => {
@@ -108,6 +124,7 @@ impl OpenBatches {
     fn take(
         &mut self,
         owner: BatchOwner,
+        user: Option<&Owner>,
         subject: &str,
         message: &Message,
         now: Instant,
@@ -115,10 +132,10 @@ impl OpenBatches {
         let id = header(message, ID_HEADER).filter(|id| (1..=ID_BYTES_MAX).contains(&id.len()));
         let key = (owner, id.ok_or(BrokenBatch::Headers)?.to_vec());
         // The batch is put back only if all is well, so every refusal ends it.
-        let known = self.by_id.remove(&key).inspect(|batch| self.held_bytes -= batch.held_bytes);
+        let known = self.by_id.remove(&key);
         let sequence = header(message, SEQUENCE_HEADER).and_then(|text| str::from_utf8(text).ok()?.parse().ok());
         let mut batch = match sequence.filter(|number| *number > 0usize).ok_or(BrokenBatch::Headers)? {
-            1 => OpenBatch::on(subject, now),
+            1 => OpenBatch::on(subject, self.memory.claim(user), now),
             next => known.filter(|it| it.messages.len() + 1 == next && it.is_alive(now)).ok_or(BrokenBatch::Gap)?,
         };
         if subject != batch.subject {
@@ -131,32 +148,35 @@ impl OpenBatches {
             Some(_) => return Err(BrokenBatch::Commit),
             None => batch.add(message, now)?,
         }
-        if batch.messages.len() == 1 || !self.has_room(&batch) {
+        let cost = batch.held_bytes.max(HELD_BYTES_MAX / OPEN_MAX);
+        if batch.messages.len() == 1 || !batch.claim.try_resize(cost) {
             self.forget_abandoned(now);
         }
-        if !self.has_room(&batch) {
+        if !batch.claim.try_resize(cost) {
+            batch.claim.refuse();
             return Err(BrokenBatch::TooMany);
         }
-        self.held_bytes += batch.held_bytes;
         self.by_id.insert(key, batch);
         Ok(None)
     }
 
-    fn has_room(&self, batch: &OpenBatch) -> bool {
-        self.by_id.len() < OPEN_MAX && self.held_bytes + batch.held_bytes <= HELD_BYTES_MAX
-    }
-
     fn forget_abandoned(&mut self, now: Instant) {
         for (_, batch) in self.by_id.extract_if(|_, batch| !batch.is_alive(now)) {
-            self.held_bytes -= batch.held_bytes;
             dropped(Dropped::BrokenBatch).increment(batch.messages.len() as u64);
         }
     }
 }
 
 impl OpenBatch {
-    fn on(subject: &str, now: Instant) -> Self {
-        Self { subject: subject.to_owned(), messages: Vec::new(), payload_bytes: 0, held_bytes: 0, heard_at: now }
+    fn on(subject: &str, claim: Claim, now: Instant) -> Self {
+        Self {
+            subject: subject.to_owned(),
+            messages: Vec::new(),
+            payload_bytes: 0,
+            held_bytes: 0,
+            claim,
+            heard_at: now,
+        }
     }
 
     fn is_alive(&self, now: Instant) -> bool {
@@ -196,7 +216,7 @@ mod tests {
 
     /// Takes messages on one subject at one time. Returns the size of the batch that the last one commits.
     fn take_all(open: &mut OpenBatches, now: Instant, parts: &[Message]) -> Result<Option<usize>, BrokenBatch> {
-        let outcomes: Vec<_> = parts.iter().map(|part| open.take((0, 0), "s", part, now)).collect();
+        let outcomes: Vec<_> = parts.iter().map(|part| open.take((0, 0), None, "s", part, now)).collect();
         outcomes.last().unwrap().clone().map(|batch| batch.map(|messages| messages.len()))
     }
 
@@ -206,7 +226,7 @@ mod tests {
         assert_eq!(take_all(open, now, &[part("a", 1, None), part("b", 1, None), part("a", 2, None)]), Ok(None));
         assert_eq!(take_all(open, now, &[part("a", 3, Some("1"))]), Ok(Some(3)));
         assert_eq!(take_all(open, now, &[part("b", 2, Some("eob"))]), Ok(Some(1)));
-        assert_eq!((open.by_id.len(), open.held_bytes), (0, 0));
+        assert_eq!((open.by_id.len(), open.memory.used()), (0, 0));
     }
 
     #[test]
@@ -221,7 +241,7 @@ mod tests {
             ((0, 0), "t", now, BrokenBatch::Subject),
         ] {
             take_all(open, now, &[part("a", 1, None)]).unwrap();
-            assert_eq!(open.take(owner, subject, &commit, time), Err(broken));
+            assert_eq!(open.take(owner, None, subject, &commit, time), Err(broken));
         }
     }
 
@@ -232,6 +252,8 @@ mod tests {
         assert_eq!(take_all(open, now, &long), Err(BrokenBatch::TooLarge));
         let many: Vec<_> = (0..=OPEN_MAX).map(|id| part(&id.to_string(), 1, None)).collect();
         assert_eq!(take_all(open, now, &many), Err(BrokenBatch::TooMany));
+        let of_bob = open.take((9, 0), Some(&Owner::user("bob")), "s", &part("a", 1, None), now);
+        assert_eq!(of_bob, Ok(None), "another user still has room");
         assert_eq!(take_all(open, now + PAUSE_MAX * 2, &[part("new", 1, None)]), Ok(None));
         assert_eq!(open.by_id.len(), 1);
     }

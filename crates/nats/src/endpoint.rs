@@ -22,7 +22,6 @@ mod neighbours;
 mod operation;
 mod outbox;
 mod permissions;
-mod receive_budget;
 mod refusal;
 mod router;
 mod session;
@@ -33,6 +32,7 @@ mod subscription;
 mod terms;
 #[cfg(test)]
 mod testing;
+mod unfinished;
 mod violation;
 
 use std::io;
@@ -41,10 +41,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use liftbridge_gate::Gate;
+use liftbridge_gate::{Door, Gate};
 use thiserror::Error;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -67,7 +66,6 @@ use neighbours::Neighbours;
 use neighbours::inbox::NeighbourInbox;
 use router::Router;
 use session::SessionConfig;
-use shared_budget::SharedBudget;
 use subscribers::Subscribers;
 use terms::CurrentTerms;
 
@@ -128,7 +126,6 @@ impl Endpoint {
             ending,
             cut: CancellationToken::new(),
             readers: TaskTracker::new(),
-            receive_budget: config.limits.receive_budget(),
         });
         Ok(Self { config, gate, address, listener: Some(listener), dispatch, terms, rules, tasks })
     }
@@ -159,13 +156,13 @@ impl Endpoint {
                 gate: self.gate.clone(),
                 limits,
                 unanswered_pings_max: self.config.unanswered_pings_max,
-                subscription_budget: Arc::new(SharedBudget::new(limits.subscription_bytes_of_all_max)),
+                subscription_budget: shared_budget::for_subscriptions(limits.subscription_bytes_of_all_max),
             }),
             rules: Arc::clone(&self.rules),
             dispatch: self.dispatch.clone(),
-            budget: Arc::new(SharedBudget::new(limits.delivery_bytes_max)),
+            budget: shared_budget::for_deliveries(limits.delivery_bytes_max),
             intake,
-            free: Arc::new(Semaphore::new(limits.connections_max.min(Semaphore::MAX_PERMITS))),
+            entrance: self.gate.entrance(Door::Nats, limits.connections_max),
             client_count: AtomicU64::new(0),
             slow_told: LogThrottle::default(),
         };

@@ -57,17 +57,16 @@ impl Input {
         self.buffer = rest.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
     }
 
-    /// Like [`Input::put_back`], but copies the bytes into a new buffer that also has room for the `missing` bytes.
-    /// This frees the old buffer, which was large.
-    pub(crate) fn put_back_apart(&mut self, rest: &[u8], missing: usize) {
+    /// Like [`Input::put_back`], but copies the bytes into a new buffer. This frees the old one, which was large.
+    pub(crate) fn put_back_apart(&mut self, rest: &[u8]) {
         self.buffer = BytesMut::new();
         if !rest.is_empty() {
-            self.buffer.reserve(rest.len() + missing.max(self.room));
+            self.buffer.reserve(rest.len() + self.room);
             self.buffer.extend_from_slice(rest);
         }
     }
 
-    /// Announces that `missing` bytes are missing of what was put back. The next read makes room for all of them at
+    /// Announces that at least `missing` bytes are missing of what was put back. The next read makes room for all of them at
     /// once. This does not change the room for later reads.
     pub(crate) fn expect(&mut self, missing: usize) {
         self.missing = Some(missing);

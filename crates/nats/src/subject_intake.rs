@@ -93,7 +93,9 @@ impl Intake for SubjectIntake {
         };
         if AtomicBatches::is_part(&arrival.message.message, &self.broker) && self.publisher.reaches(subject) {
             sender.admit_unstored(subject)?;
-            let Some(whole) = self.batches.take(self.owner, arrival, &self.acks) else { return Ok(None) };
+            let Some(whole) = self.batches.take(self.owner, Some(sender.caller().owner()), arrival, &self.acks) else {
+                return Ok(None);
+            };
             arrival = whole;
         }
         self.store(sender, arrival.message, arrival.recipient)

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use liftbridge_auth::Owner;
 use liftbridge_commitlog::{BATCH_BYTES_MAX, KeyRing, LogError, LogOptions, Volume};
+use liftbridge_pool::{Claim, Pool, Purpose};
 use liftbridge_types::Timestamp;
 use parking_lot::RwLock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -23,6 +25,9 @@ use crate::write::{Admission, Syncers};
 
 /// Most reads of segment files at once. More would only queue in the kernel, each with a thread and a buffer.
 pub(crate) const CONCURRENT_READS_MAX: usize = 16;
+
+const SUBSCRIPTIONS: Purpose =
+    Purpose { label: "subscriptions", refusal: "too many subscriptions: end some, or raise `limits.subscriptions`" };
 
 /// The largest message that any configuration can allow. It makes sure that a message with its headers fits into a
 /// batch.
@@ -58,7 +63,7 @@ impl Limits {
             batch_time_max: config.batch_time_max,
             message_bytes_max: config.message_bytes_max.min(MESSAGE_BYTES_LIMIT),
             park_after: config.park_after,
-            subscriptions_max: config.subscriptions_max.min(Semaphore::MAX_PERMITS),
+            subscriptions_max: config.subscriptions_max,
             replica_lag_max: config.replica_lag_max,
             replica_window_bytes: config.replica_window_bytes.max(1),
         }
@@ -84,7 +89,7 @@ pub(crate) struct ServerResources {
     reads: Arc<Semaphore>,
     /// The memory that subscriptions may use together for what they have read.
     pub(crate) read_budget: ReadBudget,
-    subscriptions: Arc<Semaphore>,
+    subscriptions: Pool,
     pub(crate) admission: Admission,
     pub(crate) forwarded_admission: Admission,
     pub(crate) tails: Arc<TailBudget>,
@@ -121,9 +126,9 @@ impl ServerResources {
             compaction_budget: CompactionBudget::default(),
             reads: Arc::new(Semaphore::new(CONCURRENT_READS_MAX)),
             read_budget: ReadBudget::new(config.read_bytes_max),
-            subscriptions: Arc::new(Semaphore::new(limits.subscriptions_max)),
+            subscriptions: Pool::of_places(SUBSCRIPTIONS, limits.subscriptions_max),
             limits,
-            admission: Admission::new(config.admission_bytes_max),
+            admission: Admission::of_users(config.admission_bytes_max),
             forwarded_admission: Admission::new(config.admission_bytes_max),
             tails: TailBudget::new(config.tail_bytes_max),
             producers: ProducerMemory::new(config.producers),
@@ -160,12 +165,17 @@ impl ServerResources {
 
     /// The number of subscriptions.
     pub(crate) fn subscription_count(&self) -> usize {
-        self.limits.subscriptions_max - self.subscriptions.available_permits()
+        self.subscriptions.used()
     }
 
-    /// The permit for one more subscription; `None` if the limit is reached.
-    pub(crate) fn admit_subscription(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.subscriptions).try_acquire_owned().ok()
+    /// The place of one more subscription; `None` if the owner has reached the limit.
+    pub(crate) fn admit_subscription(&self, owner: Option<&Owner>) -> Option<Claim> {
+        self.subscriptions.try_take(owner, 1).ok_or_else(|| self.subscriptions.refuse(owner)).ok()
+    }
+
+    /// The permit for one blocking read, if one is free now.
+    pub(crate) fn try_admit_read(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.reads).try_acquire_owned().ok()
     }
 
     /// Waits for the permit for one blocking read. Cancel safe.

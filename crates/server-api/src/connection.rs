@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use liftbridge_auth::Identity;
 use liftbridge_gate::{Arrival, Door, Gate, Visitor};
+use liftbridge_pool::Place;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Sleep;
@@ -22,6 +23,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::lifetime::FAREWELL_TIME_MAX;
 use crate::ping_watch::PingWatch;
+use crate::valve::{Valve, ValveHandle};
 
 /// How many bytes a client must send within [`OPENING_TIME_MAX`]. This is the length of the HTTP/2 preface.
 const OPENING_BYTES: usize = HTTP2_PREFACE.len();
@@ -57,6 +59,9 @@ pub(crate) struct Connection {
     farewell: Option<Pin<Box<Sleep>>>,
     /// `None` once the first bytes show that the client does not speak HTTP/2.
     pings: Option<PingWatch>,
+    /// `None` on the local socket.
+    place: Option<Place>,
+    valve: Valve,
 }
 
 struct Opening {
@@ -96,10 +101,37 @@ impl Connection {
         let deadline = Box::pin(tokio::time::sleep(OPENING_TIME_MAX));
         let stopping = Box::pin(stopping.cancelled_owned());
         let opening = Some(Opening { bytes_missing: OPENING_BYTES, deadline, stopping });
-        Self { transport, opening, farewell: None, pings: Some(PingWatch::new()) }
+        Self { transport, opening, farewell: None, pings: Some(PingWatch::new()), place: None, valve: Valve::default() }
+    }
+
+    /// The same connection with this place at its listener.
+    pub(crate) fn at(self, place: Place) -> Self {
+        Self { place: Some(place), ..self }
+    }
+
+    /// The valve that decides when it is read.
+    pub(crate) fn valve(&self) -> ValveHandle {
+        self.valve.handle.clone()
+    }
+
+    fn poll_through_valve(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let bytes_max = ready!(self.valve.poll_open(context, self.place.as_ref().is_some_and(Place::is_stranger)));
+        let filled_before = buffer.filled().len();
+        let mut read =
+            |buffer: &mut ReadBuf<'_>| on_stream!(&mut self.transport, |it| Pin::new(it).poll_read(context, buffer));
+        if bytes_max < buffer.remaining() {
+            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(bytes_max));
+            ready!(read(&mut part))?;
+            let count = part.filled().len();
+            buffer.advance(count);
+        } else {
+            ready!(read(buffer))?;
+        }
+        Poll::Ready(self.valve.on_read(buffer.filled().len() - filled_before))
     }
 
     fn note_written(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        self.valve.on_write(written.is_pending());
         if let (Some(pings), Poll::Ready(Ok(bytes))) = (&mut self.pings, &written) {
             pings.on_written(*bytes);
         }
@@ -145,7 +177,7 @@ impl Connection {
             Transport::Encrypted(_, peer) => liftbridge_gate::Transport::Tls(*peer, self.certificate()),
             Transport::Local(_) => liftbridge_gate::Transport::Local,
         };
-        gate.visit(Arrival { door, transport })
+        gate.visit_at(self.place.clone(), Arrival { door, transport })
     }
 }
 
@@ -153,7 +185,7 @@ impl AsyncRead for Connection {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let filled_before = buffer.filled().len();
-        let read = on_stream!(&mut this.transport, |stream| Pin::new(stream).poll_read(context, buffer));
+        let read = this.poll_through_valve(context, buffer);
         if let Some(opening) = &mut this.opening {
             let expected = &HTTP2_PREFACE[OPENING_BYTES - opening.bytes_missing..];
             this.pings

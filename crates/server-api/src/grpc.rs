@@ -11,6 +11,7 @@ mod archive;
 mod arriving_body;
 mod auth;
 mod batches;
+mod call_memory;
 mod client_metadata;
 pub(crate) mod convert;
 mod cursors;
@@ -27,9 +28,7 @@ mod publish;
 mod publish_async;
 mod publish_to_subject;
 mod read;
-mod refuse;
 mod request_body;
-mod request_budget;
 mod serve;
 mod service;
 mod socket;
@@ -41,7 +40,5 @@ mod wire_fields;
 
 pub use convert::activity_event;
 pub(crate) use deadline::deadline;
-#[cfg(test)]
-pub(crate) use refuse::REFUSED_TIME;
 pub(crate) use serve::GrpcServer;
 pub(crate) use service::ApiService;

@@ -3,7 +3,6 @@
 //! It answers while the broker is still starting. So a slow start can be distinguished from a dead process.
 
 mod api;
-mod body_room;
 mod browsers;
 mod console;
 mod context;
@@ -30,13 +29,14 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use liftbridge_broker::Broker;
-use liftbridge_gate::{Door, Gate, Visitor};
+use liftbridge_gate::{Door, Gate};
 use tokio::sync::SetOnce;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 use tracing::debug;
 
 use crate::connection::Connection;
+use crate::counted_answer::Turn;
 use crate::diagnostics::Inspector;
 use crate::http2::Http2Bounds;
 use crate::lifetime::Lifetime;
@@ -61,8 +61,6 @@ const HEAD_TIME_MAX: Duration = Duration::from_secs(30);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// The largest head of a request, in bytes. It may have a token in a header, in cookies or in the URL.
 const HEAD_BYTES_MAX: usize = liftbridge_auth::TOKEN_ROOM_BYTES;
-/// How long a connection above the limit may stay.
-const SPARE_CONNECTION_TIME_MAX: Duration = Duration::from_secs(12);
 const BOUNDS: Http2Bounds = Http2Bounds {
     streams_max: 128,
     stream_window_bytes: 256 * 1024,
@@ -102,8 +100,6 @@ pub(crate) struct HttpState {
 pub(crate) struct HttpServer {
     gate: Gate,
     routes: Router,
-    /// The routes for connections above the limit. A server that is full of readers must still pass its health check.
-    routes_when_full: Router,
     /// The routes for clients without a certificate, if other clients need one.
     routes_without_certificate: Option<Router>,
 }
@@ -124,32 +120,18 @@ impl HttpServer {
         let (probes, api) = (finished(probes), api.map(Arc::new));
         Self {
             gate: state.gate.clone(),
-            routes: probes.clone().merge(console::routes(console)).merge(api::routes(api.clone())),
-            routes_when_full: probes.merge(api::routes_when_full(api)),
+            routes: probes.merge(console::routes(console)).merge(api::routes(api)),
             routes_without_certificate: (tls == HttpTls::Mutual).then(|| finished(without_certificate)),
         }
     }
+}
 
-    /// Serves a connection until it ends, and until the WebSocket ends that it may become.
-    /// One above a limit gets a single answer, and is closed soon.
-    async fn serve_routes(&self, routes: &Router, is_spare: bool, connection: Connection, lifetime: &Lifetime) {
-        let visitor = connection.visit(&self.gate, Door::Http);
-        let is_spare = is_spare || visitor.refusal().is_some();
-        let routes =
-            self.routes_without_certificate.as_ref().filter(|_| connection.certificate().is_none()).unwrap_or(routes);
-        let serving = Self::serve_requests(routes, !is_spare, visitor, connection, lifetime);
-        // At the end of this time the connection is simply closed.
-        let _ = tokio::time::timeout(if is_spare { SPARE_CONNECTION_TIME_MAX } else { Duration::MAX }, serving).await;
-    }
-
-    async fn serve_requests(
-        routes: &Router,
-        keep_alive: bool,
-        visitor: Visitor,
-        connection: Connection,
-        lifetime: &Lifetime,
-    ) {
-        let requests = TaskTracker::new();
+impl Serve for HttpServer {
+    /// Returns when the connection ends, and the WebSocket that it may become.
+    async fn serve(&self, connection: Connection, lifetime: Lifetime) {
+        let (visitor, valve) = (connection.visit(&self.gate, Door::Http), connection.valve());
+        let routes = self.routes_without_certificate.as_ref().filter(|_| connection.certificate().is_none());
+        let (routes, requests, turn) = (routes.unwrap_or(&self.routes), TaskTracker::new(), Turn::default());
         let mut builder = BOUNDS.server_of_any_version(&lifetime.tasks, &requests);
         builder.http2().max_header_list_size(HEAD_BYTES_MAX.try_into().unwrap_or(u32::MAX));
         let mut http1 = builder.http1();
@@ -157,30 +139,28 @@ impl HttpServer {
             .timer(TokioTimer::new())
             .header_read_timeout(HEAD_TIME_MAX)
             .max_buf_size(HEAD_BYTES_MAX)
-            .keep_alive(keep_alive);
+            // A connection above a limit gets a single answer, so that the next probe of health finds a place.
+            .keep_alive(!visitor.is_refused());
         let service = service_fn(|mut request: http::Request<Incoming>| {
-            let under_way = requests.token();
+            drop(valve.on_call());
+            let under_way = UnderWay::begin(&request, &visitor, &turn, requests.token());
             request.extensions_mut().insert(visitor.clone());
-            request.extensions_mut().insert(ConnectionInUse::new(under_way.clone()));
+            request.extensions_mut().insert(valve.clone());
+            request.extensions_mut().insert(ConnectionInUse::new(requests.token()));
             let answered = routes.clone().oneshot(request);
-            async move { answered.await.map(|answer| answer.map(|body| UnderWay::new(body, under_way))) }
+            async move {
+                match under_way {
+                    Ok(under_way) => answered.await.map(|answer| under_way.answer(answer)),
+                    Err(refusal) => Ok(refusal.into_response()),
+                }
+            }
         });
         let served = builder.serve_connection_with_upgrades(TokioIo::new(connection), service);
-        if let Err(error) = lifetime.until_stopped(served, &requests).await {
+        if let Err(error) = lifetime.until_dismissed(&visitor, &valve, served, &requests).await {
             debug!(%error, "connection broke");
         }
         requests.close();
         lifetime.cut.run_until_cancelled(requests.wait()).await;
-    }
-}
-
-impl Serve for HttpServer {
-    async fn serve(&self, connection: Connection, lifetime: Lifetime) {
-        self.serve_routes(&self.routes, false, connection, &lifetime).await;
-    }
-
-    async fn refuse(&self, connection: Connection, lifetime: Lifetime) {
-        self.serve_routes(&self.routes_when_full, true, connection, &lifetime).await;
     }
 }
 

@@ -6,6 +6,7 @@
 //! and commits metadata.
 
 mod connection;
+mod counted_answer;
 mod diagnostics;
 mod grpc;
 mod http;
@@ -22,6 +23,7 @@ mod server;
 mod testing;
 mod tls;
 mod trace_headers;
+mod valve;
 
 pub use diagnostics::{Diagnostics, ShownSetting};
 pub use grpc::activity_event;

@@ -4,13 +4,21 @@ use std::pin::pin;
 use std::time::Duration;
 
 use hyper_util::server::graceful::GracefulConnection;
+use liftbridge_gate::Visitor;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+use crate::valve::ValveHandle;
 
 /// How long the server waits for the other end to close a connection, once the server is stopping and no request is
 /// running. A live client closes it within one round trip, and learns which of its requests the server has not seen.
 /// A dead client does not react.
 pub(crate) const FAREWELL_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// How long a client above a limit of connections stays connected, and gets a refusal for each request. A gRPC client
+/// takes the server's settings for a success. If its connection ended at once, it would connect again without a pause.
+pub(crate) const REFUSED_TIME: Duration = Duration::from_secs(5);
 
 /// The stop signals and the running tasks of the modules that serve clients. Cheap to clone; all clones share them.
 #[derive(Clone, Debug, Default)]
@@ -41,10 +49,57 @@ impl Lifetime {
         connection: C,
         requests: &TaskTracker,
     ) -> Result<(), C::Error> {
+        self.until(self.stopping.cancelled(), connection, requests).await
+    }
+
+    /// Like [`Self::until_stopped`]. A client that is refused, or does not log in, is sent away in the same manner.
+    ///
+    /// # Errors
+    /// The error that broke the connection.
+    pub(crate) async fn until_dismissed<C: GracefulConnection>(
+        &self,
+        visitor: &Visitor,
+        valve: &ValveHandle,
+        connection: C,
+        requests: &TaskTracker,
+    ) -> Result<(), C::Error> {
+        let Some(place) = visitor.place() else { return self.until_stopped(connection, requests).await };
+        let refused_for = async |time| {
+            if visitor.is_refused() {
+                sleep(time).await;
+            }
+            if !visitor.is_refused() {
+                std::future::pending::<()>().await;
+            }
+        };
+        let dismissed = async {
+            tokio::select! {
+                () = self.stopping.cancelled() => {}
+                () = refused_for(REFUSED_TIME) => {}
+                // Probes of health need no login, so their end is not worth a line in the log.
+                () = place.until_late() => if !valve.has_had_call() {
+                    place.report_late();
+                }
+            }
+        };
+        tokio::select! {
+            ended = self.until(dismissed, connection, requests) => return ended,
+            () = refused_for(3 * REFUSED_TIME) => {}
+            () = place.until_far_too_late() => place.report_late(),
+        }
+        Ok(())
+    }
+
+    async fn until<C: GracefulConnection>(
+        &self,
+        end: impl Future<Output = ()>,
+        connection: C,
+        requests: &TaskTracker,
+    ) -> Result<(), C::Error> {
         let mut connection = pin!(connection);
         tokio::select! {
             ended = connection.as_mut() => return ended,
-            () = self.stopping.cancelled() => connection.as_mut().graceful_shutdown(),
+            () = end => connection.as_mut().graceful_shutdown(),
         }
         tokio::select! {
             ended = connection => ended,
@@ -73,7 +128,7 @@ async fn at_rest(requests: &TaskTracker) {
     requests.close();
     loop {
         requests.wait().await;
-        tokio::time::sleep(FAREWELL_TIME_MAX).await;
+        sleep(FAREWELL_TIME_MAX).await;
         if requests.is_empty() {
             return;
         }

@@ -8,11 +8,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use liftbridge_pool::Entrance;
 use metrics::counter;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::server::TlsStream;
 use tracing::{debug, warn};
 
@@ -49,12 +49,6 @@ pub(crate) trait Serve: Clone + Send + Sync + 'static {
     /// Serves one connection until it ends or `lifetime` ends it.
     fn serve(&self, connection: Connection, lifetime: Lifetime) -> impl Future<Output = ()> + Send;
 
-    /// Tells the client of a connection that there are too many connections. Only for listeners with
-    /// [`ListenerConfig::refused_max`].
-    fn refuse(&self, _connection: Connection, _lifetime: Lifetime) -> impl Future<Output = ()> + Send {
-        std::future::ready(())
-    }
-
     /// Called when the TLS handshake with `peer` has failed.
     fn on_failed_handshake(&self, _peer: SocketAddr, _error: &io::Error) {}
 }
@@ -64,11 +58,8 @@ pub(crate) trait Serve: Clone + Send + Sync + 'static {
 pub(crate) struct ListenerConfig {
     pub(crate) name: &'static str,
     pub(crate) protocol: Protocol,
-    pub(crate) connections_max: usize,
-    /// How many clients above `connections_max` may be connected at the same time while [`Serve::refuse`] tells them
-    /// that there are too many connections.
-    pub(crate) refused_max: usize,
-    /// The text for all further clients, before their connection is closed. Only for listeners without encryption.
+    pub(crate) entrance: Entrance,
+    /// The text for a client that gets no place, before its connection is closed. Only without encryption.
     pub(crate) refusal: &'static [u8],
     pub(crate) tls: Option<Arc<Tls>>,
 }
@@ -79,8 +70,6 @@ pub(crate) struct Listener {
     tcp: TcpListener,
     address: SocketAddr,
     config: ListenerConfig,
-    free: Arc<Semaphore>,
-    free_to_refuse: Arc<Semaphore>,
 }
 
 impl Listener {
@@ -89,9 +78,7 @@ impl Listener {
         let failed = |error| BindError { address: address.to_owned(), purpose: config.name, error };
         let tcp = TcpListener::bind(address).await.map_err(failed)?;
         let address = tcp.local_addr().map_err(failed)?;
-        let places = |count: usize| Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS)));
-        let (free, free_to_refuse) = (places(config.connections_max), places(config.refused_max));
-        Ok(Self { tcp, address, config, free, free_to_refuse })
+        Ok(Self { tcp, address, config })
     }
 
     /// The address that was bound, with its real port.
@@ -116,21 +103,10 @@ impl Listener {
         }
     }
 
-    /// Reserves a place for a connection. Returns `None` when there are too many connections, and also too many
-    /// clients that are being refused.
-    fn place(&self, peer: SocketAddr) -> Option<ConnectionSlot> {
-        if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
-            return Some(ConnectionSlot::Served(permit));
-        }
-        let name = self.config.name;
-        counter!(CONNECTIONS_REFUSED, "listener" => name, "reason" => "limit").increment(1);
-        debug!(listener = name, %peer, limit = self.config.connections_max, "too many connections");
-        Arc::clone(&self.free_to_refuse).try_acquire_owned().ok().map(ConnectionSlot::Refused)
-    }
-
     fn admit(&self, stream: TcpStream, peer: SocketAddr, lifetime: &Lifetime, server: &impl Serve) {
         let name = self.config.name;
-        let Some(place) = self.place(peer) else {
+        let Some(place) = self.config.entrance.arrive(peer.ip()) else {
+            count_refused(name);
             if self.config.tls.is_none() {
                 // Best effort: a client whose socket is full does not get this.
                 let _ = stream.try_write(self.config.refusal);
@@ -140,38 +116,54 @@ impl Listener {
         if let Err(error) = stream.set_nodelay(true) {
             debug!(listener = name, %peer, %error, "cannot turn off Nagle's algorithm");
         }
-        let (server, tls, protocol) = (server.clone(), self.config.tls.clone(), self.config.protocol);
-        let serving = lifetime.clone();
+        let (server, config, serving) = (server.clone(), self.config.clone(), lifetime.clone());
         lifetime.tasks.spawn(async move {
-            let stopping = serving.stopping.clone();
-            let opened = match tls {
-                None => Some(Connection::plain(stream, peer, stopping)),
-                Some(tls) => match stopping.run_until_cancelled(handshake(stream, &tls, protocol)).await {
-                    None => None,
-                    Some(Ok(stream)) => Some(Connection::encrypted(stream, peer, stopping)),
-                    Some(Err(error)) => {
-                        count_failed_handshake(name, peer, &error);
-                        server.on_failed_handshake(peer, &error);
-                        None
-                    }
-                },
+            // A refused client counts at once, and not as an open connection.
+            let counted = if place.is_refused() {
+                count_refused(name);
+                None
+            } else {
+                Some(Counted::connection(name))
             };
-            let Some(connection) = opened else { return };
-            match place {
-                ConnectionSlot::Served(_permit) => {
-                    let _counted = Counted::connection(name);
-                    server.serve(connection, serving).await;
+            let served = async {
+                if let Some(connection) = open(stream, peer, &config, &serving, &server).await {
+                    server.serve(connection.at(place.clone()), serving).await;
                 }
-                ConnectionSlot::Refused(_permit) => server.refuse(connection, serving).await,
+            };
+            let is_turned_away = tokio::select! {
+                biased;
+                () = served => place.is_refused(),
+                () = place.until_pushed_out() => true,
+            };
+            if is_turned_away && counted.is_some() {
+                count_refused(name);
             }
         });
     }
 }
 
-/// A connection's place within the limits of its listener. It is kept until the connection ends.
-enum ConnectionSlot {
-    Served(OwnedSemaphorePermit),
-    Refused(OwnedSemaphorePermit),
+/// `None` if the TLS handshake fails, or the server stops first.
+async fn open(
+    stream: TcpStream,
+    peer: SocketAddr,
+    config: &ListenerConfig,
+    lifetime: &Lifetime,
+    server: &impl Serve,
+) -> Option<Connection> {
+    let stopping = lifetime.stopping.clone();
+    let Some(tls) = &config.tls else { return Some(Connection::plain(stream, peer, stopping)) };
+    match stopping.run_until_cancelled(handshake(stream, tls, config.protocol)).await? {
+        Ok(stream) => Some(Connection::encrypted(stream, peer, stopping)),
+        Err(error) => {
+            count_failed_handshake(config.name, peer, &error);
+            server.on_failed_handshake(peer, &error);
+            None
+        }
+    }
+}
+
+fn count_refused(listener: &'static str) {
+    counter!(CONNECTIONS_REFUSED, "listener" => listener, "reason" => "limit").increment(1);
 }
 
 async fn handshake(stream: TcpStream, tls: &Tls, protocol: Protocol) -> io::Result<TlsStream<TcpStream>> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_broker::Broker;
-use liftbridge_gate::Gate;
+use liftbridge_gate::{Door, Gate};
 use tokio::sync::SetOnce;
 
 use crate::diagnostics::{Diagnostics, Inspector};
@@ -17,10 +17,6 @@ use crate::listener::{BindError, Listener, ListenerConfig};
 use crate::local_socket::LocalSocket;
 use crate::metrics_page::MetricsPage;
 use crate::tls::{Protocol, Tls};
-
-/// How many clients of a listener may stay connected while they are told that there are too many connections. If
-/// the limit of connections is low, this is lower too, because open files are probably scarce.
-const REFUSED_CONNECTIONS_MAX: usize = 32;
 
 /// The addresses at which clients are served, and the limits.
 #[derive(Clone, Debug)]
@@ -78,8 +74,7 @@ impl Server {
         let grpc_config = ListenerConfig {
             name: "grpc",
             protocol: Protocol::Http2,
-            connections_max: config.connections_max,
-            refused_max: (config.connections_max / 8).clamp(1, REFUSED_CONNECTIONS_MAX),
+            entrance: config.gate.entrance(Door::Grpc, config.connections_max),
             refusal: b"",
             tls: config.tls.clone(),
         };
@@ -103,8 +98,7 @@ impl Server {
         let config = ListenerConfig {
             name: "http",
             protocol: Protocol::Http { takes_certificates: self.config.http_tls == HttpTls::Mutual },
-            connections_max: self.config.http_connections_max,
-            refused_max: (self.config.http_connections_max / 8).clamp(1, REFUSED_CONNECTIONS_MAX),
+            entrance: self.config.gate.entrance(Door::Http, self.config.http_connections_max),
             refusal: http::REFUSAL,
             tls: self.config.tls.clone().filter(|_| self.config.http_tls != HttpTls::None),
         };

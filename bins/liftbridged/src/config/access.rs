@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use liftbridge_audit::AuditConfig;
 use liftbridge_auth::{CertificateField, Identity, InvalidSuperuser, Password, Source, Superuser, UnknownField};
+use liftbridge_gate::DoorLimits;
 use liftbridge_policy_file::PolicyPaths;
 use liftbridge_types::duration_text;
 use liftbridge_user_stores::StoresConfig;
@@ -22,6 +23,7 @@ use super::user_stores::{UserStoresError, user_stores};
 pub(super) const FIRST_USER_VARIABLE: &str = "LIFTBRIDGE_AUTH_BOOTSTRAP_USER";
 const TOKEN_LIFETIMES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(30 * 24);
 const REVOCATION_TIMES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(1);
+const TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(1);
 const BURSTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_hours(1);
 
 /// The configuration of the gate.
@@ -39,6 +41,7 @@ pub(crate) struct Access {
     pub(crate) scram_iterations: u32,
     pub(crate) allows_plaintext: bool,
     pub(crate) quota_burst: Duration,
+    pub(crate) limits: DoorLimits,
     pub(crate) are_metrics_open: bool,
     pub(crate) first_user: Option<(Arc<str>, Password)>,
     pub(crate) audit: AuditConfig,
@@ -80,6 +83,7 @@ impl Access {
         };
         let ((store_order, stores), (policy, warning)) = (user_stores(settings)?, policy_paths(settings)?);
         warnings.extend(warning);
+        let size = |key| usize::try_from(settings.number(key)).unwrap_or(usize::MAX);
         Ok(Self {
             is_required: settings.flag("auth.required"),
             superusers: settings.list("auth.superusers").iter().map(|it| it.parse()).collect::<Result<_, _>>()?,
@@ -96,6 +100,13 @@ impl Access {
             scram_iterations: settings.number("auth.scram.iterations").try_into().unwrap_or(u32::MAX),
             allows_plaintext: settings.flag("auth.plaintext"),
             quota_burst: time("quotas.burst", BURSTS)?,
+            limits: DoorLimits {
+                // One user must be able to send the largest message.
+                request_bytes: size("limits.requests.bytes").max(2 * size("clustering.replication.max.bytes")),
+                stranger_bytes: size("limits.strangers.bytes"),
+                login_time: time("auth.login.timeout", TIMEOUTS)?,
+                request_time: time("limits.request.timeout", TIMEOUTS)?,
+            },
             are_metrics_open: settings.flag("http.metrics.open"),
             first_user: first_user
                 .filter(|text| !text.is_empty())

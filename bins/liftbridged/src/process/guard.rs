@@ -47,6 +47,7 @@ impl Guard {
             scram_iterations: access.scram_iterations,
             allows_plaintext: access.allows_plaintext,
             quota_burst: access.quota_burst,
+            limits: access.limits,
         });
         Ok(Self { gate, stores: users, policy: access.policy, audit: AuditLog::off(), upkeep: JoinSet::new() })
     }

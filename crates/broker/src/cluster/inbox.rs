@@ -165,7 +165,7 @@ impl PeerInbox for Inbox {
     fn fetch(&self, fetch: Fetch) -> PeerAnswer<'_, Result<Fetched, FetchError>> {
         Box::pin(async move {
             let node = self.node.upgrade().ok_or_else(|| FetchError::unavailable(&PublishError::ShuttingDown))?;
-            Broker::of(node).fetch_here(fetch).await
+            Broker::of(node).fetch_here(None, fetch).await
         })
     }
 

@@ -122,7 +122,7 @@ impl GroupLog {
             let (reply, outcome) = PublishReply::one();
             outcomes.push(outcome);
             let request = Publish::new(Arc::clone(&stream), target.id.to_wire(), message, AckPolicy::All);
-            Burst::of(request, reply).hand_over(broker, &target.partition, Some(*epoch)).await;
+            Burst::of(None, request, reply).hand_over(broker, &target.partition, Some(*epoch)).await;
         }
         outcomes
     }

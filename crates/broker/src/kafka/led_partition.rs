@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use liftbridge_auth::Authorized;
+use liftbridge_auth::{Authorized, Owner};
 use liftbridge_commitlog::{TimeGoal, TimedOffset};
 use liftbridge_partition::{
     Partition, PartitionStatus, PublishError, ReadBatches, ReadClient, ReadFailure, SubscribeError,
@@ -29,6 +29,7 @@ pub struct LedPartition {
     pub(super) broker: Broker,
     pub(super) target: Target,
     pub(super) replica: Arc<Partition>,
+    owner: Option<Owner>,
     /// The epoch of this leadership.
     pub epoch: LeaderEpoch,
 }
@@ -38,7 +39,7 @@ impl KafkaCalls<'_> {
     ///
     /// # Errors
     /// See [`NotLed`].
-    pub fn led(self, _request: &Authorized<()>, stream: &str, partition: i32) -> Result<LedPartition, NotLed> {
+    pub fn led(self, request: &Authorized<()>, stream: &str, partition: i32) -> Result<LedPartition, NotLed> {
         let target = self.broker.asked_target(stream, partition).map_err(|error| match error {
             // The stream is agreed on, and this server is about to open it.
             _ if self.broker.agreed_partition(stream, partition).is_some() => NotLed::NotLeader,
@@ -49,7 +50,7 @@ impl KafkaCalls<'_> {
         })?;
         let epoch = target.partition.leadership_here().ok_or(NotLed::NotLeader)?;
         let replica = Arc::clone(target.partition.replica_for(Purpose::Answer).ok_or(NotLed::NotLeader)?);
-        Ok(LedPartition { broker: self.broker.clone(), target, replica, epoch })
+        Ok(LedPartition { broker: self.broker.clone(), target, replica, owner: request.owner().cloned(), epoch })
     }
 }
 
@@ -90,7 +91,7 @@ impl LedPartition {
     /// When the log cannot be read here.
     pub async fn read(&self, start: Offset, bytes_max: usize, connection: u64) -> Result<ReadBatches, ReadFailure> {
         self.resume().await?;
-        self.replica.read_batches(start, bytes_max, ReadClient::Connection(connection)).await
+        self.replica.read_batches(start, bytes_max, ReadClient::Connection(connection), self.owner.as_ref()).await
     }
 
     /// See [`Partition::wait_for_block`].

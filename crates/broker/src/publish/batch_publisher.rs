@@ -5,14 +5,15 @@
 
 use std::sync::Arc;
 
-use liftbridge_auth::Authorized;
+use liftbridge_auth::{Authorized, Owner};
 use liftbridge_commitlog::{EncodedBatch, EncodedBatchError};
-use liftbridge_partition::{BatchOrder, Handover, Publish, PublishBatch, PublishError, PublishOutcome};
+use liftbridge_partition::{BatchOrder, Handover, Publish, PublishBatch, PublishError, PublishOutcome, cost_bytes};
 use liftbridge_types::{AckPolicy, Header, Message, Offset, Stamp, StreamSettings};
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
 use crate::publish::publish_one::Target;
+use crate::publish::stamp_check::SentStamp;
 use crate::requests::AppendBatches;
 use crate::streams::Purpose;
 
@@ -23,6 +24,8 @@ pub struct BatchPublisher {
     broker: Broker,
     target: Target,
     ack_policy: AckPolicy,
+    /// `None` for the server's own batches.
+    sender: Option<Owner>,
     order: BatchOrder,
     tells_others: bool,
 }
@@ -43,12 +46,14 @@ impl Broker {
     /// # Errors
     /// When there is no such partition.
     pub async fn append_batches(&self, request: Authorized<AppendBatches>) -> Result<BatchPublisher, PublishError> {
+        let sender = request.owner().cloned();
         let AppendBatches { stream, partition, ack_policy } = request.into_request();
         let target = self.awaited_target(&stream, partition).await?;
         Ok(BatchPublisher {
             broker: self.clone(),
             target,
             ack_policy,
+            sender,
             order: BatchOrder::default(),
             tells_others: true,
         })
@@ -91,20 +96,26 @@ impl BatchPublisher {
         expected_offset: Option<Offset>,
         stamp: Option<Stamp>,
     ) -> Result<PublishedBatch, PublishError> {
-        let Self { broker, target, ack_policy, order, tells_others } = self;
+        let Self { broker, target, ack_policy, sender, order, tells_others } = self;
         if broker.node.replicas.streams.get_by_id(target.stream.id).is_none() {
             // The stream was deleted since the last batch. The client looks up its name again: there may be a new one.
             return Err(PublishError::NotLeader);
         }
+        if let Some((stamp, sender)) = stamp.zip(sender.as_ref()) {
+            broker.node.await_stamp(SentStamp { stamp, sender, is_kafka: batch.is_verbatim() }).await?;
+        }
         target.admits(*ack_policy)?;
         broker.resume_all(&target.stream).await;
         let for_others = (*tells_others && !broker.node.others(target).are_none()).then(|| batch.clone());
-        let permit = broker.node.replicas.host.admission().acquire(batch.bytes()).await;
+        let permit =
+            broker.node.replicas.host.admission().acquire_cost(sender.as_ref(), cost_bytes(batch.bytes())).await;
         let (sender, outcome) = oneshot::channel();
         // The client may be gone when the outcome is known.
         let reply = order.reply(move |outcome| drop(sender.send(outcome)));
         let partition = &target.partition;
-        let batch = PublishBatch { batch, ack_policy: *ack_policy, expected_offset, stamp, order: order.clone() };
+        let owner = stamp.and_then(|_| self.sender.clone());
+        let batch =
+            PublishBatch { batch, ack_policy: *ack_policy, expected_offset, stamp, owner, order: order.clone() };
         let handover =
             partition.enter().replica(Purpose::Publish, &broker.node.member)?.publish_batch(batch, reply, permit);
         if handover == Handover::Held {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use liftbridge_auth::Owner;
 use liftbridge_partition::{AdmissionPermit, Handover, Publish, PublishError, PublishReply, cost_bytes};
 use liftbridge_types::LeaderEpoch;
 
@@ -22,16 +23,26 @@ pub(crate) const BURST_BYTES_MAX: usize = 128 * 1024;
 pub(crate) struct Burst {
     messages: Vec<(Publish, PublishReply)>,
     cost_bytes: usize,
+    /// Whose part of the admission they use. `None` = the server's.
+    owner: Option<Owner>,
     /// Whether the partition is paused and holds some of the messages. Then the broker has to resume it.
     is_held: bool,
 }
 
 impl Burst {
     /// A burst of one message.
-    pub(crate) fn of(request: Publish, reply: PublishReply) -> Self {
+    pub(crate) fn of(owner: Option<&Owner>, request: Publish, reply: PublishReply) -> Self {
         let mut burst = Self::default();
+        burst.belongs_to(owner);
         burst.push(request, reply);
         burst
+    }
+
+    /// Names the owner before a message is added. All messages of a burst are from one client.
+    pub(crate) fn belongs_to(&mut self, owner: Option<&Owner>) {
+        if self.messages.is_empty() {
+            self.owner = owner.cloned();
+        }
     }
 
     /// Adds a message behind the others. Returns its cost in bytes.
@@ -78,7 +89,9 @@ impl Burst {
         if self.messages.is_empty() {
             return None;
         }
-        if let Some(permit) = broker.node.replicas.host.admission().try_acquire_cost(self.cost_bytes) {
+        if let Some(permit) =
+            broker.node.replicas.host.admission().try_acquire_cost(self.owner.as_ref(), self.cost_bytes)
+        {
             self.pass_on(broker, partition, under, &permit);
         }
         (!self.messages.is_empty() || self.is_held).then(|| std::mem::take(self))
@@ -102,7 +115,7 @@ impl Burst {
     pub(crate) async fn admit(&mut self, broker: &Broker, partition: &Arc<LocalPartition>, under: Option<LeaderEpoch>) {
         if !self.messages.is_empty() {
             // A publisher that gives up while it waits here has handed nothing over. Its reply says `Closed`.
-            let permit = broker.node.replicas.host.admission().acquire_cost(self.cost_bytes).await;
+            let permit = broker.node.replicas.host.admission().acquire_cost(self.owner.as_ref(), self.cost_bytes).await;
             self.pass_on(broker, partition, under, &permit);
         }
     }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use liftbridge_auth::Owner;
 use liftbridge_partition::PublishReply;
 use liftbridge_types::{LeaderEpoch, Subject};
 
@@ -50,6 +51,7 @@ impl Bursts {
     #[inline]
     pub(crate) fn add(
         &mut self,
+        owner: Option<&Owner>,
         partition: &Arc<LocalPartition>,
         on: &Subject,
         under: Option<LeaderEpoch>,
@@ -71,6 +73,7 @@ impl Bursts {
         }
         let arrived_on = (partition.subject() != on).then(|| on.clone());
         let publish = message.into_publish(Arc::clone(&burst.stream), partition.route().partition, arrived_on);
+        burst.messages.belongs_to(owner);
         let cost = burst.messages.push(publish, reply());
         self.message_count += 1;
         self.cost_bytes = self.cost_bytes.saturating_add(cost);

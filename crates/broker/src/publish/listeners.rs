@@ -141,7 +141,7 @@ impl ListenerPublisher {
             reply().answer(Err(PublishError::InvalidSubject));
             return None;
         };
-        self.bursts.add(&listener.partition, other.as_ref().unwrap_or(own), Some(listener.under), message, reply);
+        self.bursts.add(None, &listener.partition, other.as_ref().unwrap_or(own), Some(listener.under), message, reply);
         if self.bursts.is_full() { self.bursts.hand_over() } else { None }
     }
 

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_auth::Authorized;
+use liftbridge_auth::{Authorized, Owner};
 use liftbridge_metadata_raft::Rejection;
 use liftbridge_partition::{AdmissionPermit, Handover, MetadataUnavailable, Publish, PublishError, PublishReply};
 use liftbridge_types::{AckPolicy, PartitionId, Subject};
@@ -16,6 +16,7 @@ use crate::errors::NotAgreed;
 use crate::publish::ack_inbox::AckInbox;
 use crate::publish::audience::Announced;
 use crate::publish::burst::Burst;
+use crate::publish::stamp_check::{SentStamp, with_owner};
 use crate::publish::subject_reply::SubjectReply;
 use crate::requests::{PublishToSubject, SubjectMessage};
 use crate::streams::{LocalPartition, LocalStream, Purpose};
@@ -45,7 +46,12 @@ impl Broker {
     /// Like [`publish`](Self::publish), and also sends the outcome of each partition that the message reaches to an
     /// inbox.
     pub async fn publish_with_acks(&self, request: Authorized<Publish>, reply: PublishReply, inbox: Option<AckInbox>) {
-        let request = request.into_request();
+        if let Some(sent) = SentStamp::of(&request)
+            && let Err(refusal) = self.node.await_stamp(sent).await
+        {
+            return reply.answer(Err(refusal));
+        }
+        let (owner, request) = (request.owner().cloned(), with_owner(request));
         let target = match self.awaited_target(&request.stream, request.partition).await {
             Ok(target) => target,
             Err(refusal) => return reply.answer(Err(refusal)),
@@ -67,7 +73,7 @@ impl Broker {
             }
             None => reply,
         };
-        Burst::of(request, reply).hand_over(self, &target.partition, None).await;
+        Burst::of(owner.as_ref(), request, reply).hand_over(self, &target.partition, None).await;
     }
 
     /// Publishes a message that another server forwards. This server does not forward it again. The other server
@@ -136,7 +142,7 @@ impl Broker {
         reply: SubjectReply,
         patience: Option<Duration>,
     ) {
-        let PublishToSubject { subject, message, ack_policy } = request.into_request();
+        let (owner, PublishToSubject { subject, message, ack_policy }) = request.into_parts();
         if !self.node.member.lifecycle.is_running() {
             return reply.refuse(PublishError::ShuttingDown);
         }
@@ -158,13 +164,14 @@ impl Broker {
         }
         let message = SubjectMessage::new(subject.as_str(), message, ack_policy, expected_offset);
         let replies = reply.of_each(partitions.iter().map(|partition| partition.route()));
-        self.publish_on(&subject, &partitions, message, replies).await;
+        self.publish_on(owner.as_ref(), &subject, &partitions, message, replies).await;
     }
 
     /// Hands a message that was published on `subject` to each of these partitions. `replies` has one reply for
     /// each partition, in the same order.
     pub(crate) async fn publish_on(
         &self,
+        owner: Option<&Owner>,
         subject: &Subject,
         partitions: &[Arc<LocalPartition>],
         message: SubjectMessage<'_>,
@@ -174,7 +181,7 @@ impl Broker {
         for (partition, reply) in partitions.iter().zip(replies) {
             let (route, arrived_on) = (partition.route(), (partition.subject() != subject).then(|| subject.clone()));
             let request = message.clone().into_publish(Arc::from(route.stream.as_str()), route.partition, arrived_on);
-            let mut burst = Burst::of(request, reply);
+            let mut burst = Burst::of(owner, request, reply);
             burst.admit(self, partition, None).await;
             if burst.is_held() {
                 holding.push(Arc::clone(partition));

@@ -87,7 +87,7 @@ impl Broker {
             None => PublishReply::unheard(),
         };
         let replies = reached.iter().map(reply_of).collect();
-        self.publish_on(subject, &reached, message, replies).await;
+        self.publish_on(None, subject, &reached, message, replies).await;
         !reached.is_empty()
     }
 

@@ -73,7 +73,7 @@ impl SubjectPublisher {
         message: Authorized<SubjectMessage<'_>>,
         mut reply_of: impl FnMut(&Arc<PartitionRoute>) -> PublishReply,
     ) -> Option<Waiting> {
-        let message = message.into_request();
+        let (owner, message) = message.into_parts();
         let route = self.routes.find(&self.broker.node.replicas.subjects, message.subject)?;
         let chosen;
         let reached = match &route.fixed_listeners {
@@ -90,9 +90,10 @@ impl SubjectPublisher {
         };
         let (last, others) = reached.split_last()?;
         for partition in others {
-            self.bursts.add(partition, &route.subject, None, message.clone(), || reply_of(partition.route()));
+            self.bursts
+                .add(owner.as_ref(), partition, &route.subject, None, message.clone(), || reply_of(partition.route()));
         }
-        self.bursts.add(last, &route.subject, None, message, || reply_of(last.route()));
+        self.bursts.add(owner.as_ref(), last, &route.subject, None, message, || reply_of(last.route()));
         if self.bursts.is_full() { self.bursts.hand_over() } else { None }
     }
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use liftbridge_auth::Authorized;
+use liftbridge_auth::{Authorized, Owner};
 use liftbridge_partition::{GoOn, PublishError, ReadClient, StopPosition, Subscription, SubscriptionEnd, record_bytes};
 
 use super::fetching::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
@@ -66,7 +66,7 @@ impl Broker {
     /// # Errors
     /// See [`FetchError`].
     pub async fn fetch(&self, request: Authorized<Fetch>) -> Result<Fetched, FetchError> {
-        let fetch = request.into_request();
+        let (owner, fetch) = request.into_parts();
         let member = &self.node.member;
         if !member.lifecycle.is_running() {
             return Err(FetchError::unavailable(&SubscriptionEnd::ShuttingDown));
@@ -75,16 +75,16 @@ impl Broker {
         let leader = stream.and_then(|stream| Some(stream.partition(fetch.partition)?.leader()));
         let leader = leader.ok_or(FetchError::NotFound)?.ok_or_else(|| FetchError::unavailable(&"it has no leader"))?;
         if leader == member.id {
-            return self.fetch_here(fetch).await;
+            return self.fetch_here(owner.as_ref(), fetch).await;
         }
         let wait = if let FetchGoal::Wait(wait) = fetch.goal { wait.min(WAIT_MAX) } else { Duration::ZERO };
-        let answered = member.peers.fetch(&leader, fetch, wait + PATIENCE).await;
+        let answered = member.peers.fetch(&leader, owner, fetch, wait + PATIENCE).await;
         answered.unwrap_or_else(|error| Err(FetchError::unavailable(&error)))
     }
 
     /// Reads a partition that is led here. It never answers `NotFound`: this server may not have heard of the stream
     /// yet, and the caller learns of a deletion from its own metadata.
-    pub(crate) async fn fetch_here(&self, fetch: Fetch) -> Result<Fetched, FetchError> {
+    pub(crate) async fn fetch_here(&self, owner: Option<&Owner>, fetch: Fetch) -> Result<Fetched, FetchError> {
         let Fetch { stream, stream_id, partition, start, goal } = fetch;
         let subscribe = Subscribe {
             stream: stream.as_str().to_owned(),
@@ -99,7 +99,7 @@ impl Broker {
         let is_known = || self.node.replicas.streams.get_with_id(&stream, stream_id).is_some();
         let unknown = || FetchError::unavailable(&"its leader does not have this stream");
         is_known().then_some(()).ok_or_else(unknown)?;
-        let subscribed = self.subscribe(Authorized::internal(subscribe)).await;
+        let subscribed = self.subscribe_for(owner, subscribe).await;
         let mut subscription = subscribed.map_err(|error| FetchError::unavailable(&error))?;
         // The stream may have been deleted and created again meanwhile.
         is_known().then_some(()).ok_or_else(unknown)?;

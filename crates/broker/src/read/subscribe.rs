@@ -1,6 +1,6 @@
 //! Begins a subscription: finds the partition, resumes it if needed, and checks a consumer group's member.
 
-use liftbridge_auth::Authorized;
+use liftbridge_auth::{Authorized, Owner};
 use liftbridge_partition::{MetadataUnavailable, StartPosition, SubscribeError};
 use liftbridge_types::PartitionId;
 
@@ -16,8 +16,15 @@ impl Broker {
     /// # Errors
     /// See [`SubscribeError`].
     pub async fn subscribe(&self, request: Authorized<Subscribe>) -> Result<Subscription, SubscribeError> {
-        let Subscribe { stream, partition, start, stop, reverse, resume, read_isr_replica, group } =
-            request.into_request();
+        let (owner, request) = request.into_parts();
+        self.subscribe_for(owner.as_ref(), request).await
+    }
+
+    pub(crate) async fn subscribe_for(
+        &self,
+        owner: Option<&Owner>,
+        Subscribe { stream, partition, start, stop, reverse, resume, read_isr_replica, group }: Subscribe,
+    ) -> Result<Subscription, SubscribeError> {
         if !self.node.member.lifecycle.is_running() {
             return Err(SubscribeError::ShuttingDown);
         }
@@ -47,15 +54,18 @@ impl Broker {
             }
             self.resume(&stream, id).await.map_err(resume_refused)?;
         }
-        let Some(reader) = group else { return Ok(Subscription::new(replica.subscribe(start, stop, reverse).await?)) };
+        let Some(reader) = group else {
+            return Ok(Subscription::new(replica.subscribe_for(owner, start, stop, reverse).await?));
+        };
         let (start, moved_to) = match reverse {
             true => (start, None),
             false => {
-                let (next, moved_to) = self.groups().begin_reading(&reader, (&stream, id), replica, start).await?;
+                let beginning = self.groups().begin_reading(&reader, (&stream, id), replica, start, owner);
+                let (next, moved_to) = beginning.await?;
                 (StartPosition::Offset(i64::try_from(next.get()).unwrap_or(i64::MAX)), moved_to)
             }
         };
-        let subscription = replica.subscribe(start, stop, reverse).await?;
+        let subscription = replica.subscribe_for(owner, start, stop, reverse).await?;
         let place = self.node.group_readers.take((stream.id, id), &stream.name, reader.clone())?;
         // The group may have changed while its position was looked up. If it changes after this check, the reader
         // loses its place.

@@ -101,7 +101,7 @@ impl Broker {
             Err(refusal) => return reply.answer(Err(refusal)),
         };
         self.relay(&target, &request, None).await;
-        Burst::of(request, reply).hand_over(self, partition, Some(under)).await;
+        Burst::of(None, request, reply).hand_over(self, partition, Some(under)).await;
     }
 }
 

@@ -178,7 +178,7 @@ impl Arrivals {
             Ok(mut arrival) => {
                 if AtomicBatches::is_part(&arrival.message.message, &self.broker) {
                     let owner = (listener.id().0.get(), listener.route().partition.get());
-                    arrival = self.batches.take(owner, arrival, &self.acks)?;
+                    arrival = self.batches.take(owner, None, arrival, &self.acks)?;
                 }
                 let Arrival { message, recipient } = arrival;
                 let reply = || self.acks.reply(recipient.as_ref(), listener.route());

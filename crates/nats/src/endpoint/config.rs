@@ -9,7 +9,6 @@ use liftbridge_broker::PeerFrames;
 use crate::endpoint::authorization::Authorization;
 use crate::endpoint::connect_urls::AdvertisedAddress;
 use crate::endpoint::operation::OperationBounds;
-use crate::endpoint::receive_budget::ReceiveBudget;
 use crate::words::LINE_BYTES_MAX;
 
 /// The configuration of the endpoint.
@@ -59,9 +58,6 @@ pub struct EndpointLimits {
     /// The most bytes that wait to be delivered to all clients together. A small part for each client does not
     /// count.
     pub delivery_bytes_max: usize,
-    /// The most bytes of unfinished messages of all clients. Small messages do not count. One message of the
-    /// largest size always fits.
-    pub receive_bytes_max: usize,
 }
 
 impl Default for EndpointLimits {
@@ -75,7 +71,6 @@ impl Default for EndpointLimits {
             payload_bytes_max: 1024 * 1024,
             pending_bytes_max: 64 * 1024 * 1024,
             delivery_bytes_max: 512 * 1024 * 1024,
-            receive_bytes_max: 256 * 1024 * 1024,
         }
     }
 }
@@ -83,11 +78,6 @@ impl Default for EndpointLimits {
 impl EndpointLimits {
     pub(crate) fn of_operations(&self) -> OperationBounds {
         OperationBounds { line_bytes_max: self.line_bytes_max, payload_bytes_max: self.payload_bytes_max }
-    }
-
-    /// The budget for unfinished messages.
-    pub(crate) fn receive_budget(&self) -> ReceiveBudget {
-        ReceiveBudget::new(self.receive_bytes_max.max(self.of_operations().operation_bytes_max()))
     }
 }
 

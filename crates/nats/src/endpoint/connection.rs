@@ -13,10 +13,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::endpoint::outbox::{Closed, Outbox};
-use crate::endpoint::receive_budget::{ReceiveBudget, Room};
 use crate::endpoint::session::{Resume, Session, Step};
 use crate::endpoint::subscription::Client;
 use crate::endpoint::terms::KnownTerms;
+use crate::endpoint::unfinished::Unfinished;
 use crate::input::Input;
 
 /// How long a publisher waits for a subscriber that does not keep up, before it may go on.
@@ -34,8 +34,7 @@ pub(crate) struct ConnectionRules {
     pub(crate) admission_time_max: Duration,
     /// How long a client may be silent before it is sent a PING.
     pub(crate) ping_interval: Duration,
-    /// How long a client may take to read one piece of output. The same limit holds for sending a large message
-    /// while other clients wait for memory.
+    /// How long a client may take to read one piece of output.
     pub(crate) write_time_max: Duration,
     /// Cancelled when connections have to end after writing what waits.
     pub(crate) ending: CancellationToken,
@@ -43,8 +42,6 @@ pub(crate) struct ConnectionRules {
     pub(crate) cut: CancellationToken,
     /// Counts the connections that still read.
     pub(crate) readers: TaskTracker,
-    /// The memory for unfinished messages.
-    pub(crate) receive_budget: ReceiveBudget,
 }
 
 /// Why a connection ended.
@@ -130,7 +127,7 @@ async fn read(
                     false => return true,
                 }
             }
-            () = overdue(room.as_ref(), rules.write_time_max) => {
+            () = overdue(room.as_ref()) => {
                 session.on_overdue();
                 return true;
             }
@@ -138,22 +135,25 @@ async fn read(
         let said = input.take();
         let said_bytes = said.len();
         let Some((rest, missing)) = take_in(said, session, &mut suspension).await else { return true };
-        let unfinished_bytes = rest.len() + missing;
+        let arrived = rest.len();
         // If anything was done, then the large message that had room is finished.
         match rest.len() < said_bytes && room.take().is_some() {
-            true => input.put_back_apart(&rest, missing),
+            true => input.put_back_apart(&rest),
             false => input.put_back(rest),
         }
-        if room.is_none() && ReceiveBudget::is_needed_for(unfinished_bytes) {
-            tokio::select! {
+        if missing > 0 && Unfinished::is_needed_for(arrived + missing) {
+            let room = room.get_or_insert_with(|| Unfinished::new(&session.visitor));
+            let grown = tokio::select! {
                 biased;
                 // The next pass of the loop tells the client that the server stops.
                 () = terms.until_stopping() => continue,
-                given = rules.receive_budget.room_for(unfinished_bytes) => room = Some(given),
-            }
-        }
-        if room.is_some() {
-            input.expect(missing);
+                grown = room.grow(&session.visitor, arrived, missing) => grown,
+            };
+            let Ok(expected) = grown else {
+                session.on_overdue();
+                return true;
+            };
+            input.expect(expected);
         }
         if input.is_pouring() {
             // Tasks that were woken on this thread run only when this task yields. They write what the subscribers
@@ -177,11 +177,10 @@ async fn more(
     Some(resume)
 }
 
-/// Returns when a message takes too long while others wait for memory. Never returns if the message has no `room`,
-/// because it needs none.
-async fn overdue(room: Option<&Room<'_>>, time_max: Duration) {
+/// Returns when a large message has missed its deadline.
+async fn overdue(room: Option<&Unfinished>) {
     match room {
-        Some(room) => room.overdue(time_max).await,
+        Some(room) => room.overdue().await,
         None => std::future::pending().await,
     }
 }

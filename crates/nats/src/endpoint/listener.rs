@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use liftbridge_gate::{Arrival, Door, Transport, Visitor};
+use liftbridge_pool::{Entrance, Place, Pool};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -27,7 +27,6 @@ use crate::endpoint::metrics::Refused;
 use crate::endpoint::outbox::Outbox;
 use crate::endpoint::refusal::Refusal;
 use crate::endpoint::session::{Session, SessionConfig};
-use crate::endpoint::shared_budget::SharedBudget;
 use crate::endpoint::subscription::Client;
 use crate::endpoint::terms::{CurrentTerms, KnownTerms};
 use crate::log_throttle::LogThrottle;
@@ -46,12 +45,28 @@ pub(crate) struct Reception {
     pub(crate) session: Arc<SessionConfig>,
     pub(crate) rules: Arc<ConnectionRules>,
     pub(crate) dispatch: Dispatch,
-    pub(crate) budget: Arc<SharedBudget>,
+    pub(crate) budget: Pool,
     pub(crate) intake: IntakeOfClient,
-    pub(crate) free: Arc<Semaphore>,
+    pub(crate) entrance: Entrance,
     pub(crate) client_count: AtomicU64,
     /// Limits how often slow clients are logged.
     pub(crate) slow_told: LogThrottle,
+}
+
+/// A client that has a place.
+struct Newcomer {
+    id: u64,
+    address: SocketAddr,
+    place: Place,
+}
+
+/// Counts an open connection until it is dropped.
+struct Open<'a>(&'a metrics::Gauge);
+
+impl Drop for Open<'_> {
+    fn drop(&mut self) {
+        self.0.decrement(1.0);
+    }
 }
 
 impl Reception {
@@ -77,10 +92,12 @@ impl Reception {
         }
     }
 
-    async fn receive(&self, mut stream: TcpStream, address: SocketAddr) {
+    async fn receive(&self, stream: TcpStream, address: SocketAddr) {
         let id = self.client_count.fetch_add(1, Ordering::Relaxed) + 1;
         let terms = self.terms.subscribe();
-        let Ok(_permit) = self.free.try_acquire() else {
+        // A client without a place may stay for its login, which can show that it is another user.
+        let may_log_in = || self.session.gate.heeds_credentials() || terms.known().authorization.is_required();
+        let Some(place) = self.entrance.arrive(address.ip()).filter(|place| !place.is_refused() || may_log_in()) else {
             self.dispatch.traffic.refused(Refused::Limit);
             // A client expects an INFO before anything else.
             let refusal =
@@ -89,6 +106,14 @@ impl Reception {
             let _ = stream.try_write(refusal.as_bytes());
             return;
         };
+        tokio::select! {
+            biased;
+            () = self.open(stream, Newcomer { id, address, place: place.clone() }, terms) => {}
+            () = place.until_over() => self.dispatch.traffic.refused(Refused::Authorization),
+        }
+    }
+
+    async fn open(&self, mut stream: TcpStream, Newcomer { id, address, place }: Newcomer, terms: KnownTerms) {
         let tls = terms.known().tls.clone();
         let info = terms.known().info.line(id, address, &self.session.gate);
         let begins = match &tls {
@@ -98,17 +123,17 @@ impl Reception {
         if stream.set_nodelay(true).is_err() || !begins && !self.greet(&mut stream, &info).await {
             return;
         }
-        let outbox = Outbox::new(self.limits.pending_bytes_max, Arc::clone(&self.budget));
+        let outbox = Outbox::new(self.limits.pending_bytes_max, &self.budget);
         let client = Arc::new(Client::new(id, address, outbox));
         match &tls {
-            None => self.serve(stream, self.visit(Transport::Plain(address)), client, terms).await,
+            None => self.serve(stream, self.visit(place, Transport::Plain(address)), client, terms).await,
             Some(tls) => match handshake(stream, tls).await {
                 Ok(mut stream) => {
                     if begins && !self.greet(&mut stream, &info).await {
                         return;
                     }
                     let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                    let visitor = self.visit(Transport::Tls(address, leaf.map(AsRef::as_ref)));
+                    let visitor = self.visit(place, Transport::Tls(address, leaf.map(AsRef::as_ref)));
                     self.serve(stream, visitor, client, terms).await;
                 }
                 Err(error) => {
@@ -119,8 +144,8 @@ impl Reception {
         }
     }
 
-    fn visit(&self, transport: Transport<'_>) -> Visitor {
-        self.session.gate.visit(Arrival { door: Door::Nats, transport })
+    fn visit(&self, place: Place, transport: Transport<'_>) -> Visitor {
+        self.session.gate.visit_at(Some(place), Arrival { door: Door::Nats, transport })
     }
 
     /// Sends the INFO to a client. Returns `false` if the client does not read it.
@@ -149,9 +174,9 @@ impl Reception {
         );
         let traffic = &self.dispatch.traffic;
         traffic.connections.increment(1.0);
+        let _open = Open(&traffic.connections);
         let serving = serve(stream, &client, session, &self.rules, terms);
         let served = self.rules.cut.run_until_cancelled(serving).await;
-        traffic.connections.decrement(1.0);
         if served == Some(End::Slow) {
             traffic.slow_consumers.increment(1);
             if let Some(count) = self.slow_told.count(Instant::now()) {

@@ -3,6 +3,7 @@
 //! This module knows the grammar of the client protocol and its limits. It never copies the contents of messages
 //! and keeps nothing between two calls.
 
+use liftbridge_auth::TOKEN_ROOM_BYTES;
 use memchr::memchr;
 use thiserror::Error;
 
@@ -37,17 +38,19 @@ pub(crate) enum Operation<'a> {
 /// The limits for one operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OperationBounds {
-    /// The most bytes of a line after the operation's name.
+    /// The most bytes of a line after the operation's name. A CONNECT has room for a token besides.
     pub(crate) line_bytes_max: usize,
     /// The most bytes of a message, headers included.
     pub(crate) payload_bytes_max: usize,
 }
 
 impl OperationBounds {
-    /// The most bytes of an operation, from its name to the end of its message.
-    pub(crate) fn operation_bytes_max(&self) -> usize {
-        let line = self.line_bytes_max.saturating_add(NAME_BYTES_MAX);
-        line.saturating_add(self.payload_bytes_max).saturating_add(CRLF.len())
+    /// The most bytes of the line that `input` begins with.
+    #[inline]
+    fn whole_line_bytes_max(&self, input: &[u8]) -> usize {
+        // No other operation begins with this letter.
+        let token_bytes = if matches!(input.first(), Some(b'C' | b'c')) { TOKEN_ROOM_BYTES } else { 0 };
+        self.line_bytes_max.saturating_add(NAME_BYTES_MAX + token_bytes)
     }
 }
 
@@ -78,7 +81,7 @@ pub(crate) enum Next<'a> {
 /// The result does not depend on how the bytes arrive. In one piece or in many, they give the same operations and
 /// end with the same error.
 pub(crate) fn next<'a>(input: &'a [u8], bounds: &OperationBounds) -> Result<Next<'a>, Malformed> {
-    let line_bytes_max = bounds.line_bytes_max.saturating_add(NAME_BYTES_MAX);
+    let line_bytes_max = bounds.whole_line_bytes_max(input);
     let seen = input.get(..line_bytes_max).unwrap_or(input);
     let Some(line_end) = memchr(b'\n', seen) else {
         // Refuse bytes that cannot begin an operation at once. A client that speaks TLS or HTTP may never end its

@@ -5,13 +5,14 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::Arc;
 use std::task::{Poll, Waker};
 
+use liftbridge_auth::Owner;
+use liftbridge_pool::Pool;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::endpoint::shared_budget::{Share, SharedBudget};
+use crate::endpoint::shared_budget::Share;
 
 /// The size at which a new piece is begun. A write of this size is so large that the cost of the system call does
 /// not matter.
@@ -67,7 +68,7 @@ struct OutputBuffer {
 
 impl Outbox {
     /// An empty outbox for at most `bytes_max` bytes. All but the first few of them also need room in `budget`.
-    pub(crate) fn new(bytes_max: usize, budget: Arc<SharedBudget>) -> Self {
+    pub(crate) fn new(bytes_max: usize, budget: &Pool) -> Self {
         let waiting = OutputBuffer {
             pieces: VecDeque::new(),
             spare: None,
@@ -78,6 +79,11 @@ impl Outbox {
             writer: None,
         };
         Self { bytes_max, waiting: Mutex::new(waiting), caught_up: Notify::new() }
+    }
+
+    /// Counts its bytes for this owner from now on.
+    pub(crate) fn belongs_to(&self, owner: &Owner) {
+        self.waiting.lock().share.belongs_to(owner);
     }
 
     /// Calls `write` to add at most `bytes` bytes, if `wanted` returns `true`. Both run under the lock, so they
@@ -220,7 +226,7 @@ mod tests {
     const BYTES_MAX: usize = 4 * PIECE_BYTES;
 
     fn outbox() -> Outbox {
-        Outbox::new(BYTES_MAX, Arc::new(SharedBudget::new(BYTES_MAX)))
+        Outbox::new(BYTES_MAX, &crate::endpoint::shared_budget::for_deliveries(2 * BYTES_MAX))
     }
 
     fn next(outbox: &Outbox) -> Option<Result<Vec<u8>, Closed>> {

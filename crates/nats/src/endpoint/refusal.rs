@@ -2,6 +2,7 @@
 //! where nats-server sends none. Clients compare some of them, and many clients never connect again after an
 //! unknown error.
 
+use liftbridge_auth::InvalidToken;
 use liftbridge_gate::RefusalKind;
 use thiserror::Error;
 
@@ -18,6 +19,9 @@ pub(crate) enum Refusal {
     PayloadTooLarge,
     #[error("Authorization Violation")]
     Unauthorized,
+    /// Only the token's issuer can help, so the client gets the reason. Clients know the error by its first words.
+    #[error("Authorization Violation: {0}")]
+    UnusableToken(InvalidToken),
     #[error("Authentication Timeout")]
     AuthorizationTimeout,
     #[error("invalid client protocol")]
@@ -32,7 +36,7 @@ pub(crate) enum Refusal {
     HeadersNotSupported,
     #[error("Stale Connection")]
     Stale,
-    #[error("the client takes too long for a message, and others wait for the memory")]
+    #[error("the client takes too long for a message, or has no room for it")]
     MessageTimeout,
     #[error("maximum connections exceeded")]
     TooManyConnections,
@@ -53,6 +57,7 @@ impl Refusal {
             | Self::LineTooLong
             | Self::PayloadTooLarge
             | Self::Unauthorized
+            | Self::UnusableToken(_)
             | Self::AuthorizationTimeout
             | Self::Protocol
             | Self::NoRespondersWithoutHeaders
@@ -73,6 +78,7 @@ impl Refusal {
             | Self::LineTooLong
             | Self::PayloadTooLarge
             | Self::Unauthorized
+            | Self::UnusableToken(_)
             | Self::AuthorizationTimeout
             | Self::Protocol
             | Self::NoRespondersWithoutHeaders
@@ -88,9 +94,16 @@ impl Refusal {
 impl From<liftbridge_gate::Refusal> for Refusal {
     /// The answer to a login that the gate has refused.
     fn from(refusal: liftbridge_gate::Refusal) -> Self {
+        if let liftbridge_gate::Refusal::Token(invalid) = refusal
+            && [InvalidToken::TOO_LONG, InvalidToken::GROUPS_LEFT_OUT].contains(&invalid)
+        {
+            return Self::UnusableToken(invalid);
+        }
         match refusal.kind() {
             RefusalKind::Unauthenticated | RefusalKind::Denied => Self::Unauthorized,
-            RefusalKind::Unavailable if matches!(refusal, liftbridge_gate::Refusal::TooMany { .. }) => {
+            RefusalKind::Unavailable
+                if matches!(refusal, liftbridge_gate::Refusal::TooMany { .. } | liftbridge_gate::Refusal::Full(_)) =>
+            {
                 Self::TooManyConnections
             }
             // Clients try again after this. After a second `Unauthorized`, some give up for good.

@@ -13,6 +13,7 @@ use bytes::{Buf, Bytes};
 use futures_util::future::BoxFuture;
 use liftbridge_auth::Action;
 use liftbridge_gate::{Caller, Gate, Need, Visitor};
+use liftbridge_pool::Pool;
 use tracing::debug;
 
 use crate::endpoint::authorization::Shown;
@@ -23,7 +24,7 @@ use crate::endpoint::message::Message;
 use crate::endpoint::metrics::Refused;
 use crate::endpoint::operation::{self, Next, Operation};
 use crate::endpoint::refusal::Refusal;
-use crate::endpoint::shared_budget::{Share, SharedBudget};
+use crate::endpoint::shared_budget::Share;
 use crate::endpoint::subject_tree::is_legal;
 use crate::endpoint::subscription::{Client, Subscription};
 use crate::endpoint::terms::Terms;
@@ -44,7 +45,7 @@ pub(crate) struct SessionConfig {
     pub(crate) limits: EndpointLimits,
     pub(crate) unanswered_pings_max: u32,
     /// The memory of all clients' subscriptions.
-    pub(crate) subscription_budget: Arc<SharedBudget>,
+    pub(crate) subscription_budget: Pool,
 }
 
 /// What has to happen after the operations that were at hand.
@@ -78,7 +79,7 @@ pub(crate) struct Session {
     options: ClientOptions,
     terms: Arc<Terms>,
     shown: Shown,
-    visitor: Visitor,
+    pub(crate) visitor: Visitor,
     /// `None` = the client has not logged in.
     admitted: Option<Admitted>,
     /// Whether the gate is checking the client's credentials.
@@ -112,7 +113,7 @@ impl Session {
             is_logging_in: false,
             is_greeted: false,
             has_old_info: false,
-            subscriptions: Subscriptions::new(Share::of(Arc::clone(&config.subscription_budget))),
+            subscriptions: Subscriptions::new(Share::of(&config.subscription_budget)),
             config,
             dispatcher: Dispatcher::new(shared.clone(), client.id),
             client,
@@ -201,7 +202,7 @@ impl Session {
         true
     }
 
-    /// Refuses the client: it takes too long to send a large message, and others wait for the memory.
+    /// Refuses the client: it takes too long to send a message, or its user has no room for it.
     pub(crate) fn on_overdue(&mut self) {
         self.refuse(Refusal::MessageTimeout);
     }
@@ -349,7 +350,7 @@ impl Session {
         match refusal {
             Refusal::TooManyConnections => self.shared.traffic.refused(Refused::Limit),
             _ if self.admitted.is_some() => {}
-            Refusal::Unauthorized | Refusal::AuthorizationTimeout => {
+            Refusal::Unauthorized | Refusal::UnusableToken(_) | Refusal::AuthorizationTimeout => {
                 self.shared.traffic.refused(Refused::Authorization)
             }
             _ if !self.is_admitted() => self.shared.traffic.refused(Refused::Authorization),

@@ -1,68 +1,60 @@
-//! Memory that all clients share for one purpose.
+//! The endpoint's own pools of memory, and one client's part of such a pool.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use liftbridge_auth::Owner;
+use liftbridge_pool::{Claim, Pool, Purpose};
 
-/// Each client may use this much without taking anything from the budget.
+/// Each client may use this much without taking anything from the pool.
 const FREE_BYTES: usize = 16 * 1024;
-/// Memory is taken and returned in steps of this size, so that the shared counter does not change with every
-/// message.
+/// Memory is taken and returned in steps of this size, so that the pool does not change with every message.
 const STEP_BYTES: usize = 64 * 1024;
 
-/// The memory for all clients together.
-#[derive(Debug)]
-pub(crate) struct SharedBudget {
-    free: AtomicUsize,
+/// The memory for messages that wait for clients.
+pub(crate) fn for_deliveries(bytes: usize) -> Pool {
+    let refusal = "the NATS clients of this user have too many unread messages";
+    Pool::of_bytes(Purpose { label: "nats_deliveries", refusal }, bytes)
 }
 
-impl SharedBudget {
-    /// A budget of `bytes` bytes.
-    pub(crate) fn new(bytes: usize) -> Self {
-        Self { free: AtomicUsize::new(bytes) }
-    }
+/// The memory for subscriptions.
+pub(crate) fn for_subscriptions(bytes: usize) -> Pool {
+    let refusal = "the NATS clients of this user have too many subscriptions";
+    Pool::of_bytes(Purpose { label: "nats_subscriptions", refusal }, bytes)
 }
 
-/// One client's part of the budget. Dropping it returns the memory.
+/// One client's part of a pool. Dropping it returns the memory.
 #[derive(Debug)]
-pub(crate) struct Share {
-    budget: Arc<SharedBudget>,
-    taken: usize,
-}
+pub(crate) struct Share(Claim);
 
 impl Share {
-    /// A part without any memory yet.
-    pub(crate) fn of(budget: Arc<SharedBudget>) -> Self {
-        Self { budget, taken: 0 }
+    /// A part without any memory yet, of a client that has not logged in.
+    pub(crate) fn of(pool: &Pool) -> Self {
+        Self(pool.claim(None))
     }
 
-    /// Takes memory until this part is enough for `bytes` bytes. Returns `false` if the budget does not have that
-    /// much left.
+    /// Counts it for this owner from now on.
+    pub(crate) fn belongs_to(&mut self, owner: &Owner) {
+        let (claim, size) = (self.0.pool().claim(Some(owner)), self.0.size());
+        self.0 = claim;
+        self.0.force(size);
+    }
+
+    /// Takes memory until this part is enough for `bytes` bytes. Returns `false` if its owner has no room for that.
+    #[inline]
     pub(crate) fn cover(&mut self, bytes: usize) -> bool {
-        let missing = bytes.saturating_sub(self.taken.saturating_add(FREE_BYTES));
-        if missing == 0 {
-            return true;
+        let has_room = needed_for(bytes) <= self.0.size() || self.0.try_resize(needed_for(bytes));
+        if !has_room {
+            self.0.refuse();
         }
-        let step = missing.next_multiple_of(STEP_BYTES);
-        let take = |free: usize| free.checked_sub(step);
-        let taken = self.budget.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok();
-        self.taken += if taken { step } else { 0 };
-        taken
+        has_room
     }
 
     /// Returns the memory that `bytes` bytes do not need.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
-        let needed = bytes.saturating_sub(FREE_BYTES).next_multiple_of(STEP_BYTES);
-        if needed < self.taken {
-            self.budget.free.fetch_add(self.taken - needed, Ordering::Relaxed);
-            self.taken = needed;
-        }
+        self.0.force(needed_for(bytes).min(self.0.size()));
     }
 }
 
-impl Drop for Share {
-    fn drop(&mut self) {
-        self.shrink_to(0);
-    }
+fn needed_for(bytes: usize) -> usize {
+    bytes.saturating_sub(FREE_BYTES).next_multiple_of(STEP_BYTES)
 }
 
 #[cfg(test)]
@@ -70,15 +62,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_little_is_free_for_each_share_and_the_rest_comes_from_the_common_budget() {
-        let budget = Arc::new(SharedBudget::new(2 * STEP_BYTES));
-        let [mut first, mut second] = [(); 2].map(|()| Share::of(Arc::clone(&budget)));
-        assert!(first.cover(FREE_BYTES + STEP_BYTES + 1));
+    fn a_little_is_free_for_each_client_and_the_rest_comes_from_its_users_part() {
+        let pool = for_deliveries(4 * STEP_BYTES);
+        let [mut first, mut second, mut other] = [(); 3].map(|()| Share::of(&pool));
+        other.belongs_to(&Owner::user("bob"));
+        assert!(first.cover(FREE_BYTES + 2 * STEP_BYTES + 1));
         assert!(second.cover(FREE_BYTES));
-        assert!(!second.cover(FREE_BYTES + 1), "the first has all of it");
+        assert!(!second.cover(FREE_BYTES + 1), "the first has all that one user gets");
+        assert!(other.cover(FREE_BYTES + 1));
+        drop(other);
         first.shrink_to(FREE_BYTES + STEP_BYTES);
         assert!(second.cover(FREE_BYTES + 1));
         drop((first, second));
-        assert_eq!(budget.free.load(Ordering::Relaxed), 2 * STEP_BYTES);
+        assert_eq!(pool.used(), 0);
     }
 }

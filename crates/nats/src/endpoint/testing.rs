@@ -20,7 +20,7 @@ use crate::endpoint::neighbours::Neighbours;
 use crate::endpoint::outbox::Outbox;
 use crate::endpoint::router::Router;
 use crate::endpoint::session::{Session, SessionConfig, Step};
-use crate::endpoint::shared_budget::SharedBudget;
+use crate::endpoint::shared_budget::{for_deliveries, for_subscriptions};
 use crate::endpoint::subscription::Client;
 use crate::endpoint::terms::CurrentTerms;
 use crate::testing::{open_gate, visitor};
@@ -99,7 +99,7 @@ impl Endpoint {
             neighbours: Arc::new(Neighbours::new(frames, Some(ADDRESS.into()))),
             traffic: Arc::new(Traffic::new()),
         };
-        let subscription_budget = Arc::new(SharedBudget::new(limits.subscription_bytes_of_all_max));
+        let subscription_budget = for_subscriptions(limits.subscription_bytes_of_all_max);
         let config = Arc::new(SessionConfig { gate, limits, unanswered_pings_max: 2, subscription_budget });
         let whole = EndpointConfig { authorization, ..EndpointConfig::new("") };
         let info = Info::new(&whole, SocketAddr::from(([127, 0, 0, 1], 4222)), ConnectUrls::default());
@@ -110,7 +110,7 @@ impl Endpoint {
     /// A client that has not sent anything.
     pub(crate) fn stranger(&mut self) -> Caller {
         self.clients += 1;
-        let outbox = Outbox::new(4096, Arc::new(SharedBudget::new(0)));
+        let outbox = Outbox::new(4096, &for_deliveries(0));
         let client = Arc::new(Client::new(self.clients, SocketAddr::from(([127, 0, 0, 1], 1)), outbox));
         let intake = Box::new(self.streams.clone());
         let terms = Arc::clone(self.terms.subscribe().known());

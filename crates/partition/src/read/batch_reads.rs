@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use liftbridge_auth::Owner;
 use liftbridge_commitlog::{Batch, ClientTimes, LogView, ReadError, TimeGoal, TimeSearch, TimedOffset};
 use liftbridge_types::{LeaderEpoch, Offset};
 use parking_lot::Mutex;
@@ -64,16 +65,17 @@ impl Partition {
         start: Offset,
         bytes_max: usize,
         client: ReadClient,
+        owner: Option<&Owner>,
     ) -> Result<ReadBatches, ReadFailure> {
         let (seen, view) = self.readable()?;
         let tombstones_from = tombstones_from(self.published_state(), &view);
         let (mut end, server) = (seen.high_watermark, &self.context.server);
         let (batches, share) = if let Some(batches) = view.read_tail(start, end, bytes_max) {
-            let share = server.read_budget.share(batches.iter().map(|batch| batch.bytes().len()).sum());
+            let share = server.read_budget.share(owner, batches.iter().map(|batch| batch.bytes().len()).sum());
             let count = if share.is_some() { batches.len() } else { 1 };
             (batches.into_iter().take(count).collect(), share)
         } else {
-            let share = server.read_budget.share(bytes_max);
+            let share = server.read_budget.share(owner, bytes_max);
             let bytes = if share.is_some() { bytes_max } else { READ_BYTES_MODEST };
             let Some(batches) = self.read_either_tier(&view, start, &mut end, bytes, client).await? else {
                 return Ok(ReadBatches { is_on_its_way: true, ..ReadBatches::default() });

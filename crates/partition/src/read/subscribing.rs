@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use liftbridge_auth::Owner;
 use liftbridge_commitlog::LogView;
+use liftbridge_pool::Claim;
 use liftbridge_types::Offset;
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::errors::SubscribeError;
 use crate::partition::Partition;
@@ -17,16 +18,29 @@ use crate::state::{RunState, StateSnapshot};
 impl Partition {
     /// Begins a subscription. It does not resume a paused partition, but fails. Cancel safe: nothing exists until
     /// it returns.
-    pub async fn subscribe(
+    pub async fn subscribe_for(
         self: &Arc<Self>,
+        owner: Option<&Owner>,
         start: StartPosition,
         stop: StopPosition,
         reverse: bool,
     ) -> Result<Subscription, SubscribeError> {
         self.readable()?;
         let limit = self.context.server.limits.subscriptions_max;
-        let permit = self.context.server.admit_subscription().ok_or(SubscribeError::TooManySubscriptions { limit })?;
+        let permit =
+            self.context.server.admit_subscription(owner).ok_or(SubscribeError::TooManySubscriptions { limit })?;
         self.begin_subscription(start, stop, reverse, Some(permit)).await
+    }
+
+    /// A subscription without an owner.
+    #[cfg(test)]
+    pub(crate) async fn subscribe(
+        self: &Arc<Self>,
+        start: StartPosition,
+        stop: StopPosition,
+        reverse: bool,
+    ) -> Result<Subscription, SubscribeError> {
+        self.subscribe_for(None, start, stop, reverse).await
     }
 
     /// The first committed offset at or after `start`, or the high watermark if there is none.
@@ -53,7 +67,7 @@ impl Partition {
         start: StartPosition,
         stop: StopPosition,
         reverse: bool,
-        permit: Option<OwnedSemaphorePermit>,
+        permit: Option<Claim>,
     ) -> Result<Subscription, SubscribeError> {
         let (seen, view) = self.readable()?;
         let bounds = self.bounds(&seen, &view);

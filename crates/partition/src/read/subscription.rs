@@ -12,10 +12,11 @@ use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 
+use liftbridge_auth::Owner;
 use liftbridge_commitlog::{Batch, BatchError, ForwardReader, LogView, ReadError, ReverseReader};
+use liftbridge_pool::Claim;
 use liftbridge_types::Offset;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 
 use crate::errors::{DamagedTier, SubscriptionEnd};
 use crate::partition::Partition;
@@ -51,8 +52,8 @@ pub struct Subscription {
     slow_start: SlowStart,
     /// Why it ended.
     end: Option<SubscriptionEnd>,
-    /// The permit under the limit on subscriptions; `None` = a subscription of the server itself.
-    _permit: Option<OwnedSemaphorePermit>,
+    /// Its place under the limit on subscriptions; `None` = a subscription of the server itself.
+    place: Option<Claim>,
 }
 
 /// What a subscription does when it has delivered all committed records.
@@ -66,8 +67,17 @@ enum AtEnd {
 #[derive(Debug)]
 struct Reading {
     span: Range<Offset>,
-    task: JoinHandle<(LogReader, Result<Fetched, ReadError>)>,
+    task: JoinHandle<Result<Finished, JoinError>>,
 }
+
+impl Drop for Reading {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// A read that has ended, and its reader for the next one.
+type Finished = (LogReader, Result<Fetched, ReadError>);
 
 /// The result of a read; `None` = there was no batch.
 type Fetched = Result<Option<Chunk>, BatchError>;
@@ -111,7 +121,7 @@ impl Subscription {
         view: LogView,
         generation: u64,
         range: ReadRange,
-        permit: Option<OwnedSemaphorePermit>,
+        place: Option<Claim>,
     ) -> Self {
         partition.published_state().count_subscription(true);
         let form = Form::Records { reverse: matches!(range, ReadRange::Reverse { .. }) };
@@ -128,8 +138,12 @@ impl Subscription {
             cold: ColdRead::default(),
             slow_start: SlowStart::default(),
             end: None,
-            _permit: permit,
+            place,
         }
+    }
+
+    fn owner(&self) -> Option<&Owner> {
+        self.place.as_ref().and_then(Claim::owner)
     }
 
     /// The partition it reads.
@@ -308,7 +322,7 @@ impl Subscription {
         Ok(delivery)
     }
 
-    /// Gets a chunk from memory, or starts to read one from the files. Cancel safe: it waits only for the permit.
+    /// Gets a chunk from memory, or starts to read one from the files. Cancel safe.
     async fn read(&mut self, span: Range<Offset>) -> Result<(), SubscriptionEnd> {
         if let Some(offset) = self.next_in_archive(&span) {
             return self.read_archive(offset, span).await;
@@ -317,21 +331,20 @@ impl Subscription {
         let form = self.form;
         let reverse = matches!(self.range, ReadRange::Reverse { .. });
         let bytes_target = form.read_bytes_target();
-        let budget = &self.partition.context.server.read_budget;
+        let server = &self.partition.context.server;
         if !reverse && let Some(batches) = self.view.read_tail(span.start, span.end, bytes_target) {
             self.reader = None;
-            let share = budget.share(bytes_of(&batches));
+            let share = server.read_budget.share(self.owner(), bytes_of(&batches));
             return self.take_in(&span, fetched(&span, form, batches, share));
         }
         self.partition.touch();
-        let permit = self.partition.context.server.admit_read().await;
-        // Batches that are read together share one piece of memory, so a single one of them may hold all of it.
-        let share = budget.share(bytes_target);
-        let bytes = if share.is_some() { bytes_target } else { READ_BYTES_MODEST };
         let (view, range, target) = (self.view.clone(), self.range, span.clone());
+        let (resources, owner) = (Arc::clone(server), self.owner().cloned());
         let reader = self.reader.take().filter(|reader| reader.continues(&range));
-        let task = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
+        let read = move |_permit| {
+            // Batches that are read together share one piece of memory, so a single one of them may hold all of it.
+            let share = resources.read_budget.share(owner.as_ref(), bytes_target);
+            let bytes = if share.is_some() { bytes_target } else { READ_BYTES_MODEST };
             let mut reader = reader.unwrap_or_else(|| LogReader::new(&view, &range));
             let batches = reader.read(target.end, bytes);
             // The chunk is built here and not where the read is awaited: a client can put that off for as long as
@@ -341,7 +354,19 @@ impl Subscription {
                 fetched(&target, form, batches, share)
             });
             (reader, fetched)
-        });
+        };
+        let task = match server.try_admit_read() {
+            Some(permit) => spawn_blocking(move || Ok(read(permit))),
+            // A task waits for the permit. Here it would be handed to a future that is not polled while its client
+            // reads nothing, and a few such clients would stop all reads.
+            None => {
+                let server = Arc::clone(server);
+                tokio::spawn(async move {
+                    let permit = server.admit_read().await;
+                    spawn_blocking(move || read(permit)).await
+                })
+            }
+        };
         self.reading = Some(Reading { span, task });
         Ok(())
     }
@@ -349,8 +374,8 @@ impl Subscription {
     /// Takes the result of a blocking read.
     async fn finish_reading(&mut self) -> Result<(), SubscriptionEnd> {
         let Some(reading) = &mut self.reading else { return Ok(()) };
-        let finished = (&mut reading.task).await;
-        let Some(Reading { span, .. }) = self.reading.take() else { return Ok(()) };
+        let (finished, span) = ((&mut reading.task).await.flatten(), reading.span.clone());
+        self.reading = None;
         // The runtime is shutting down, or the read panicked.
         let (reader, fetched) = finished.map_err(|error| SubscriptionEnd::Storage { reason: error.to_string() })?;
         // The files may have been removed during the read, and then the reader has skipped their records.

@@ -448,6 +448,25 @@ async fn a_subscription_ends_at_a_pause_even_if_it_looks_only_after_the_resumpti
 }
 
 #[tokio::test]
+async fn subscribers_that_stop_reading_keep_no_permit_to_read_files() {
+    let node = Node::new(Arc::new(MemoryVolume::new()), |config| config.tail_bytes_max = 0);
+    let partition = node.open(0);
+    publish(&partition, 1).await;
+    let busy = Vec::from_iter(std::iter::from_fn(|| node.host.server.try_admit_read()));
+    let mut stalled = Vec::new();
+    for _ in 0..CONCURRENT_READS_MAX {
+        let mut subscription = partition.subscribe(StartPosition::Latest, StopPosition::OnCancel, true).await.unwrap();
+        let mut next = Box::pin(async move { subscription.next().await });
+        assert!(tokio::time::timeout(Duration::ZERO, &mut next).await.is_err(), "it waits to be let read");
+        stalled.push(next);
+    }
+    drop(busy);
+    let mut eager = partition.subscribe(StartPosition::Latest, StopPosition::OnCancel, true).await.unwrap();
+    let read = tokio::time::timeout(Duration::from_secs(30), eager.next()).await;
+    assert_eq!(read.expect("the permits are free again").unwrap().len(), 1);
+}
+
+#[tokio::test]
 async fn a_pause_while_a_position_is_looked_up_refuses_the_subscription() {
     let node = Node::in_memory();
     let partition = node.open(0);

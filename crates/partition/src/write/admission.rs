@@ -2,35 +2,36 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use liftbridge_auth::Owner;
+use liftbridge_pool::{Claim, Pool, Purpose};
 
 /// What a waiting publish costs besides its payload: its place in a queue, and the answer it is owed. Without this,
 /// empty messages would cost nothing, and the queues would be unbounded.
 const PROPOSAL_OVERHEAD_BYTES: usize = 512;
+const PURPOSE: Purpose = Purpose { label: "admission", refusal: "waiting messages fill `limits.admission.bytes`" };
 
-/// The limit on waiting bytes. Publishers beyond it wait, in the order in which they came.
+/// The limit on waiting bytes. Publishers beyond it wait. Those of one user keep their order, and users take turns.
 #[derive(Clone, Debug)]
 pub struct Admission {
-    free: Arc<Semaphore>,
-    limit: u32,
+    pool: Pool,
+    limit: usize,
 }
 
 /// The permit for some waiting bytes. Its clones share one permit, which is given back with the last of them.
 #[must_use = "dropping it gives the bytes back"]
 #[derive(Clone, Debug)]
 pub struct AdmissionPermit {
-    _held: Arc<OwnedSemaphorePermit>,
+    _held: Option<Arc<Claim>>,
 }
 
 impl AdmissionPermit {
     /// A permit for no bytes.
     pub fn none() -> Self {
-        let none = Arc::new(Semaphore::new(0)).try_acquire_many_owned(0);
-        Self::of(none.expect("nothing is always free"))
+        Self { _held: None }
     }
 
-    fn of(held: OwnedSemaphorePermit) -> Self {
-        Self { _held: Arc::new(held) }
+    fn of(held: Claim) -> Self {
+        Self { _held: Some(Arc::new(held)) }
     }
 }
 
@@ -40,43 +41,41 @@ pub fn cost_bytes(payload_bytes: usize) -> usize {
 }
 
 impl Admission {
-    /// Creates a limit of `bytes`.
+    /// A limit of `bytes` for messages whose users are not known. It has no reserve.
     pub fn new(bytes: usize) -> Self {
-        let most = Semaphore::MAX_PERMITS.min(u32::MAX as usize);
-        let limit = u32::try_from(bytes.clamp(1, most)).unwrap_or(u32::MAX);
-        Self { free: Arc::new(Semaphore::new(limit as usize)), limit }
+        Self { pool: Pool::new(PURPOSE, bytes.max(1), 0), limit: bytes.max(1) }
     }
 
-    /// Waits until there is room for a message with this much payload. A message larger than the whole limit gets
-    /// through alone. Cancel safe: a publisher that stops waiting has taken nothing.
+    /// A limit of `bytes` that one user cannot fill.
+    pub(crate) fn of_users(bytes: usize) -> Self {
+        Self { pool: Pool::of_bytes(PURPOSE, bytes.max(1)), limit: bytes.max(1) }
+    }
+
+    /// Waits until there is room for a message of the server itself with this much payload. Cancel safe.
     pub async fn acquire(&self, payload_bytes: usize) -> AdmissionPermit {
-        self.acquire_cost(cost_bytes(payload_bytes)).await
+        self.acquire_cost(None, cost_bytes(payload_bytes)).await
     }
 
-    /// Waits until there is room for several messages, whose [`cost_bytes`] add up to `cost`. Cancel safe.
-    pub async fn acquire_cost(&self, cost: usize) -> AdmissionPermit {
-        if let Some(permit) = self.try_acquire_cost(cost) {
+    /// Waits until there is room for messages whose [`cost_bytes`] add up to `cost`. A cost above the whole limit gets
+    /// through alone. Cancel safe: a publisher that stops waiting has taken nothing.
+    pub async fn acquire_cost(&self, owner: Option<&Owner>, cost: usize) -> AdmissionPermit {
+        if let Some(permit) = self.try_acquire_cost(owner, cost) {
             return permit;
         }
-        let began = tokio::time::Instant::now();
-        let held = Arc::clone(&self.free).acquire_many_owned(self.permits(cost)).await;
+        let (began, mut held) = (tokio::time::Instant::now(), self.pool.claim(owner));
+        held.resize(cost.min(self.limit)).await;
         crate::metrics::stage("admission").record(began.elapsed());
-        AdmissionPermit::of(held.expect("the semaphore is never closed"))
+        AdmissionPermit::of(held)
     }
 
-    /// The same without waiting; `None` if there is no room now, or other publishers wait for it.
-    pub fn try_acquire_cost(&self, cost: usize) -> Option<AdmissionPermit> {
-        Arc::clone(&self.free).try_acquire_many_owned(self.permits(cost)).ok().map(AdmissionPermit::of)
-    }
-
-    /// The part of the limit that this cost takes. A cost above the limit takes all of it.
-    fn permits(&self, cost: usize) -> u32 {
-        u32::try_from(cost).unwrap_or(u32::MAX).min(self.limit)
+    /// The same without waiting; `None` if there is no room now, or other publishers of the owner wait for it.
+    pub fn try_acquire_cost(&self, owner: Option<&Owner>, cost: usize) -> Option<AdmissionPermit> {
+        self.pool.try_take(owner, cost.min(self.limit)).map(AdmissionPermit::of)
     }
 
     /// The bytes that wait now.
     pub(crate) fn waiting_bytes(&self) -> usize {
-        (self.limit as usize).saturating_sub(self.free.available_permits())
+        self.pool.used()
     }
 }
 
@@ -111,6 +110,14 @@ mod tests {
         let large = try_acquire(&admission, 1_000_000).await;
         assert!(large.is_some());
         assert!(try_acquire(&admission, 1).await.is_none());
+    }
+
+    #[test]
+    fn a_user_whose_messages_are_stuck_holds_up_no_other_user() {
+        let (admission, [ada, bob]) = (Admission::of_users(100_000), ["ada", "bob"].map(Owner::user));
+        let stuck = Vec::from_iter(std::iter::from_fn(|| admission.try_acquire_cost(Some(&ada), 1000)));
+        assert_eq!(stuck.len(), 75);
+        assert!(admission.try_acquire_cost(Some(&bob), 10_000).is_some());
     }
 
     #[tokio::test]

@@ -57,10 +57,10 @@ mod tests {
         times.appended(Offset::new(20), at(2));
         let mut committed =
             |end, now: u64| times.committed(Offset::new(end)).map(|it| now - it.appended.as_secs()).collect::<Vec<_>>();
-        assert_eq!(committed(9, 3), []);
+        assert_eq!(committed(9, 3), [0; 0]);
         assert_eq!(committed(19, 4), [3]);
         assert_eq!(committed(20, 5), [3]);
-        assert_eq!(committed(20, 6), []);
+        assert_eq!(committed(20, 6), [0; 0]);
     }
 
     #[test]

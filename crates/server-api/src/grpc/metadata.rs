@@ -1,5 +1,6 @@
 //! The calls that return metadata of brokers, streams and partitions.
 
+use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
 use liftbridge_auth::{Action, Authorized, Resource};
@@ -11,6 +12,17 @@ use super::admission::{Call, ask};
 use super::client_metadata::CLIENT_BYTES_MAX;
 use super::{ApiService, client_metadata, convert, status};
 
+/// The most streams, and the most groups, that one request may name. An unknown name takes far more in the answer.
+const NAMES_MAX: usize = 100_000;
+
+/// Keeps the first of equal names. Otherwise a small request could ask for a huge answer.
+fn distinct(mut names: Vec<String>) -> Result<Vec<String>, Status> {
+    let mut seen = HashSet::new();
+    names.retain(|name| seen.len() <= NAMES_MAX && seen.insert(name.clone()));
+    let too_many = || Status::invalid_argument(format!("a request may name {NAMES_MAX} streams and as many groups"));
+    if names.len() > NAMES_MAX { Err(too_many()) } else { Ok(names) }
+}
+
 impl ApiService {
     pub(super) async fn on_fetch_metadata(
         &self,
@@ -19,6 +31,7 @@ impl ApiService {
         let admitted = ask(&caller, Need::on_cluster(Action::FetchMetadata))?;
         let wants_everything = client_metadata::wants_everything(request.metadata());
         let wire = request.into_inner();
+        let wire = api::FetchMetadataRequest { streams: distinct(wire.streams)?, groups: distinct(wire.groups)? };
         // A stream or group that the client must not see looks like one that does not exist.
         let sees = |name: &str| caller.sees(Resource::stream(name));
         let mut answer = if wire.streams.is_empty() {

@@ -1,45 +1,100 @@
-//! Counts the bytes of a request body against a memory budget while a message in it is incomplete. It reads only the
-//! length of each message.
+//! Counts the bytes of a request body against its user's memory as they arrive, and gives an unfinished request a
+//! deadline. It reads only the length of each message.
+//!
+//! A call without room is refused. If it waited, its bytes would fill the window that all calls of a connection share.
 
-use std::task::{Context, Poll};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
+use liftbridge_pool::{Claim, Pace, TooSlow};
+use parking_lot::Mutex;
+use tokio::time::{Sleep, sleep_until};
 use tonic::Status;
 
-use super::request_budget::RequestShare;
+use super::status;
 use super::watched_body::{Polled, Watch, WatchedBody};
 
 /// Each message starts with a flag and its length.
 const PREFIX_BYTES: usize = 5;
 
-/// A body that must stay within a memory budget. It ends with an error when it exceeds the budget.
+/// A body that ends with an error when its user has no room for it, or when it is too slow.
 pub(super) type CountedBody<B> = WatchedBody<B, Count>;
 
-impl<B> CountedBody<B> {
-    /// A body whose bytes count against `share`.
-    pub(super) fn counted(share: RequestShare, body: B) -> Self {
-        Self::new(body, Count { share, unfinished: Unfinished::default() })
+/// Which of its bytes a call counts for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Keeps {
+    /// All of them: the request is in memory until it is answered.
+    All,
+    /// Those of the message that is arriving. A complete message counts in the admission.
+    Unfinished,
+    /// The most that [`Self::Unfinished`] has ever been, because the decoder keeps its buffer.
+    Largest,
+}
+
+/// The count of the bytes of one body.
+pub(super) struct Count {
+    claim: Arc<Mutex<Claim>>,
+    /// What the call takes without its body.
+    call_bytes: usize,
+    keeps: Keeps,
+    unfinished: Unfinished,
+    timeout: Duration,
+    /// Set once the server has had to wait for the rest of the request, or of the present message.
+    pace: Option<Pace>,
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl Count {
+    pub(super) fn new(claim: Arc<Mutex<Claim>>, keeps: Keeps, timeout: Duration) -> Self {
+        let call_bytes = claim.lock().size();
+        Self { claim, call_bytes, keeps, unfinished: Unfinished::default(), timeout, pace: None, timer: None }
+    }
+
+    fn take(&mut self, data: &[u8]) -> Result<(), Status> {
+        let (mut claim, at_hand) = (self.claim.lock(), self.unfinished.bytes() + data.len());
+        let size = match self.keeps {
+            Keeps::All => claim.size() + data.len(),
+            Keeps::Unfinished => self.call_bytes + at_hand,
+            Keeps::Largest => claim.size().max(self.call_bytes + at_hand),
+        };
+        if !claim.try_resize(size) {
+            return Err(status::refused(claim.refuse().into()));
+        }
+        self.unfinished.advance(data);
+        self.pace.take_if(|_| self.keeps != Keeps::All && self.unfinished.bytes() < at_hand);
+        self.pace.iter_mut().for_each(|pace| pace.on_bytes(data.len()));
+        Ok(())
+    }
+
+    fn poll_deadline(&mut self, context: &mut Context<'_>) -> Poll<Status> {
+        if self.keeps == Keeps::Unfinished {
+            // The decoder asks for more only when it has no complete message left.
+            self.claim.lock().force(self.call_bytes + self.unfinished.bytes());
+        }
+        if self.keeps != Keeps::All && self.unfinished.bytes() == 0 {
+            return Poll::Pending;
+        }
+        let deadline = self.pace.get_or_insert_with(|| Pace::new(self.timeout)).deadline();
+        // The deadline only moves on. So the timer is set again when it rings, and not for each frame.
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
+        loop {
+            ready!(timer.as_mut().poll(context));
+            if timer.deadline() >= deadline {
+                return Poll::Ready(Status::deadline_exceeded(TooSlow::of(self.claim.lock().owner()).to_string()));
+            }
+            timer.as_mut().reset(deadline);
+        }
     }
 }
 
-/// The count of the bytes of an incomplete message.
-pub(super) struct Count {
-    share: RequestShare,
-    unfinished: Unfinished,
-}
-
 impl Watch for Count {
-    fn on_polled(&mut self, polled: Polled, _: &mut Context<'_>) -> Polled {
-        // The decoder asks for more only when it has no complete message left. Reducing the share always succeeds.
-        let _ = self.share.resize(self.unfinished.bytes());
-        if let Poll::Ready(Some(Ok(frame))) = &polled
-            && let Some(data) = frame.data_ref()
-        {
-            if !self.share.resize(self.share.held_bytes() + data.len()) {
-                return Poll::Ready(Some(Err(Status::unavailable(
-                    "too much of unfinished requests is held already: finish some before beginning others",
-                ))));
-            }
-            self.unfinished.advance(data);
+    fn on_polled(&mut self, polled: Polled, context: &mut Context<'_>) -> Polled {
+        match &polled {
+            Poll::Pending => return self.poll_deadline(context).map(|status| Some(Err(status))),
+            Poll::Ready(Some(Ok(frame))) => frame.data_ref().map_or(Ok(()), |data| self.take(data))?,
+            Poll::Ready(_) => {}
         }
         polled
     }
@@ -89,14 +144,14 @@ impl Unfinished {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::VecDeque;
     use std::convert::Infallible;
-    use std::pin::Pin;
+    use std::pin::pin;
 
-    use bytes::Bytes;
-    use hyper::body::{Body, Frame};
+    use futures_util::{StreamExt as _, stream};
+    use hyper::body::Body as _;
+    use liftbridge_pool::{Pool, Purpose};
+    use tonic::Code;
 
-    use super::super::request_budget::RequestBudget;
     use super::*;
 
     fn message(bytes: u32) -> Vec<u8> {
@@ -122,43 +177,43 @@ mod tests {
         }
     }
 
-    /// A body with these frames.
-    struct Frames(VecDeque<Bytes>);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
-    impl Body for Frames {
-        type Data = Bytes;
-        type Error = Infallible;
-
-        fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-            Poll::Ready(self.0.pop_front().map(|data| Ok(Frame::data(data))))
-        }
+    /// A body with these frames, which then stalls.
+    fn body(pool: &Pool, keeps: Keeps, frames: &[&[u8]]) -> CountedBody<axum::body::Body> {
+        let frames = Vec::from_iter(frames.iter().map(|frame| Ok::<_, Infallible>(frame.to_vec())));
+        let count = Count::new(Arc::new(Mutex::new(pool.claim(None))), keeps, TIMEOUT);
+        CountedBody::new(axum::body::Body::from_stream(stream::iter(frames).chain(stream::pending())), count)
     }
 
-    fn poll(body: &mut CountedBody<Frames>) -> Polled {
-        Pin::new(body).poll_frame(&mut Context::from_waker(std::task::Waker::noop()))
+    /// The status with which a body ends within an hour.
+    async fn end_of(body: &mut CountedBody<axum::body::Body>) -> Option<Code> {
+        let frames = stream::poll_fn(|context| Pin::new(&mut *body).poll_frame(context));
+        let errors = frames.filter_map(|frame| std::future::ready(frame.err()));
+        Some(tokio::time::timeout(Duration::from_hours(1), pin!(errors).next()).await.ok()??.code())
     }
 
-    #[test]
-    fn half_sent_messages_are_refused_beyond_the_bound_and_whole_ones_never() {
-        const FRAME: u32 = 1024 * 1024;
-        let connection = RequestBudget::new(0).connection();
-        let frame = Bytes::from(message(FRAME - 5));
-        let mut sound = CountedBody::counted(connection.share(), Frames(vec![frame; 1000].into()));
-        for _ in 0..1000 {
-            assert!(matches!(poll(&mut sound), Poll::Ready(Some(Ok(_)))));
-        }
-        assert!(matches!(poll(&mut sound), Poll::Ready(None)));
+    fn pool(bytes: usize) -> Pool {
+        Pool::new(Purpose { label: "test", refusal: "full" }, bytes, 0)
+    }
 
-        let half = Bytes::from(message(FRAME)).slice(..FRAME as usize);
-        let begin = || {
-            CountedBody::counted(connection.share(), Frames(vec![half.clone(), Bytes::from_static(b"rest!")].into()))
-        };
-        let mut begun: Vec<CountedBody<Frames>> = (0..64).map(|_| begin()).collect();
-        assert!(begun.iter_mut().all(|body| matches!(poll(body), Poll::Ready(Some(Ok(_))))));
-        let mut one_more = begin();
-        let Poll::Ready(Some(Err(refused))) = poll(&mut one_more) else { panic!("it is let in") };
-        assert_eq!(refused.code(), tonic::Code::Unavailable);
-        begun.pop();
-        assert!(matches!(poll(&mut begin()), Poll::Ready(Some(Ok(_)))), "a body that has ended holds nothing");
+    #[tokio::test(start_paused = true)]
+    async fn a_call_holds_what_has_arrived_and_never_what_was_announced() {
+        let (pool, whole, huge) = (pool(1000), message(295), message(1 << 20));
+        for (keeps, held) in [(Keeps::All, 610), (Keeps::Unfinished, 10), (Keeps::Largest, 300)] {
+            let mut body = body(&pool, keeps, &[&whole, &whole, &huge[..10]]);
+            let began = tokio::time::Instant::now();
+            assert_eq!(end_of(&mut body).await, Some(Code::DeadlineExceeded));
+            assert_eq!((pool.used(), began.elapsed()), (held, TIMEOUT));
+        }
+        assert_eq!(pool.used(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_publishing_call_may_be_idle_and_send_any_number_of_messages_that_fit() {
+        let (pool, whole) = (pool(1000), message(995));
+        assert_eq!(end_of(&mut body(&pool, Keeps::Largest, &[&whole[..]; 100])).await, None);
+        assert_eq!(end_of(&mut body(&pool, Keeps::Largest, &[&message(996)])).await, Some(Code::Unavailable));
+        assert_eq!(end_of(&mut body(&pool, Keeps::All, &[])).await, Some(Code::DeadlineExceeded));
     }
 }

@@ -1,5 +1,6 @@
 //! HTTP/2 connections that carry the API: their limits, and the routing to the services.
 
+use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,8 +9,10 @@ use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use liftbridge_auth::TOKEN_ROOM_BYTES;
 use liftbridge_broker::ConnectionId;
-use liftbridge_gate::{Door, Gate};
+use liftbridge_gate::{Caller, Door, Gate, Visitor};
+use liftbridge_pool::Place;
 use liftbridge_proto::api::api_server::ApiServer;
 use liftbridge_proto::v1::access_server::AccessServer;
 use liftbridge_proto::v1::admin_server::AdminServer;
@@ -31,12 +34,10 @@ use tracing::debug;
 use super::admission::log_in;
 use super::arriving_body::ArrivingBody;
 use super::auth::SASL_BYTES_MAX;
+use super::call_memory::{CallMemory, ConnectionMemory};
 use super::producers::PRODUCERS_REQUEST_BYTES_MAX;
 use super::publish_async::PublishAsyncRoute;
 use super::read::{READ_PATH, serve_read};
-use super::refuse::{REFUSAL, refuse};
-use super::request_body::CountedBody;
-use super::request_budget::RequestBudget;
 use super::socket::Socket;
 use super::subscribe::SubscribeRoute;
 use super::{ApiService, flatbuffers, status};
@@ -45,13 +46,14 @@ use crate::http2::Http2Bounds;
 use crate::lifetime::Lifetime;
 use crate::listener::Serve;
 use crate::ping_watch::{PING_INTERVAL, PING_TIME_MAX};
+use crate::valve::Hold;
 
 /// How many calls one connection may have at the same time. A Go client has one connection to a server, and calls
 /// above this limit silently wait. So the limit allows all subscriptions that a server accepts by default, and other
 /// calls besides. Then a client with one subscription too many gets an error.
 const CALLS_MAX: u32 = 65_536 + 8192;
-/// The windows limit what a call holds before the server reads it. After that, the [`RequestBudget`] does.
-pub(super) const BOUNDS: Http2Bounds = Http2Bounds {
+/// The windows limit what a call holds before the server reads it. After that, its user's memory does.
+const BOUNDS: Http2Bounds = Http2Bounds {
     streams_max: CALLS_MAX,
     stream_window_bytes: 1024 * 1024,
     connection_window_bytes: 4 * 1024 * 1024,
@@ -71,7 +73,6 @@ pub(crate) struct GrpcServer {
     /// The routes of calls whose messages are FlatBuffers.
     flatbuffers: Routes,
     health: Health,
-    budget: Arc<RequestBudget>,
     /// The path of `PublishAsync`. The messages of this call arrive for as long as its client wants.
     publish_async: Arc<str>,
     /// How many connections there have been so far.
@@ -104,8 +105,7 @@ impl GrpcServer {
         let path = PublishAsyncRoute::path();
         let router = router.route_service(&path, publish_async).route_service(&SubscribeRoute::path(), subscribe);
         let routes = Routes::from(router.route_service(READ_PATH, read)).prepare();
-        let budget = RequestBudget::new(request_bytes_max);
-        Self { gate, routes, flatbuffers, health, budget, publish_async: path.into(), connections: Arc::default() }
+        Self { gate, routes, flatbuffers, health, publish_async: path.into(), connections: Arc::default() }
     }
 
     /// Sets whether the health service reports the server as ready.
@@ -128,11 +128,8 @@ impl Health {
 
 impl Serve for GrpcServer {
     async fn serve(&self, connection: Connection, lifetime: Lifetime) {
-        let visitor = connection.visit(&self.gate, Door::Grpc);
-        if let Some(refusal) = visitor.refusal() {
-            return refuse(connection, lifetime, &refusal.to_string()).await;
-        }
-        let budget = self.budget.connection();
+        let (visitor, valve) = (connection.visit(&self.gate, Door::Grpc), connection.valve());
+        let memory = ConnectionMemory::new(visitor.clone());
         let connection_number = self.connections.fetch_add(1, Ordering::Relaxed);
         // Dropped when the connection ends.
         let open = Arc::new(());
@@ -141,35 +138,60 @@ impl Serve for GrpcServer {
         let stopping = lifetime.stopping.child_token();
         let service = service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(ConnectionId::new(connection_number, &open));
-            // The messages of `PublishAsync` never arrive completely. That call handles the server's stop itself.
-            let arrives = *request.uri().path() != *self.publish_async;
-            let request = request.map(|body| match arrives {
-                true => Body::new(CountedBody::counted(budget.share(), ArrivingBody::until(stopping.clone(), body))),
-                false => Body::new(CountedBody::counted(budget.share(), body)),
+            let hold = valve.on_call();
+            let call = memory.begin(request).map(|(memory, request)| {
+                // The messages of `PublishAsync` never arrive completely. That call handles the server's stop itself.
+                let arrives = *request.uri().path() != *self.publish_async;
+                let request = request.map(|body| match arrives {
+                    true => Body::new(ArrivingBody::until(stopping.clone(), body)),
+                    false => Body::new(body),
+                });
+                let is_flat = flatbuffers::is_asked_for(request.headers());
+                let routes = if is_flat { &self.flatbuffers } else { &self.routes };
+                (Call { visitor: visitor.clone(), routes: routes.clone(), memory }, request)
             });
-            let routes = if flatbuffers::is_asked_for(request.headers()) { &self.flatbuffers } else { &self.routes };
-            let (routes, visitor, (mut head, body)) = (routes.clone(), visitor.clone(), request.into_parts());
             async move {
-                match log_in(&visitor, head.uri.path(), &head.headers).await {
-                    Ok(Some(caller)) => drop(head.extensions.insert(caller)),
-                    Ok(None) => drop(head.extensions.insert(visitor)),
+                let (call, request) = match call {
+                    Ok(call) => call,
                     Err(refusal) => return Ok(status::refused(refusal).into_http()),
-                }
-                routes.oneshot(Request::from_parts(head, body)).await.map(blame_the_client_for_oversize)
+                };
+                call.answer(request, hold).await
             }
         });
         let calls = TaskTracker::new();
-        let (socket, flusher) = Socket::new(connection);
-        let builder = BOUNDS.server(&lifetime.tasks, &calls);
+        let (socket, flusher) = Socket::new(connection, valve.clone());
+        let mut builder = BOUNDS.server(&lifetime.tasks, &calls);
+        builder.http2().max_header_list_size(TOKEN_ROOM_BYTES.try_into().unwrap_or(u32::MAX));
         let served = builder.serve_connection(TokioIo::new(socket), service);
-        if let Err(error) = flusher.run(lifetime.until_stopped(served, &calls)).await {
+        if let Err(error) = flusher.run(lifetime.until_dismissed(&visitor, &valve, served, &calls)).await {
             // Clients disconnect all the time, so this is not worth a warning.
             debug!(%error, "connection broke");
         }
     }
+}
 
-    async fn refuse(&self, connection: Connection, lifetime: Lifetime) {
-        refuse(connection, lifetime, REFUSAL).await;
+/// A call that has its memory.
+struct Call {
+    visitor: Visitor,
+    routes: Routes,
+    memory: CallMemory,
+}
+
+impl Call {
+    async fn answer(self, request: Request<Body>, hold: Hold) -> Result<Response<Body>, Infallible> {
+        let (Self { visitor, routes, memory }, (mut head, body)) = (self, request.into_parts());
+        // A stranger's messages would pile up while its password is checked. A user's other calls must go on meanwhile.
+        let hold = visitor.place().is_some_and(Place::is_stranger).then_some(hold);
+        let caller = log_in(&visitor, head.uri.path(), &head.headers).await;
+        drop(hold);
+        let handed_over = |caller: Caller| memory.hand_over(&visitor, &caller).map(|()| caller);
+        match caller.and_then(|caller| caller.map(handed_over).transpose()) {
+            Ok(Some(caller)) => drop(head.extensions.insert(caller)),
+            Ok(None) => drop(head.extensions.insert(visitor)),
+            Err(refusal) => return Ok(status::refused(refusal).into_http()),
+        }
+        let response = routes.oneshot(Request::from_parts(head, body)).await?;
+        Ok(memory.answer(blame_the_client_for_oversize(response)))
     }
 }
 

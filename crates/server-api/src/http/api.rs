@@ -92,16 +92,6 @@ pub(super) fn routes(api: Option<Arc<Api>>) -> Router {
     router.layer(middleware::from_fn_with_state(Arc::clone(&api), guard)).fallback(unknown).with_state(api)
 }
 
-/// The routes for a connection above the limit.
-pub(super) fn routes_when_full(api: Option<Arc<Api>>) -> Router {
-    let router = Router::new().fallback(async |request: Request| {
-        let refusal =
-            Refusal::unavailable("too many connections: close some, or raise `limits.connections` of the server");
-        read::refuse_for_now(request.headers(), refusal)
-    });
-    api.into_iter().fold(router, |router, api| router.layer(middleware::from_fn_with_state(api, guard)))
-}
-
 async fn guard(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let (origin, mut answer) = match api.browsers.admit(&request) {
         Err(refusal) => (None, refusal.into_response()),

@@ -7,6 +7,7 @@ mod access;
 mod call;
 mod changes;
 mod cluster;
+mod cookies;
 mod foreign_pages;
 mod groups;
 mod messages;
@@ -21,7 +22,7 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{any, get};
 use liftbridge_gate::Gate;
-use tokio::sync::Semaphore;
+use liftbridge_pool::{Pool, Purpose};
 
 use super::context::Api;
 use super::refusal::{Code, Refusal, json_line};
@@ -30,6 +31,7 @@ use call::Call;
 
 /// How many live views there may be at once.
 const LIVE_VIEWS_MAX: usize = 16;
+const LIVE_VIEWS: Purpose = Purpose { label: "live_views", refusal: "too many live views are open: close one" };
 
 macro_rules! files {
     ($($name:literal),*) => { &[$(($name, include_str!(concat!("console/pages/", $name)))),*] };
@@ -70,7 +72,7 @@ pub(crate) struct Console {
     inspector: Arc<Inspector>,
     is_on_loopback: bool,
     is_encrypted: bool,
-    live_views: Arc<Semaphore>,
+    live_views: Pool,
 }
 
 impl Console {
@@ -81,7 +83,7 @@ impl Console {
         gate: Gate,
         inspector: Arc<Inspector>,
     ) -> Self {
-        let live_views = Arc::new(Semaphore::new(LIVE_VIEWS_MAX));
+        let live_views = Pool::of_places(LIVE_VIEWS, LIVE_VIEWS_MAX);
         Self { hosts, api, gate, inspector, is_on_loopback, is_encrypted, live_views }
     }
 }
@@ -114,8 +116,8 @@ async fn try_answer(console: &Console, request: Request) -> Result<Response, Ref
     let value = match (&head.method, path.strip_prefix("api/")) {
         (&Method::GET, None) => return file(path),
         (&Method::POST, Some("login")) => return session::log_in(console, &head, body).await,
-        (&Method::POST, Some("renew")) => return session::renew(console, &head).await,
-        (&Method::POST, Some("logout")) => return Ok(session::log_out(console)),
+        (&Method::POST, Some("renew")) => return session::renew(console, &head, body).await,
+        (&Method::POST, Some("logout")) => return Ok(session::log_out(console, &head, body).await),
         (&Method::POST, Some(name)) => changes::change(&Call::new(console, &head).await?, name, body).await?,
         (&Method::GET, Some(name)) => {
             let call = Call::new(console, &head).await?;

@@ -8,10 +8,10 @@ use axum::http::request::Parts;
 use liftbridge_auth::{Action, Limit};
 use liftbridge_broker::{Broker, StreamOutline};
 use liftbridge_gate::Need;
+use liftbridge_pool::{Pool, Purpose};
 use percent_encoding::percent_decode_str;
-use tokio::sync::{Semaphore, SetOnce};
+use tokio::sync::SetOnce;
 
-use super::body_room::BodyRoom;
 use super::browsers::{Browsers, Origin};
 use super::login::Asker;
 use super::refusal::Refusal;
@@ -23,8 +23,12 @@ const STARTING_PATIENCE: Duration = Duration::from_secs(1);
 pub(super) const DELAY_MAX: Duration = Duration::from_secs(1);
 /// How many readers may hold a whole read of the log, which has about 256 KiB. The others hold a few messages.
 const WHOLE_READS_MAX: usize = 128;
+const WHOLE_READS: Purpose = Purpose { label: "http_reads", refusal: "too many readers hold a whole read" };
 /// Streams with the same hash share a counter of their turns.
 const TURN_COUNTERS: usize = 251;
+
+const BODIES: Purpose =
+    Purpose { label: "http_bodies", refusal: "the bodies of other requests fill `limits.http.bytes`" };
 
 /// The settings of the HTTP API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,8 +46,8 @@ pub(crate) struct Api {
     pub(super) lifetime: Lifetime,
     pub(super) browsers: Browsers,
     pub(super) message_bytes_max: usize,
-    pub(super) body_room: BodyRoom,
-    pub(super) whole_reads: Arc<Semaphore>,
+    pub(super) bodies: Pool,
+    pub(super) whole_reads: Pool,
     turns: [AtomicU32; TURN_COUNTERS],
 }
 
@@ -59,9 +63,9 @@ impl Api {
             backend,
             lifetime,
             message_bytes_max,
-            body_room: BodyRoom::new(config.body_bytes_max),
+            bodies: Pool::of_bytes(BODIES, config.body_bytes_max),
             browsers: Browsers::new(config.origins, is_on_loopback),
-            whole_reads: Arc::new(Semaphore::new(WHOLE_READS_MAX)),
+            whole_reads: Pool::of_places(WHOLE_READS, WHOLE_READS_MAX),
             turns: std::array::from_fn(|_| AtomicU32::new(0)),
         }
     }

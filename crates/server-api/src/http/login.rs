@@ -9,11 +9,13 @@ use serde_json::json;
 
 use super::context::Api;
 use super::refusal::{Refusal, json_line};
+use crate::valve::{Hold, ValveHandle};
 
 /// A request's client before its login.
 #[derive(Clone, Debug)]
 pub(super) struct Asker {
     visitor: Option<Visitor>,
+    valve: Option<ValveHandle>,
     credentials: Option<Credentials>,
     client_id: Option<String>,
 }
@@ -31,11 +33,28 @@ impl Asker {
                 .or_else(|| text("x-api-key").filter(|key| !key.is_empty()).map(Credentials::token))
                 .or_else(|| parameter("access_token").map(Credentials::Token))
                 .or_else(|| Some(Credentials::password(&parameter("u")?, &parameter("p")?)));
-        Self { visitor: head.extensions.get().cloned(), credentials, client_id: text(CLIENT_ID).map(str::to_owned) }
+        Self {
+            visitor: head.extensions.get().cloned(),
+            valve: head.extensions.get().cloned(),
+            credentials,
+            client_id: text(CLIENT_ID).map(str::to_owned),
+        }
     }
 
     pub(super) async fn log_in(&self) -> Result<Caller, Refusal> {
+        let _hold = self.hold();
         Ok(self.visitor()?.caller(self.credentials.as_ref(), self.client_id.as_deref()).await?)
+    }
+
+    /// The same for a probe, which a full server must still answer.
+    pub(super) async fn log_in_to_probe(&self) -> Result<Caller, Refusal> {
+        let _hold = self.hold();
+        Ok(self.visitor()?.probing_caller(self.credentials.as_ref(), self.client_id.as_deref()).await?)
+    }
+
+    /// Keeps a stranger's bodies from piling up while its password is checked.
+    pub(super) fn hold(&self) -> Option<Hold> {
+        self.valve.as_ref().map(ValveHandle::on_call)
     }
 
     pub(super) fn visitor(&self) -> Result<&Visitor, Refusal> {
@@ -49,7 +68,7 @@ pub(super) async fn token(api: &Api, head: &Parts) -> Result<Response, Refusal> 
     let asker = Asker::of(head);
     let credentials =
         asker.credentials.as_ref().ok_or(liftbridge_gate::Refusal::Malformed("a token is given for `Basic`"))?;
-    let visitor = asker.visitor()?;
+    let (visitor, _hold) = (asker.visitor()?, asker.hold());
     let Token { text, expires_at } = visitor.token_for(&visitor.log_in(credentials).await?).await?;
     Ok(json_line(StatusCode::OK, &json!({ "token": text, "expires_at": expires_at })))
 }

@@ -29,6 +29,6 @@ pub(super) async fn metrics(State(state): State<HttpState>, head: Parts) -> Resp
 }
 
 async fn admit(head: &Parts) -> Result<(), Refusal> {
-    Asker::of(head).log_in().await?.ask(Need::on_cluster(Action::ViewMetrics))?;
+    Asker::of(head).log_in_to_probe().await?.ask(Need::on_cluster(Action::ViewMetrics))?;
     Ok(())
 }

@@ -90,12 +90,15 @@ pub(super) async fn ingest(
     body: &mut RequestBody,
 ) -> Result<Report, Refusal> {
     let _server_waits = api.lifetime.publishes.token();
-    let caller: Caller = api.caller(&Asker::of(head)).await?;
+    let asker = Asker::of(head);
+    let caller: Caller = api.caller(&asker).await?;
     let stream = caller.outline(Action::Publish, stream).await?;
     plan.check_against(&stream)?;
     caller.wait_for_turn(Limit::Produce).await?;
     let mut payment = Payment::new(&caller);
-    let held = HeldBody::read(api, body).await.and_then(|held| plan.check_start(&held).map(|()| held));
+    let held = HeldBody::read(api, asker.visitor()?, caller.gate.owner(), body)
+        .await
+        .and_then(|held| plan.check_start(&held).map(|()| held));
     let is_at_fault = |refusal: &Refusal| refusal.code != Code::Unavailable;
     let mut held = held.inspect_err(|it| payment.pay_refused(if is_at_fault(it) { body.plain_bytes() } else { 0 }))?;
     let count_rows = |outcome, count| {
@@ -141,7 +144,7 @@ pub(super) async fn ingest(
 async fn check_rows(
     plan: &Plan,
     routing: Routing<'_>,
-    held: &HeldBody<'_>,
+    held: &HeldBody,
     parser: &mut Parser,
     (sent_bytes, owner): (u64, &Owner),
 ) -> Result<(), Refusal> {
@@ -173,7 +176,7 @@ async fn check_rows(
 async fn pass_rows(
     parser: &mut Parser,
     routing: Routing<'_>,
-    held: &mut HeldBody<'_>,
+    held: &mut HeldBody,
     body: &mut RequestBody,
     storing: &mut Storing<'_>,
 ) -> Result<(), Refusal> {

@@ -11,13 +11,11 @@ mod source;
 
 use std::sync::Arc;
 
-use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 
 use super::context::Api;
 use super::parameters::Known;
-use super::refusal::Refusal;
 pub(super) use request::ReadRequest;
 use request::Way;
 
@@ -36,10 +34,4 @@ pub(super) async fn read(api: Arc<Api>, known: Known, head: Parts) -> Response {
         (Way::Events, Ok(request)) => events::events(api, request).await,
     };
     answer.into_response()
-}
-
-/// The answer to a request that should come again later. A browser never reopens an event stream that was refused, so
-/// it gets one that ends at once.
-pub(super) fn refuse_for_now(headers: &HeaderMap, refusal: Refusal) -> Response {
-    if Way::of(headers) == Way::Events { events::come_again() } else { refusal.into_response() }
 }

@@ -202,6 +202,12 @@ impl From<liftbridge_gate::Refusal> for Refusal {
     }
 }
 
+impl From<liftbridge_pool::Full> for Refusal {
+    fn from(full: liftbridge_pool::Full) -> Self {
+        Self::unavailable(full.to_string())
+    }
+}
+
 impl From<DecompressError> for Refusal {
     fn from(error: DecompressError) -> Self {
         match error {
@@ -246,6 +252,9 @@ impl From<&PublishError> for Refusal {
             | E::OutOfSequence { .. }
             | E::SequenceForgotten { .. }
             | E::Fenced
+            | E::ProducerOfAnother
+            | E::EpochNotGiven
+            | E::EpochAhead
             | E::UnknownProducer
             | E::TooManyProducers
             | E::PartlyStored => Code::BadRow,

@@ -1,12 +1,14 @@
-//! The body of an answer. Its request counts as running until the client has received all of the answer.
+//! A request counts as running, and against its user's memory, until the client has received all of the answer.
 
-use std::pin::Pin;
-use std::task::{Context, Poll};
-
-use axum::body::Body;
-use bytes::Bytes;
-use hyper::body::{Frame, SizeHint};
+use axum::body::{Body, HttpBody as _};
+use axum::http::{Method, Request};
+use axum::response::{IntoResponse as _, Response};
+use liftbridge_gate::Visitor;
+use liftbridge_pool::Claim;
 use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use super::refusal::Refusal;
+use crate::counted_answer::{CountedAnswer, Turn, WhenFull, call_bytes};
 
 /// Keeps the connection of a request counted. A WebSocket holds it, because it outlives its request.
 #[derive(Clone, Debug)]
@@ -20,33 +22,41 @@ impl ConnectionInUse {
     }
 }
 
-/// The body of an answer whose request is still counted.
+/// A request that has its memory.
 #[derive(Debug)]
 pub(super) struct UnderWay {
-    body: Body,
-    _request: TaskTrackerToken,
+    visitor: Visitor,
+    claim: Claim,
+    turn: Turn,
+    /// Whether the request changes nothing, so that its answer can be replaced by a refusal.
+    is_read: bool,
+    request: TaskTrackerToken,
 }
 
 impl UnderWay {
-    /// The body of the answer to `request`.
-    pub(super) fn new(body: Body, request: TaskTrackerToken) -> Self {
-        Self { body, _request: request }
-    }
-}
-
-impl hyper::body::Body for UnderWay {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.get_mut().body).poll_frame(context)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+    pub(super) fn begin<B>(
+        head: &Request<B>,
+        visitor: &Visitor,
+        turn: &Turn,
+        request: TaskTrackerToken,
+    ) -> Result<Self, Refusal> {
+        let mut claim = visitor.claim();
+        if !claim.try_resize(call_bytes(head)) {
+            return Err(claim.refuse().into());
+        }
+        Ok(Self { visitor: visitor.clone(), claim, turn: turn.clone(), is_read: head.method() == Method::GET, request })
     }
 
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+    /// Makes the answer count. The client has logged in by now, so the answer is its user's.
+    pub(super) fn answer(self, answer: Response) -> Response {
+        let (Self { visitor, claim, turn, is_read, request }, size) = (self, answer.size_hint().exact());
+        let mut pieces = visitor.claim();
+        // A stream counts in the limit of subscriptions.
+        let (when_full, claim) =
+            if size.is_some() { (WhenFull::Send, Some(claim)) } else { (WhenFull::Wait(turn), None) };
+        if is_read && size.is_some_and(|size| !pieces.try_resize(size.try_into().unwrap_or(usize::MAX))) {
+            return Refusal::from(pieces.refuse()).into_response();
+        }
+        answer.map(|body| Body::new(CountedAnswer::new(body, pieces.another(), when_full, (claim, request))))
     }
 }

@@ -39,8 +39,10 @@ impl Fixture {
         let config = ListenerConfig {
             name: "test",
             protocol: Protocol::Http2,
-            connections_max,
-            refused_max: 0,
+            entrance: Entrance::by_address(
+                liftbridge_pool::Purpose { label: "test", refusal: "full" },
+                connections_max,
+            ),
             refusal: REFUSAL,
             tls,
         };

@@ -19,6 +19,7 @@ use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::TokioIo;
 use liftbridge_auth::Identity;
+use liftbridge_pool::{Pool, Purpose};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::peer_client::PeerClient;
 use liftbridge_proto::v1::peer_greeting_client::PeerGreetingClient;
@@ -48,6 +49,10 @@ use crate::peer::{BOUNDS, CALLS_MAX, CLIENTS_READS_MAX};
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
 /// How many calls on behalf of clients may run at the same time: a quarter of the calls, apart from reads.
 const CLIENTS_CALLS_MAX: usize = CALLS_MAX as usize / 4;
+/// How many of the reads on behalf of clients are kept for users with few of them.
+const RESERVED_READS: usize = 2048;
+const READS: Purpose =
+    Purpose { label: "remote_reads", refusal: "too many clients of this server read from its leader" };
 /// The path of the link's call, at [`origin`].
 const LINK_URI: &str = "http://peer/liftbridge.v1.Peer/Link";
 
@@ -138,7 +143,7 @@ pub(crate) struct PeerConnection {
     /// for example for heartbeats.
     pub(crate) clients_calls: Arc<Semaphore>,
     /// The same for reads on behalf of clients.
-    pub(crate) clients_reads: Arc<Semaphore>,
+    pub(crate) clients_reads: Pool,
 }
 
 impl PeerConnection {
@@ -206,7 +211,7 @@ impl Dialer {
         let id = self.greet(&requests, &shown, expected).await?;
         let client = PeerClient::with_origin(requests.clone(), origin());
         let clients_calls = Arc::new(Semaphore::new(CLIENTS_CALLS_MAX));
-        let clients_reads = Arc::new(Semaphore::new(CLIENTS_READS_MAX as usize));
+        let clients_reads = Pool::new(READS, CLIENTS_READS_MAX as usize - RESERVED_READS, RESERVED_READS);
         Ok(PeerConnection { id, client, requests, ended, clients_calls, clients_reads })
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_broker::{PeerFrames, Peers};
+use liftbridge_pool::{Entrance, Purpose};
 
 use crate::lifetime::Lifetime;
 use crate::listener::{BindError, Listener, ListenerConfig};
@@ -22,6 +23,11 @@ use crate::peer::session::Trust;
 use crate::peer::strangers::Strangers;
 use crate::peer::tls::PeerTls;
 use crate::tls::Protocol;
+
+const CONNECTIONS: Purpose = Purpose {
+    label: "peer_connections",
+    refusal: "too many connections to the port for other servers: only the cluster's servers should reach it",
+};
 
 /// The listener for other servers, and how they authenticate.
 #[derive(Clone, Debug)]
@@ -56,8 +62,7 @@ impl PeerNetwork {
         let listener_config = ListenerConfig {
             name: "peer",
             protocol: Protocol::Http2,
-            connections_max: config.connections_max,
-            refused_max: 0,
+            entrance: Entrance::by_address(CONNECTIONS, config.connections_max),
             refusal: b"",
             tls: config.tls.as_ref().map(|tls| tls.listening()),
         };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use liftbridge_auth::Owner;
 use liftbridge_broker::{
     ACCESS_PATIENCE, AccessStanding, Command, CommittedRanges, CursorError, Fetch, FetchCursor, FetchError, Fetched,
     FoundCursor, FrameInbox, GroupStream, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, KafkaGroupsError,
@@ -199,12 +200,18 @@ impl Peers for LinkedPeers {
         })
     }
 
-    fn fetch(&self, to: &BrokerId, fetch: Fetch, patience: Duration) -> PeerCall<'_, Result<Fetched, FetchError>> {
+    fn fetch(
+        &self,
+        to: &BrokerId,
+        owner: Option<Owner>,
+        fetch: Fetch,
+        patience: Duration,
+    ) -> PeerCall<'_, Result<Fetched, FetchError>> {
         let connection = self.connection(to);
         Box::pin(async move {
             let connection = connection?;
-            let Ok(_room) = connection.clients_reads.try_acquire() else {
-                return Ok(Err(FetchError::unavailable(&"too many clients of this server read from its leader")));
+            let Some(_room) = connection.clients_reads.try_take(owner.as_ref(), 1) else {
+                return Ok(Err(FetchError::unavailable(&connection.clients_reads.refuse(owner.as_ref()))));
             };
             let mut client = connection.client.clone().max_decoding_message_size(MESSAGE_BYTES_MAX);
             let answered = client.fetch(patient(convert::wire_fetch(&fetch), patience));

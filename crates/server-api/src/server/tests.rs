@@ -21,7 +21,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::grpc::REFUSED_TIME;
+use crate::lifetime::REFUSED_TIME;
 
 use super::testing::{Fixture, MESSAGE_BYTES_MAX, PATIENCE, bind, get, message, patient, stream};
 use super::*;

@@ -49,14 +49,42 @@ pub(super) const KEYS: &[Key] = &[
         "limits.connections",
         Kind::Integer(1, 1_000_000),
         "10000",
-        "Most connections to the API at once; more are turned away. Never more than half of the files the process may \
-         have open, so that logs can be opened. The HTTP API has the same limit, and at most an eighth of the files.",
+        "Most connections to the API at once; more are turned away, except that users with few connections share a \
+         reserve. Never more than half of the files the process may have open, so that logs can be opened. The HTTP \
+         API has the same limit, and at most an eighth of the files.",
     ),
     works(
         "limits.subscriptions",
         Kind::Integer(1, 10_000_000),
         "65536",
-        "Most subscriptions at once; more are refused with UNAVAILABLE, after which clients try again for a while.",
+        "Most subscriptions at once; more are refused with UNAVAILABLE, after which clients try again for a while. \
+         Users with few subscriptions share a reserve beyond it.",
+    ),
+    works(
+        "limits.requests.bytes",
+        Kind::Size(16 * MIB, i64::MAX),
+        "512MiB",
+        "Most memory for requests that arrive or wait, and for answers that clients have not read, at all listeners. \
+         One user gets three quarters at most. Beyond that, its requests wait or are refused.",
+    ),
+    works(
+        "limits.strangers.bytes",
+        Kind::Size(MIB, i64::MAX),
+        "32MiB",
+        "The same for clients that have not logged in, where the rules give such clients nothing.",
+    ),
+    works(
+        "limits.request.timeout",
+        Kind::Duration,
+        "60s",
+        "How long the server waits for the rest of a request, from 1s to 1h. Each 1,000 bytes that arrive give a second back, so a \
+         slow link is no reason to end a request.",
+    ),
+    works(
+        "auth.login.timeout",
+        Kind::Duration,
+        "10s",
+        "How long a client may stay connected without a login, where the rules give such clients nothing. From 1s to 1h.",
     ),
     works(
         "limits.admission.bytes",
@@ -83,7 +111,7 @@ pub(super) const KEYS: &[Key] = &[
         Kind::Size(MIB, i64::MAX),
         "64MiB",
         "Most memory for idempotent producers, over all partitions. Beyond it, those that have been silent for 15 \
-         minutes are forgotten, and then new ones are refused until there is room.",
+         minutes are forgotten, and then new ones are refused until there is room. One user gets at most 7/8.",
     ),
     works(
         "limits.message.ids.bytes",

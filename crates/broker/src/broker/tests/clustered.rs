@@ -199,6 +199,7 @@ impl Peers for Wire {
     fn fetch(
         &self,
         to: &BrokerId,
+        _owner: Option<liftbridge_auth::Owner>,
         fetch: crate::Fetch,
         _: Duration,
     ) -> PeerCall<'_, Result<crate::Fetched, crate::FetchError>> {

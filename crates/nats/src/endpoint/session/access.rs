@@ -158,6 +158,8 @@ impl Session {
             let is_same = admitted.sender.caller().identity() == caller.identity();
             return is_same.then_some(()).ok_or(Refusal::Unauthorized);
         }
+        self.client.outbox.belongs_to(caller.owner());
+        self.subscriptions.share.belongs_to(caller.owner());
         let sender = Sender::new(caller, Arc::clone(&admission.permissions));
         self.admitted = Some(Admitted { sender, admission, change: Some(next_change(&self.config.gate, caller)) });
         Ok(())

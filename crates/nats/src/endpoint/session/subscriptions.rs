@@ -18,7 +18,7 @@ pub(super) struct Subscriptions {
     /// The memory of the subscriptions.
     bytes: usize,
     /// The client's share of the memory for all clients' subscriptions.
-    share: Share,
+    pub(super) share: Share,
 }
 
 impl Subscriptions {

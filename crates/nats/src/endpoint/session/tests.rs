@@ -233,7 +233,8 @@ fn subscriptions_are_counted_by_the_memory_they_take_for_each_client_and_for_all
     let mut config = (*endpoint.config).clone();
     config.limits.subscriptions_max = 1_000_000;
     config.limits.subscription_bytes_max = 4 * 1024 * 1024;
-    config.subscription_budget = Arc::new(SharedBudget::new(6 * 1024 * 1024));
+    // One user gets 6 MiB of it.
+    config.subscription_budget = crate::endpoint::shared_budget::for_subscriptions(8 * 1024 * 1024);
     endpoint.config = Arc::new(config);
     // Many short tokens that no other subscription has take the most memory.
     let subscribe = |number: usize| format!("SUB {number}{} {number}\r\n", ".a".repeat(60));

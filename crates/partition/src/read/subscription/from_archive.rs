@@ -94,7 +94,7 @@ impl Subscription {
         let span = span.start.max(block.offsets.start)..span.end.min(block.offsets.end);
         match block.take(offset, reverse, self.form.read_bytes_target()) {
             Ok(batches) => {
-                let share = self.partition.context.server.read_budget.share(bytes_of(&batches));
+                let share = self.partition.context.server.read_budget.share(self.owner(), bytes_of(&batches));
                 self.take_in(&span, fetched(&span, self.form, batches, share))
             }
             // The local files may have the end of a lost block.

@@ -9,6 +9,7 @@ const PREFACE_BYTES: usize = 24;
 /// Length (3 bytes), type, flags, stream (4 bytes).
 const HEADER_BYTES: usize = 9;
 const DATA: u8 = 0;
+const HEADERS: u8 = 1;
 /// Every HTTP/2 server accepts a payload of this size.
 const JOINED_BYTES_MAX: usize = 16 * 1024;
 
@@ -20,6 +21,8 @@ pub(super) struct FrameJoiner {
     /// The next header, as far as it has arrived.
     header: [u8; HEADER_BYTES],
     header_bytes: usize,
+    /// Counts the `HEADERS` frames. Each begins a call.
+    pub(super) begun_calls: usize,
 }
 
 /// The start of a frame.
@@ -30,6 +33,10 @@ impl Header {
     fn payload_bytes(self) -> usize {
         let [high, middle, low, ..] = self.0;
         u32::from_be_bytes([0, high, middle, low]) as usize
+    }
+
+    fn begins_call(self) -> bool {
+        self.0[3] == HEADERS
     }
 
     /// The stream of a `DATA` frame that has a payload, has no padding and does not end its stream.
@@ -51,7 +58,7 @@ impl Header {
 
 impl FrameJoiner {
     pub(super) fn new() -> Self {
-        Self { payload_left: PREFACE_BYTES, header: [0; HEADER_BYTES], header_bytes: 0 }
+        Self { payload_left: PREFACE_BYTES, header: [0; HEADER_BYTES], header_bytes: 0, begun_calls: 0 }
     }
 
     /// Joins frames within the next bytes of the connection, and returns how many bytes remain. Only frames that are
@@ -66,6 +73,7 @@ impl FrameJoiner {
             if end > bytes.len() {
                 break;
             }
+            self.begun_calls += usize::from(header.begins_call());
             match last.and_then(|(last, position)| Some((last.joined(header)?, position))) {
                 Some((joined, position)) => {
                     bytes[position..position + HEADER_BYTES].copy_from_slice(&joined.0);
@@ -107,6 +115,7 @@ impl FrameJoiner {
         self.header[self.header_bytes..self.header_bytes + count].copy_from_slice(&bytes[..count]);
         self.header_bytes += count;
         if self.header_bytes == HEADER_BYTES {
+            self.begun_calls += usize::from(Header(self.header).begins_call());
             (self.payload_left, self.header_bytes) = (Header(self.header).payload_bytes(), 0);
         }
         count

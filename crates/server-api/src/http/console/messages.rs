@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::mem::take;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -111,8 +110,8 @@ pub(super) async fn search(call: &Call<'_>) -> Result<Value, Refusal> {
 
 /// New messages as Server-Sent Events. The id of an event is the position after it, so the page resumes without a gap.
 pub(super) async fn live(call: &Call<'_>) -> Result<Response, Refusal> {
-    let place = Arc::clone(&call.console.live_views).try_acquire_owned();
-    let place = place.map_err(|_| Refusal::unavailable("too many live views are open: close one"))?;
+    let (views, owner) = (&call.console.live_views, Some(call.caller.owner()));
+    let place = views.try_take(owner, 1).ok_or_else(|| views.refuse(owner))?;
     let resumed = Some(header_text(&call.head.headers, "last-event-id")).filter(|id| !id.is_empty());
     let reader = open(call, resumed.unwrap_or(call.text("from"))).await?;
     let (filter, second) = (Filter::of(call), Instant::now());

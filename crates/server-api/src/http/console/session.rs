@@ -1,26 +1,27 @@
-//! The login of a page. A cookie holds a token of the cluster, so the server keeps no sessions.
+//! The login of a page. Cookies hold a token of the cluster, so the server keeps no sessions.
 
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::{AppendHeaders, IntoResponse, Response};
 use liftbridge_auth::Action;
 use liftbridge_gate::{Credentials, Need};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use super::Console;
 use super::call::{Call, read};
+use super::{Console, cookies};
 use crate::http::login::Asker;
 use crate::http::parameters::header_text;
 use crate::http::refusal::{Refusal, json_line};
 
-const COOKIE: &str = "liftbridge_console=";
 /// An open page renews its token for this long.
 const SESSION_MAX: Duration = Duration::from_hours(8);
-const LOGIN_BYTES_MAX: usize = 16 * 1024;
+const LOGIN_BYTES_MAX: usize = liftbridge_auth::TOKEN_ROOM_BYTES;
+const EMPTY_BYTES_MAX: usize = 1024;
 
 #[derive(Deserialize)]
 struct Login {
@@ -31,10 +32,7 @@ struct Login {
 
 /// Turns the cookie into the header that the gate knows.
 pub(super) fn use_cookie(headers: &mut HeaderMap) {
-    let mut cookies =
-        headers.get_all(header::COOKIE).iter().filter_map(|it| it.to_str().ok()).flat_map(|it| it.split(';'));
-    let token = cookies.find_map(|cookie| cookie.trim().strip_prefix(COOKIE));
-    if let Some(Ok(value)) = token.map(|token| HeaderValue::try_from(format!("Bearer {token}"))) {
+    if let Some(Ok(value)) = cookies::token(headers).map(|token| HeaderValue::try_from(format!("Bearer {token}"))) {
         headers.insert(header::AUTHORIZATION, value);
     }
 }
@@ -42,7 +40,7 @@ pub(super) fn use_cookie(headers: &mut HeaderMap) {
 pub(super) async fn log_in(console: &Console, head: &Parts, body: Body) -> Result<Response, Refusal> {
     console.api.started().await?;
     let (Login { name, secret }, asker) = (read(body, LOGIN_BYTES_MAX).await?, Asker::of(head));
-    let visitor = asker.visitor()?;
+    let (visitor, _hold) = (asker.visitor()?, asker.hold());
     let token = match name.is_empty() {
         true => visitor.log_in(&Credentials::Token(secret.clone())).await.map(|_| secret)?,
         false => {
@@ -52,26 +50,34 @@ pub(super) async fn log_in(console: &Console, head: &Parts, body: Body) -> Resul
                 .text
         }
     };
-    Ok(with_cookie(console, &token, SESSION_MAX))
+    Ok(with_cookie(console, head, &token, SESSION_MAX))
 }
 
 /// Replaces the token of a login by password with one that ends later.
-pub(super) async fn renew(console: &Console, head: &Parts) -> Result<Response, Refusal> {
+pub(super) async fn renew(console: &Console, head: &Parts, body: Body) -> Result<Response, Refusal> {
+    skip(body).await;
     console.api.started().await?;
     let (asker, token) = (Asker::of(head), header_text(&head.headers, "authorization").trim_start_matches("Bearer "));
-    let visitor = asker.visitor()?;
+    let (visitor, _hold) = (asker.visitor()?, asker.hold());
     let login = visitor.log_in(&Credentials::Token(token.to_owned())).await?;
-    Ok(with_cookie(console, &visitor.session_token(&login, SESSION_MAX).await?.text, SESSION_MAX))
+    Ok(with_cookie(console, head, &visitor.session_token(&login, SESSION_MAX).await?.text, SESSION_MAX))
 }
 
-pub(super) fn log_out(console: &Console) -> Response {
-    with_cookie(console, "", Duration::ZERO)
+pub(super) async fn log_out(console: &Console, head: &Parts, body: Body) -> Response {
+    skip(body).await;
+    with_cookie(console, head, "", Duration::ZERO)
 }
 
-fn with_cookie(console: &Console, token: &str, age_max: Duration) -> Response {
+/// Takes the page's empty object. A body that is not read would close the connection under the page's next request.
+async fn skip(body: Body) {
+    let _ = read::<IgnoredAny>(body, EMPTY_BYTES_MAX).await;
+}
+
+fn with_cookie(console: &Console, head: &Parts, token: &str, age_max: Duration) -> Response {
     let (seconds, secure) = (age_max.as_secs(), if console.is_encrypted { "; Secure" } else { "" });
-    let cookie = format!("{COOKIE}{token}; Path=/console/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
-    ([(header::SET_COOKIE, cookie)], json_line(StatusCode::OK, &json!({}))).into_response()
+    let cookies = cookies::replacing(&head.headers, token, seconds, &format!("HttpOnly; SameSite=Strict{secure}"));
+    (AppendHeaders(cookies.into_iter().map(|it| (header::SET_COOKIE, it))), json_line(StatusCode::OK, &json!({})))
+        .into_response()
 }
 
 /// The client, and what it may do on the cluster.

@@ -139,7 +139,7 @@ impl Plan {
     }
 
     /// Refuses a body that is empty, or that cannot be what the sender meant.
-    pub(super) fn check_start(&self, held: &HeldBody<'_>) -> Result<(), Refusal> {
+    pub(super) fn check_start(&self, held: &HeldBody) -> Result<(), Refusal> {
         if held.pieces().next().is_none() && !self.may_be_empty {
             return Err(Refusal::new(Code::EmptyBody, "the body is empty"));
         }

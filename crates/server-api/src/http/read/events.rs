@@ -32,6 +32,8 @@ pub(super) async fn events(api: Arc<Api>, mut request: ReadRequest) -> Result<Re
     let asked_at = StartPosition::Timestamp(SystemTime::now().into());
     let reader = match Reader::open(&api, &request).await {
         Ok(reader) => Some(reader),
+        // A browser never reopens an event stream that was refused.
+        Err(_) if request.asker.visitor()?.is_refused() => return Ok(come_again()),
         Err(refusal) if refusal.code == Code::Unavailable => {
             // The page must not miss what is published until the read begins.
             if matches!(request.start, Start::At(StartPosition::NewOnly | StartPosition::Latest)) {
@@ -54,7 +56,7 @@ pub(super) async fn events(api: Arc<Api>, mut request: ReadRequest) -> Result<Re
 }
 
 /// An event stream that ends at once, so that the browser connects again.
-pub(super) fn come_again() -> Response {
+fn come_again() -> Response {
     answer([RETRY, b"\n"].concat().into())
 }
 

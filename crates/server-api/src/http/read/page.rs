@@ -18,6 +18,8 @@ use crate::http::refusal::Refusal;
 
 /// A page is full at this size.
 const PAGE_BYTES_TARGET: usize = 1024 * 1024;
+/// A page takes its memory in such steps.
+const STEP_BYTES: usize = 16 * 1024;
 /// How long a page that has messages waits for more of them from the archive.
 const ARCHIVE_PATIENCE: Duration = Duration::from_secs(1);
 /// The same for an empty page. A store that fails is reported earlier, after `storage.tiered.read.timeout`.
@@ -29,7 +31,12 @@ pub(super) async fn page(api: &Api, request: &ReadRequest) -> Result<Response, R
     let mut reader = Reader::open(api, request).await?;
     let (begun, stopping) = (Instant::now(), &api.lifetime.stopping);
     let (mut json, mut gaps, mut count) = (br#"{"messages":["#.to_vec(), Vec::new(), 0);
-    while count < request.limit && json.len() < PAGE_BYTES_TARGET {
+    // A page ends early if its user has no room for more.
+    let mut room = request.asker.visitor()?.claim();
+    while count < request.limit
+        && json.len() < PAGE_BYTES_TARGET
+        && room.try_resize(json.len() / STEP_BYTES * STEP_BYTES)
+    {
         if reader.fill_without_archive().await? {
             let is_gap = reader.is_gap_next() == Some(true);
             count += u64::from(!is_gap);

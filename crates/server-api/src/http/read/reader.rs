@@ -12,8 +12,8 @@ use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use liftbridge_auth::{Action, Limit};
 use liftbridge_broker::{FetchGoal, Fetched, StartPosition, record_bytes, record_copy, record_memory_bytes};
 use liftbridge_gate::{Meter, Need, Slot};
+use liftbridge_pool::{Claim, Pool};
 use liftbridge_types::Offset;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use super::item::{Gap, GapReason, Item, ItemWriter};
@@ -41,8 +41,8 @@ pub(in crate::http) struct Reader {
     _slot: Option<Slot>,
     /// What was read and is not taken yet: the index, the item, and the offset after it.
     at_hand: VecDeque<(usize, Item, Offset)>,
-    whole_reads: Arc<Semaphore>,
-    whole_read: Option<OwnedSemaphorePermit>,
+    whole_reads: Pool,
+    whole_read: Option<Claim>,
     /// Each partition is due, is being fetched, or waits for news.
     due: VecDeque<usize>,
     fetching: Option<(usize, BoxFuture<'static, Result<Fetched, Refusal>>)>,
@@ -99,7 +99,7 @@ impl Reader {
             source,
             wants_all: request.partition.is_none(),
             writer,
-            whole_reads: Arc::clone(&api.whole_reads),
+            whole_reads: api.whole_reads.clone(),
             whole_read: None,
             due,
             fetching: None,
@@ -245,8 +245,8 @@ impl Reader {
 
     fn take_in(&mut self, index: usize, mut fetched: Fetched) {
         self.troubles.remove(&index);
-        self.whole_read =
-            Arc::clone(&self.whole_reads).try_acquire_owned().ok().filter(|_| !fetched.records.is_empty());
+        let owner = Some(self.source.caller.gate.owner());
+        self.whole_read = self.whole_reads.try_take(owner, 1).filter(|_| !fetched.records.is_empty());
         if self.whole_read.is_none() {
             keep_few(&mut fetched);
         }

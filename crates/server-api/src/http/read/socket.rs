@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::FromRequestParts as _;
-use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
+use axum::extract::ws::{Message, WebSocketUpgrade};
 use axum::http::request::Parts;
 use axum::response::Response;
 use futures_util::FutureExt as _;
@@ -23,6 +23,7 @@ use crate::http::context::Api;
 use crate::http::refusal::{Code, Refusal};
 use crate::http::under_way::ConnectionInUse;
 use crate::metrics::Counted;
+use crate::valve::ValveHandle;
 use link::{Close, Link};
 use publishes::Publishes;
 
@@ -56,19 +57,21 @@ pub(super) async fn upgrade(
     let upgrade = upgrade.map_err(|rejection| Refusal::bad_parameter(rejection.body_text()))?;
     let frame_bytes_max = api.message_bytes_max / 2 * 3 + FRAME_SLACK_BYTES;
     let in_use = head.extensions.remove::<ConnectionInUse>();
+    let valve = head.extensions.remove::<ValveHandle>().unwrap_or_default();
     let upgrade =
         upgrade.protocols([SUBPROTOCOL]).read_buffer_size(READ_BUFFER_BYTES).write_buffer_size(FRAME_BYTES_TARGET);
     Ok(upgrade.max_message_size(frame_bytes_max).max_frame_size(frame_bytes_max).on_upgrade(async move |socket| {
         let _held = (in_use, Counted::http_reader("websocket"));
-        api.lifetime.cut.run_until_cancelled(serve(&api, socket, request)).await;
+        api.lifetime.cut.run_until_cancelled(serve(&api, Link::new(socket, valve), request)).await;
     }))
 }
 
-async fn serve(api: &Api, socket: WebSocket, request: Result<ReadRequest, Refusal>) {
-    let mut link = Link::new(socket);
+async fn serve(api: &Api, mut link: Link, request: Result<ReadRequest, Refusal>) {
     let opening = async {
         let request = request?;
-        Ok::<_, Refusal>((Reader::open(api, &request).await?, request))
+        let reader = Reader::open(api, &request).await?;
+        link.count_frames(request.asker.visitor()?.claim());
+        Ok::<_, Refusal>((reader, request))
     };
     let close = match opening.await {
         Ok((reader, request)) => {

@@ -2,12 +2,15 @@
 //!
 //! A page connects again after every code except 1000 and 44xx.
 
+use std::error::Error as _;
+use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
 use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket};
 use bytes::Bytes;
 use futures_util::{FutureExt as _, SinkExt as _};
+use liftbridge_pool::{Claim, Full};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, timeout};
@@ -15,6 +18,7 @@ use tokio::time::{Instant, timeout};
 use crate::http::refusal::{Code, Refusal, Stored};
 use crate::lifetime::FAREWELL_TIME_MAX;
 use crate::ping_watch::Backlog;
+use crate::valve::ValveHandle;
 
 /// How long a page may take nothing.
 const SEND_TIME_MAX: Duration = Duration::from_secs(60);
@@ -93,9 +97,16 @@ pub(super) fn error_frame(id: Option<&RawValue>, refusal: &Refusal) -> Vec<u8> {
     serde_json::to_vec(&Frame::Error { id, code: refusal.code, message: &refusal.error, stored }).unwrap_or_default()
 }
 
+/// The refusal with which the valve has ended the reading, if that is the cause of an error.
+fn lack_of_room(error: &axum::Error) -> Option<Full> {
+    let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref().copied())
+}
+
 /// One open WebSocket.
 pub(super) struct Link {
     socket: WebSocket,
+    valve: ValveHandle,
     /// Whether the page has shown since the last ping that it is there.
     is_alive: bool,
     backlog: Backlog,
@@ -104,8 +115,13 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(socket: WebSocket) -> Self {
-        Self { socket, is_alive: true, backlog: Backlog::new(), ping_arrival: Instant::now() }
+    pub(super) fn new(socket: WebSocket, valve: ValveHandle) -> Self {
+        Self { socket, valve, is_alive: true, backlog: Backlog::new(), ping_arrival: Instant::now() }
+    }
+
+    /// Counts the frames of the page in this claim while they arrive.
+    pub(super) fn count_frames(&mut self, claim: Claim) {
+        self.valve.count_messages(claim);
     }
 
     /// The next frame. Cancel safe.
@@ -119,7 +135,12 @@ impl Link {
                     Refusal::new(Code::UnsupportedFormat, "send JSON as text; for other formats there is POST");
                 Err(Close { code: UNSUPPORTED_DATA, refusal: Some(refusal) })
             }
+            Some(Ok(frame @ Message::Text(_))) => {
+                self.valve.on_message();
+                Ok(frame)
+            }
             Some(Ok(frame)) => Ok(frame),
+            Some(Err(error)) if let Some(full) = lack_of_room(&error) => Err(Close::refused(full.into())),
             Some(Err(error)) => {
                 Err(Close::refused(Refusal::new(Code::BadBody, format!("a frame is invalid or too large: {error}"))))
             }

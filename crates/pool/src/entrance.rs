@@ -1,0 +1,295 @@
+//! The connections of one listener, before and after their login.
+//!
+//! A new connection is a *stranger* until it is admitted for a user. Strangers use only the places that users leave
+//! free, and a few spare ones. When these run out, the oldest stranger of the address with the most makes way. So
+//! strangers never keep a user out, and a client has as much time for its login as the others take to open that many
+//! connections.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use liftbridge_auth::Owner;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use crate::claim::Claim;
+use crate::pool::{Full, Pool, Purpose, Refusals};
+
+static LATE_LOGINS: Refusals = Refusals::new(Purpose {
+    label: "login_timeout",
+    refusal: "it has not logged in within `auth.login.timeout`, so its connection is closed",
+});
+
+/// The limits of a listener.
+pub struct EntranceConfig {
+    /// What a client is told beyond the limit.
+    pub purpose: Purpose,
+    /// How many connections users may have, without the reserve.
+    pub connections_max: usize,
+    /// How many strangers there may be while users have all places.
+    pub spare: usize,
+    /// How long a connection may stay a stranger.
+    pub login_time: Duration,
+    /// Whether clients without a login may do anything at the moment. Then their address takes the user's place.
+    pub is_open: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+impl std::fmt::Debug for EntranceConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("EntranceConfig").field("connections_max", &self.connections_max).finish_non_exhaustive()
+    }
+}
+
+/// The connections of one listener. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Entrance(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    config: EntranceConfig,
+    admitted: Pool,
+    strangers: Mutex<Strangers>,
+}
+
+#[derive(Debug, Default)]
+struct Strangers {
+    /// The signal that closes each of them, by address and in the order of arrival.
+    by_address: HashMap<Owner, BTreeMap<u64, CancellationToken>>,
+    count: usize,
+    arrivals: u64,
+}
+
+/// The place of one connection. Cheap to clone. It is free again when the last clone is dropped.
+#[derive(Clone, Debug)]
+pub struct Place(Arc<Seat>);
+
+#[derive(Debug)]
+struct Seat {
+    entrance: Entrance,
+    address: Owner,
+    /// Its position in the order of arrival. 0 = it has never been a stranger.
+    number: u64,
+    arrived_at: Instant,
+    claim: Mutex<Option<Claim>>,
+    is_admitted: AtomicBool,
+    was_refused: AtomicBool,
+    pushed_out: CancellationToken,
+}
+
+impl Entrance {
+    /// A listener without connections.
+    pub fn new(config: EntranceConfig) -> Self {
+        let admitted = Pool::of_places(config.purpose, config.connections_max);
+        Self(Arc::new(Shared { config, admitted, strangers: Mutex::default() }))
+    }
+
+    /// A listener whose clients count by their address alone.
+    pub fn by_address(purpose: Purpose, connections_max: usize) -> Self {
+        let is_open = Box::new(|| true);
+        Self::new(EntranceConfig { purpose, connections_max, spare: 0, login_time: Duration::ZERO, is_open })
+    }
+
+    /// The place of a new connection. `None` = it has to be closed at once.
+    pub fn arrive(&self, from: IpAddr) -> Option<Place> {
+        let Shared { config, admitted, .. } = &*self.0;
+        let (address, is_open, pushed_out) = (Owner::at(from), (config.is_open)(), CancellationToken::new());
+        let claim = is_open.then(|| admitted.try_take(Some(&address), 1)).flatten();
+        let number = if claim.is_some() { 0 } else { self.add_stranger(&address, is_open, &pushed_out)? };
+        Some(Place(Arc::new(Seat {
+            entrance: self.clone(),
+            address,
+            number,
+            arrived_at: Instant::now(),
+            is_admitted: AtomicBool::new(claim.is_some()),
+            was_refused: AtomicBool::new(is_open && claim.is_none()),
+            claim: Mutex::new(claim),
+            pushed_out,
+        })))
+    }
+
+    fn add_stranger(&self, address: &Owner, is_refused: bool, pushed_out: &CancellationToken) -> Option<u64> {
+        let Shared { config, admitted, strangers } = &*self.0;
+        let mut strangers = strangers.lock();
+        if strangers.count >= config.spare + config.connections_max.saturating_sub(admitted.used()) {
+            let own_count = strangers.by_address.get(address).map_or(0, BTreeMap::len);
+            // Refused clients that pushed each other out would connect again without a pause.
+            let busiest = strangers.by_address.iter().max_by_key(|(_, seats)| seats.len());
+            let busiest = busiest.filter(|(_, seats)| !is_refused || seats.len() > own_count + 1);
+            let oldest = busiest.and_then(|(address, seats)| Some((address.clone(), *seats.first_key_value()?.0)));
+            admitted.refuse(Some(oldest.as_ref().map_or(address, |(address, _)| address)));
+            let (busiest, oldest) = oldest?;
+            strangers.remove(&busiest, oldest).inspect(CancellationToken::cancel);
+        }
+        strangers.arrivals += 1;
+        strangers.count += 1;
+        let number = strangers.arrivals;
+        strangers.by_address.entry(address.clone()).or_default().insert(number, pushed_out.clone());
+        Some(number)
+    }
+}
+
+impl Strangers {
+    fn remove(&mut self, address: &Owner, number: u64) -> Option<CancellationToken> {
+        let seats = self.by_address.get_mut(address)?;
+        let removed = seats.remove(&number)?;
+        if seats.is_empty() {
+            self.by_address.remove(address);
+        }
+        self.count -= 1;
+        Some(removed)
+    }
+}
+
+impl Place {
+    /// Whether the connection has not been admitted for a user, or for its address.
+    pub fn is_stranger(&self) -> bool {
+        !self.0.is_admitted.load(Ordering::Acquire)
+    }
+
+    /// Whether it is a stranger because there was no place for it.
+    pub fn is_refused(&self) -> bool {
+        self.is_stranger() && self.0.was_refused.load(Ordering::Relaxed)
+    }
+
+    /// Counts the connection for an owner. It stays with its first user, because a proxy sends the requests of many.
+    ///
+    /// # Errors
+    /// When the owner has too many connections.
+    pub fn admit(&self, owner: &Owner) -> Result<(), Full> {
+        let (seat, entrance) = (&*self.0, &*self.0.entrance.0);
+        let mut claim = seat.claim.lock();
+        let present = claim.as_ref().and_then(Claim::owner);
+        if present.is_some_and(|present| present.user_name().is_some() || owner.user_name().is_none()) {
+            return Ok(());
+        }
+        // The place that it has as an address may be the last one.
+        let was_admitted = claim.take().is_some();
+        *claim = entrance.admitted.try_take(Some(owner), 1);
+        if claim.is_none() {
+            if was_admitted {
+                claim.insert(entrance.admitted.claim(Some(&seat.address))).force(1);
+            }
+            seat.was_refused.store(true, Ordering::Relaxed);
+            return Err(entrance.admitted.refuse(Some(owner)));
+        }
+        seat.is_admitted.store(true, Ordering::Release);
+        entrance.strangers.lock().remove(&seat.address, seat.number);
+        Ok(())
+    }
+
+    /// Resolves when a stranger has to make way for a newer one. Its connection must end at once.
+    pub async fn until_pushed_out(&self) {
+        self.0.pushed_out.cancelled().await;
+    }
+
+    /// Resolves when the time for the login is over, if the connection is still a stranger then.
+    pub async fn until_late(&self) {
+        self.until_stranger_for(self.0.entrance.0.config.login_time).await;
+    }
+
+    /// Resolves when a stranger has had as much time again, for the requests that it had begun.
+    pub async fn until_far_too_late(&self) {
+        self.until_stranger_for(2 * self.0.entrance.0.config.login_time).await;
+    }
+
+    /// Counts and logs that the connection is closed because its client has not logged in.
+    pub fn report_late(&self) {
+        if !self.is_refused() {
+            LATE_LOGINS.add(Some(&self.0.address));
+        }
+    }
+
+    /// Resolves when the connection has to end: it is pushed out, or late. For protocols that cannot warn a client.
+    pub async fn until_over(&self) {
+        tokio::select! {
+            () = self.until_pushed_out() => {}
+            () = self.until_late() => self.report_late(),
+        }
+    }
+
+    async fn until_stranger_for(&self, time: Duration) {
+        if self.is_stranger() {
+            sleep_until(self.0.arrived_at + time).await;
+        }
+        if !self.is_stranger() {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        if !*self.is_admitted.get_mut() {
+            self.entrance.0.strangers.lock().remove(&self.address, self.number);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    const LOGIN_TIME: Duration = Duration::from_secs(10);
+
+    fn entrance(is_open: bool) -> Entrance {
+        let (purpose, is_open) = (Purpose { label: "test", refusal: "full" }, Box::new(move || is_open));
+        Entrance::new(EntranceConfig { purpose, connections_max: 8, spare: 2, login_time: LOGIN_TIME, is_open })
+    }
+
+    fn arrive(entrance: &Entrance, host: u8) -> Option<Place> {
+        entrance.arrive([10, 0, 0, host].into())
+    }
+
+    fn is_pushed_out(place: &Place) -> bool {
+        place.until_pushed_out().now_or_never().is_some()
+    }
+
+    #[test]
+    fn strangers_make_way_oldest_first_and_not_at_the_cost_of_another_address() {
+        let entrance = entrance(false);
+        let modest = arrive(&entrance, 1).unwrap();
+        let flood = Vec::from_iter((0..12).map(|_| arrive(&entrance, 2).unwrap()));
+        assert_eq!(flood.iter().take_while(|place| is_pushed_out(place)).count(), 3);
+        assert!(!flood[3..].iter().chain([&modest]).any(is_pushed_out));
+    }
+
+    #[test]
+    fn a_user_with_all_places_keeps_only_itself_out() {
+        let (entrance, ada) = (entrance(false), Owner::user("ada"));
+        let log_in = |owner: &Owner| arrive(&entrance, 1).filter(|place| place.admit(owner).is_ok());
+        let mut of_ada = Vec::from_iter(std::iter::from_fn(|| log_in(&ada)));
+        let of_bob = Vec::from_iter(std::iter::from_fn(|| log_in(&Owner::user("bob"))));
+        assert_eq!((of_ada.len(), of_bob.len()), (8, 4));
+        assert!(!of_ada.iter().any(is_pushed_out));
+        drop((of_bob, of_ada.pop()));
+        assert!(log_in(&ada).is_some());
+    }
+
+    #[test]
+    fn without_logins_the_address_takes_the_users_place() {
+        let entrance = entrance(true);
+        let places = Vec::from_iter(std::iter::from_fn(|| arrive(&entrance, 1)));
+        assert_eq!(places.iter().map(Place::is_refused).collect::<Vec<_>>()[7..], [false, true, true]);
+        assert!(!arrive(&entrance, 2).unwrap().is_stranger());
+        assert!(places[8].admit(&Owner::user("ada")).is_ok(), "a login shows that it is another client");
+        assert!(places[0].admit(&Owner::user("ada")).is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_connection_without_a_login_ends_at_the_deadline() {
+        let (entrance, began) = (entrance(false), Instant::now());
+        let [stranger, user] = [1, 2].map(|host| arrive(&entrance, host).unwrap());
+        let mut user_is_over = Box::pin(user.until_over());
+        assert!(user_is_over.as_mut().now_or_never().is_none());
+        user.admit(&Owner::user("ada")).unwrap();
+        stranger.until_over().await;
+        assert_eq!(began.elapsed(), LOGIN_TIME);
+        assert!(tokio::time::timeout(10 * LOGIN_TIME, user_is_over).await.is_err());
+    }
+}

@@ -1,0 +1,23 @@
+//! Memory and places that all clients of a server share, and each user's part of them.
+//!
+//! Every [`Pool`] has a common part and a reserve. Any user can fill the common part, so a single client on an idle
+//! server is not held back. A user gets room in the reserve only while it holds less than stays free. So a user that
+//! fills the pool makes only itself wait.
+//!
+//! | room | job |
+//! |---|---|
+//! | `ledger` | who holds how much, who waits, and who is served next |
+//! | `pool`, `claim` | a pool, and what one request holds of it |
+//! | `entrance` | the connections of one listener, before and after their login |
+//! | `pace` | the deadline of a request that has not arrived completely |
+
+mod claim;
+mod entrance;
+mod ledger;
+mod pace;
+mod pool;
+
+pub use claim::{ALLOWANCE_BYTES, Allowance, Claim};
+pub use entrance::{Entrance, EntranceConfig, Place};
+pub use pace::{Pace, TooSlow};
+pub use pool::{Full, Pool, Purpose, describe_metrics};

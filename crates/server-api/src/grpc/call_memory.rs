@@ -1,0 +1,100 @@
+//! The memory of one call, from its headers to the end of its answer.
+
+use std::sync::Arc;
+
+use http::{HeaderMap, Request, Response};
+use liftbridge_gate::{Caller, Refusal, Visitor};
+use liftbridge_pool::{Claim, Full};
+use parking_lot::Mutex;
+use tonic::body::Body;
+
+use super::request_body::{Count, CountedBody, Keeps};
+use super::status;
+use crate::counted_answer::{CountedAnswer, Turn, WhenFull, call_bytes};
+
+/// How the messages of a call come and go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shape {
+    /// A request that ends soon, and its answer.
+    Short,
+    /// Messages arrive for as long as the client wants.
+    Publishing,
+    /// Messages leave for as long as the client wants. Once it runs, it counts in the limit of subscriptions.
+    Subscription,
+}
+
+impl Shape {
+    fn of(path: &str) -> Self {
+        match path {
+            "/proto.API/PublishAsync" | "/liftbridge.v1.Batches/Append" => Self::Publishing,
+            "/proto.API/Subscribe" | "/liftbridge.v1.Batches/Read" => Self::Subscription,
+            _ => Self::Short,
+        }
+    }
+}
+
+/// What the calls of one connection share.
+#[derive(Debug)]
+pub(super) struct ConnectionMemory {
+    visitor: Visitor,
+    turn: Turn,
+    /// Each publishing call has a clone.
+    publishers: Arc<()>,
+}
+
+/// The memory of one call.
+pub(super) struct CallMemory {
+    claim: Arc<Mutex<Claim>>,
+    shape: Shape,
+    when_full: WhenFull,
+    _publisher: Option<Arc<()>>,
+}
+
+impl ConnectionMemory {
+    pub(super) fn new(visitor: Visitor) -> Self {
+        Self { visitor, turn: Turn::default(), publishers: Arc::default() }
+    }
+
+    /// Takes the memory for a call, and makes its body count too.
+    pub(super) fn begin<B>(&self, request: Request<B>) -> Result<(CallMemory, Request<CountedBody<B>>), Refusal> {
+        let (mut claim, shape) = (self.visitor.claim(), Shape::of(request.uri().path()));
+        if !claim.try_resize(call_bytes(&request)) {
+            return Err(claim.refuse().into());
+        }
+        let keeps = match shape {
+            Shape::Short | Shape::Subscription => Keeps::All,
+            // The Go client has one such call, and does not recover from its end. Its buffer counts as the connection's.
+            Shape::Publishing if Arc::strong_count(&self.publishers) == 1 => Keeps::Unfinished,
+            Shape::Publishing => Keeps::Largest,
+        };
+        let memory = CallMemory {
+            claim: Arc::new(Mutex::new(claim)),
+            shape,
+            when_full: if shape == Shape::Short { WhenFull::End(trailers) } else { WhenFull::Wait(self.turn.clone()) },
+            _publisher: (shape == Shape::Publishing).then(|| Arc::clone(&self.publishers)),
+        };
+        let count = Count::new(Arc::clone(&memory.claim), keeps, self.visitor.request_time());
+        Ok((memory, request.map(|body| CountedBody::new(body, count))))
+    }
+}
+
+impl CallMemory {
+    /// Counts the call for its client, now that it has logged in.
+    pub(super) fn hand_over(&self, visitor: &Visitor, caller: &Caller) -> Result<(), Refusal> {
+        visitor.hand_over(&mut self.claim.lock(), caller)
+    }
+
+    /// Makes the answer count.
+    pub(super) fn answer(self, response: Response<Body>) -> Response<Body> {
+        let (claim, when_full) = (self.claim.lock().another(), self.when_full.clone());
+        let held = (self.shape != Shape::Subscription).then_some(self);
+        response.map(|body| Body::new(CountedAnswer::new(body, claim, when_full, held)))
+    }
+}
+
+fn trailers(full: Full) -> HeaderMap {
+    let mut trailers = HeaderMap::new();
+    // The text is a constant that every header can carry.
+    let _ = status::refused(full.into()).add_header(&mut trailers);
+    trailers
+}

@@ -214,11 +214,10 @@ impl Config {
             return Err(ConfigError::NoMasterKey);
         }
         let tls = tls(&settings)?;
-        let first_user = variable(FIRST_USER_VARIABLE);
         let data_directory =
             settings.path("data.dir").unwrap_or_else(|| data_directory::default(&namespace, &variable));
         Self {
-            access: Access::new(&settings, &data_directory, first_user, &mut warnings)?,
+            access: Access::new(&settings, &data_directory, variable(FIRST_USER_VARIABLE), &mut warnings)?,
             kafka: kafka(&settings, &addresses, &clustering, tls.is_some())?,
             console: console(&settings, &addresses)?,
             addresses,

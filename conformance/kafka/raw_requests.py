@@ -3,11 +3,11 @@
 import socket
 import struct
 
-from kafka.protocol import admin, consumer, metadata, producer
+from kafka.protocol import admin, consumer, metadata, producer, sasl
 from kafka.record.default_records import DefaultRecordBatchBuilder
 from server import DEADLINE
 
-MODULES = [admin, consumer, metadata, producer]
+MODULES = [admin, consumer, metadata, producer, sasl]
 
 
 def message_class(name):
@@ -25,9 +25,9 @@ def structs(fields, values):
 
 
 class Connection:
-    def __init__(self, address):
+    def __init__(self, address, source=""):
         host, port = address.split(":")
-        self.socket = socket.create_connection((host, int(port)), DEADLINE)
+        self.socket = socket.create_connection((host, int(port)), DEADLINE, (source, 0))
         self.responses = self.socket.makefile("rb")
 
     def close(self):

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::pin::Pin;
 
+use liftbridge_auth::Owner;
 use liftbridge_metadata_raft::Stream;
 use liftbridge_types::{Message, Offset, StreamId, Timestamp};
 use thiserror::Error;
@@ -73,6 +74,8 @@ pub struct KafkaOffsetChanges {
     pub is_restored: bool,
     /// The changes.
     pub changes: Vec<KafkaOffsetChange>,
+    /// The owner of the new offsets. A restore has none.
+    pub owner: Option<Owner>,
 }
 
 /// The new offset of a group in one partition.
@@ -110,8 +113,8 @@ pub enum KafkaGroupsError {
     /// The members would not notice the change.
     #[error("the group has members: stop them first")]
     HasMembers,
-    /// The groups of the partition take all the memory that they may.
-    #[error("the coordinator has no room for more offsets: delete groups that are no longer used")]
+    /// The groups of the partition take all the memory that they may, or that this user may.
+    #[error("the coordinator has no room for more offsets of this user: delete groups that are no longer used")]
     Full,
     /// A move names a partition that does not exist.
     #[error("there is no such stream or partition")]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use liftbridge_partition::RunState;
 use liftbridge_types::{GroupId, PartitionId, StreamId};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::access_follower::AccessNews;
@@ -16,7 +17,7 @@ use crate::histories::Histories;
 use crate::kafka_groups::KafkaGroups;
 use crate::peers::PartitionExtent;
 use crate::publish::{Audience, LateRelay};
-use crate::read::{Coordinator, Cursors, GroupReaders};
+use crate::read::{CURSOR_MEMORY, Coordinator, Cursors, GroupReaders, MEMBERS, Memberships};
 use crate::reports::CommittedRanges;
 use crate::shared_tables::SharedTables;
 use crate::streams::{LocalReplicas, Purpose};
@@ -38,6 +39,8 @@ pub(crate) struct Node {
     pub(crate) group_timeouts: GroupTimeouts,
     /// The state of the consumer groups that this broker coordinates.
     pub(crate) coordinator: Coordinator,
+    /// The memory of the members of all consumer groups. Lock it after the metadata.
+    pub(crate) memberships: Mutex<Memberships>,
     /// Which members of consumer groups read the partitions led here.
     pub(crate) group_readers: Arc<GroupReaders>,
     /// The coordinator of Kafka's groups; unset while the server starts.
@@ -55,6 +58,15 @@ impl Node {
     pub(crate) async fn after(node: &Weak<Self>, pause: Duration) -> Option<Arc<Self>> {
         tokio::time::sleep(pause).await;
         node.upgrade().filter(|node| node.member.lifecycle.is_running())
+    }
+
+    /// Shows the memory for cursors and for members of groups to operators.
+    pub(crate) fn watch_tables_of_readers(self: &Arc<Self>) {
+        let (for_cursors, for_members) = (Arc::downgrade(self), Arc::downgrade(self));
+        let of_cursors = |node: Arc<Self>| node.cursors.table_uses();
+        let of_members = |node: Arc<Self>| vec![node.memberships.lock().table_use(node.replicas.clock.elapsed())];
+        self.shared_tables.watch(&CURSOR_MEMORY, move || for_cursors.upgrade().map(of_cursors).unwrap_or_default());
+        self.shared_tables.watch(&MEMBERS, move || for_members.upgrade().map(of_members).unwrap_or_default());
     }
 
     /// The log end of a partition that is open and led here, and what the reader of `group` was given; else `None`.

@@ -7,6 +7,7 @@ mod groups;
 mod subscribe;
 mod subscription;
 
+pub(crate) use cursors::CURSOR_MEMORY;
 pub use cursors::{
     Circumstances, ConnectionId, CursorError, CursorKeeper, CursorName, FetchCursor, FoundCursor, GroupPlace, LedLog,
     SetCursor,
@@ -18,5 +19,6 @@ pub use groups::{
     GroupReaders, JoinGroup, JoinGroupError, LeaveGroup, LeaveGroupError, ReaderPlace, ReportCoordinator,
     ReportCoordinatorError,
 };
+pub(crate) use groups::{MEMBERS, Memberships};
 pub(crate) use groups::{put_out_the_silent, tell_of_the_unread};
 pub use subscription::Subscription;

@@ -99,6 +99,27 @@ impl Holdings {
         }
     }
 
+    /// Counts the entries of a part of the table.
+    pub fn add_all(&mut self, part: &Self) {
+        part.held.iter().for_each(|(owner, held)| self.add(Some(owner), *held));
+        self.add(None, part.without_owner());
+    }
+
+    /// Takes back what [`Self::add_all`] has counted.
+    pub fn remove_all(&mut self, part: &Self) {
+        part.held.iter().for_each(|(owner, held)| self.remove(Some(owner), *held));
+        self.remove(None, part.without_owner());
+    }
+
+    fn without_owner(&self) -> u64 {
+        self.used.saturating_sub(self.held.values().sum())
+    }
+
+    /// The same owner, in memory that its other entries use already.
+    pub fn shared(&self, owner: Owner) -> Owner {
+        self.held.get_key_value(&owner).map_or(owner, |(known, _)| known.clone())
+    }
+
     /// An owner's part of a table of this size.
     pub fn share(&self, owner: Option<&Owner>, size: u64) -> Share {
         Share { size, used: self.used, held: owner.and_then(|owner| self.held.get(owner)).copied().unwrap_or(0) }

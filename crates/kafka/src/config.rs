@@ -52,7 +52,7 @@ pub struct GroupRules {
     pub session_timeouts_ms: RangeInclusive<i32>,
     /// How long a group without members keeps its offsets.
     pub offsets_retention_ms: i64,
-    /// The memory for the groups of one partition of `__kafka_groups`.
+    /// The memory for the groups of one partition of `__kafka_groups`. One owner gets half of it at most.
     pub bytes_max: usize,
     /// The most bytes of one record there. The listener takes it from the broker.
     pub record_bytes_max: usize,
@@ -65,7 +65,7 @@ impl Default for GroupRules {
             first_rebalance_delay_ms: 3000,
             session_timeouts_ms: 6000..=1_800_000,
             offsets_retention_ms: 7 * 24 * 3_600_000,
-            bytes_max: 64 * 1024 * 1024,
+            bytes_max: 128 * 1024 * 1024,
             record_bytes_max: 1024 * 1024,
         }
     }

@@ -11,6 +11,7 @@ mod joining;
 mod offsets;
 mod operators;
 mod record;
+mod room;
 mod shard;
 mod state;
 mod syncing;
@@ -19,7 +20,7 @@ mod tests;
 
 pub(crate) use coordinator::Coordinator;
 pub(crate) use group::{Deferred, Group, Joiner, Phase};
-pub(crate) use offsets::METADATA_BYTES_MAX;
+pub(crate) use offsets::{KeptOffset, METADATA_BYTES_MAX};
 pub use operators::OffsetKeeper;
 pub(crate) use record::Committed;
 pub(crate) use state::Committer;

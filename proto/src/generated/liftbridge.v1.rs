@@ -4634,7 +4634,7 @@ pub struct MetadataCommand {
     pub version: u32,
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -4730,6 +4730,9 @@ pub mod metadata_command {
         AttachArchive(super::AttachArchiveCommand),
         #[prost(message, tag = "41")]
         FinishCopy(super::PartitionName),
+        /// Feature level 10.
+        #[prost(message, tag = "42")]
+        ReleaseProducerNames(super::ReleaseProducerNamesCommand),
     }
 }
 /// Raises the feature level although some servers hold it.
@@ -4799,6 +4802,29 @@ pub struct OpenProducerCommand {
     pub fresh_id: u64,
     #[prost(int64, tag = "4")]
     pub at: i64,
+    /// Feature level 10. For a client without a name: whose share the name counts towards, as in `address:10.0.0.7`.
+    #[prost(string, optional, tag = "5")]
+    pub address: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// An operator takes names of producers from their owner.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseProducerNamesCommand {
+    /// The user who gets them. Absent: they are removed.
+    #[prost(string, optional, tag = "3")]
+    pub new_user: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(oneof = "release_producer_names_command::Names", tags = "1, 2")]
+    pub names: ::core::option::Option<release_producer_names_command::Names>,
+}
+/// Nested message and enum types in `ReleaseProducerNamesCommand`.
+pub mod release_producer_names_command {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Names {
+        #[prost(string, tag = "1")]
+        Name(::prost::alloc::string::String),
+        /// As in `user:ada`.
+        #[prost(string, tag = "2")]
+        AllOf(::prost::alloc::string::String),
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NamedProducerState {
@@ -5855,7 +5881,7 @@ pub struct RaftSnapshot {
 pub struct MetadataRejection {
     #[prost(
         oneof = "metadata_rejection::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
     )]
     pub reason: ::core::option::Option<metadata_rejection::Reason>,
 }
@@ -5920,6 +5946,9 @@ pub mod metadata_rejection {
         /// The number of partitions that the stream has.
         #[prost(uint32, tag = "28")]
         NotMorePartitions(u32),
+        /// The number of names that the owner has.
+        #[prost(uint32, tag = "29")]
+        ProducerNamesShare(u32),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6153,6 +6182,50 @@ pub struct CommittedRange {
     pub start: u64,
     #[prost(uint64, tag = "3")]
     pub high_watermark: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListProducerNamesRequest {
+    /// The last name of the page before. Empty: the first page.
+    #[prost(string, tag = "1")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListProducerNamesResponse {
+    /// At most 1,000, sorted. Empty after the last page.
+    #[prost(message, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<ListedProducerName>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedProducerName {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// As in `user:ada` or `address:10.0.0.7`. Empty: a client without a name has opened it before feature level 10.
+    #[prost(string, tag = "2")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub id: u64,
+    #[prost(uint32, tag = "4")]
+    pub epoch: u32,
+    /// When it was opened last, in Unix nanoseconds.
+    #[prost(int64, tag = "5")]
+    pub opened_at: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseProducerNamesRequest {
+    /// Exactly one of the two: a name, or an owner as `ListedProducerName` has it.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub all_of: ::prost::alloc::string::String,
+    /// The user who gets the names, with their ids and sequences. Absent: they are freed.
+    #[prost(string, optional, tag = "3")]
+    pub new_user: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseProducerNamesResponse {
+    /// How many names the called server knew of just before the change.
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -6436,6 +6509,61 @@ pub mod operations_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "Diagnose"));
             self.inner.unary(req, path, codec).await
         }
+        /// The names of producers, in pages. Any server answers.
+        pub async fn list_producer_names(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListProducerNamesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListProducerNamesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/ListProducerNames",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("liftbridge.v1.Operations", "ListProducerNames"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Gives names of producers to another user, or frees them. Any server answers once the change is committed.
+        /// NOT_FOUND: there is no such name. FAILED_PRECONDITION: the cluster is below feature level 10.
+        pub async fn release_producer_names(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReleaseProducerNamesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseProducerNamesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/ReleaseProducerNames",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("liftbridge.v1.Operations", "ReleaseProducerNames"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -6499,6 +6627,23 @@ pub mod operations_server {
             request: tonic::Request<super::DiagnoseRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DiagnoseResponse>,
+            tonic::Status,
+        >;
+        /// The names of producers, in pages. Any server answers.
+        async fn list_producer_names(
+            &self,
+            request: tonic::Request<super::ListProducerNamesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListProducerNamesResponse>,
+            tonic::Status,
+        >;
+        /// Gives names of producers to another user, or frees them. Any server answers once the change is committed.
+        /// NOT_FOUND: there is no such name. FAILED_PRECONDITION: the cluster is below feature level 10.
+        async fn release_producer_names(
+            &self,
+            request: tonic::Request<super::ReleaseProducerNamesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseProducerNamesResponse>,
             tonic::Status,
         >;
     }
@@ -6833,6 +6978,98 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DiagnoseSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/ListProducerNames" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListProducerNamesSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ListProducerNamesRequest>
+                    for ListProducerNamesSvc<T> {
+                        type Response = super::ListProducerNamesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListProducerNamesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::list_producer_names(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListProducerNamesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/ReleaseProducerNames" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReleaseProducerNamesSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ReleaseProducerNamesRequest>
+                    for ReleaseProducerNamesSvc<T> {
+                        type Response = super::ReleaseProducerNamesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReleaseProducerNamesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::release_producer_names(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReleaseProducerNamesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -7270,6 +7507,9 @@ pub struct CorrectPositionRequest {
     /// The offset at which the group continues if its position is moved, or if no position is stored.
     #[prost(uint64, tag = "5")]
     pub goes_on_at: u64,
+    /// The owner of a new position, such as `user:ada`. Empty: none.
+    #[prost(string, tag = "6")]
+    pub owner: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CorrectPositionAnswer {
@@ -7299,6 +7539,9 @@ pub struct ForwardedSetCursor {
     /// knows it, too.
     #[prost(uint64, tag = "2")]
     pub known_stream_id: u64,
+    /// The owner of a new cursor, such as `user:ada`. Empty: none.
+    #[prost(string, tag = "3")]
+    pub owner: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetCursorAnswer {
@@ -7461,7 +7704,7 @@ pub struct ForwardedPublish {
     #[prost(bytes = "bytes", tag = "15")]
     pub value: ::prost::bytes::Bytes,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForwardedStamp {
     #[prost(uint64, tag = "1")]
     pub producer: u64,
@@ -7472,6 +7715,9 @@ pub struct ForwardedStamp {
     /// Absent: it is the first message of its epoch.
     #[prost(uint32, optional, tag = "4")]
     pub after: ::core::option::Option<u32>,
+    /// Only without `after`: whose share of memory a new producer counts towards, as in `user:ada`. It gives no right.
+    #[prost(string, tag = "5")]
+    pub owner: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ForwardedMessage {
@@ -7752,6 +7998,9 @@ pub struct KafkaOffsetChanges {
     pub restored: bool,
     #[prost(message, repeated, tag = "3")]
     pub changes: ::prost::alloc::vec::Vec<KafkaOffsetChange>,
+    /// The owner of the new offsets, such as `user:ada`. Empty: none.
+    #[prost(string, tag = "4")]
+    pub owner: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KafkaOffsetChange {
@@ -10419,9 +10668,10 @@ pub mod producers_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Gives out the id and the epoch for the stamps of a producer. Any server answers. UNIMPLEMENTED: some server of the
-        /// cluster is too old. PERMISSION_DENIED: the name belongs to another user. ABORTED: another process has opened the name
-        /// at the same moment, and later. RESOURCE_EXHAUSTED: there are too many names.
+        /// Gives out the id and the epoch for the stamps of a producer. Only the calling user may use them. Any server answers.
+        /// UNIMPLEMENTED: some server of the cluster is too old. PERMISSION_DENIED: the name belongs to another user.
+        /// ABORTED: another process has opened the name at the same moment, and later.
+        /// RESOURCE_EXHAUSTED: the user has its share of the names.
         pub async fn open_producer(
             &mut self,
             request: impl tonic::IntoRequest<super::OpenProducerRequest>,
@@ -10512,9 +10762,10 @@ pub mod producers_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ProducersServer.
     #[async_trait]
     pub trait Producers: std::marker::Send + std::marker::Sync + 'static {
-        /// Gives out the id and the epoch for the stamps of a producer. Any server answers. UNIMPLEMENTED: some server of the
-        /// cluster is too old. PERMISSION_DENIED: the name belongs to another user. ABORTED: another process has opened the name
-        /// at the same moment, and later. RESOURCE_EXHAUSTED: there are too many names.
+        /// Gives out the id and the epoch for the stamps of a producer. Only the calling user may use them. Any server answers.
+        /// UNIMPLEMENTED: some server of the cluster is too old. PERMISSION_DENIED: the name belongs to another user.
+        /// ABORTED: another process has opened the name at the same moment, and later.
+        /// RESOURCE_EXHAUSTED: the user has its share of the names.
         async fn open_producer(
             &self,
             request: tonic::Request<super::OpenProducerRequest>,

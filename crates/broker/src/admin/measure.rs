@@ -22,6 +22,9 @@ use crate::broker::Broker;
 use crate::reports::KafkaGroupSize;
 use crate::streams::LocalReplicas;
 
+/// The most groups whose members a scrape shows. Clients choose the names of groups.
+const GROUP_SERIES_MAX: usize = 20_000;
+
 impl Broker {
     /// Computes all metrics that are not counted. Called for each scrape. Metrics by stream or group go to the
     /// recorder of this thread. The recorder is new for each scrape, so the page contains no deleted streams.
@@ -75,7 +78,8 @@ impl LocalReplicas {
         for (group, count) in own.iter().map(|(id, count)| (id.as_str(), *count)).chain(of_kafka) {
             *counts.entry(group).or_default() += count;
         }
-        counts.into_iter().filter(|(_, count)| *count > 0).for_each(|(group, count)| show_group(group, count));
+        let shown = counts.into_iter().filter(|(_, count)| *count > 0).take(GROUP_SERIES_MAX);
+        shown.for_each(|(group, count)| show_group(group, count));
     }
 
     fn add_troubles(&self, stream: &Stream, troubles: &mut NodeTroubles) {

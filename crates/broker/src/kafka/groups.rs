@@ -55,6 +55,7 @@ impl KafkaCalls<'_> {
     /// # Errors
     /// See [`KafkaGroupsError`].
     pub async fn move_group(self, request: Authorized<MoveKafkaGroup>) -> Result<(), KafkaGroupsError> {
+        let owner = request.owner().cloned();
         let MoveKafkaGroup { group, moves } = request.into_request();
         if !(1..=KAFKA_GROUP_BYTES_MAX).contains(&group.len()) {
             return Err(KafkaGroupsError::IllegalId);
@@ -77,7 +78,8 @@ impl KafkaCalls<'_> {
             GroupLogError::Unavailable(_) => KafkaGroupsError::NoCoordinator,
         })?;
         let (groups_partition, changes) = (partition_of_kafka_group(&group, &groups), changes.into_values().collect());
-        self.change_offsets(&KafkaOffsetChanges { groups_partition, is_restored: false, changes }, MOVE_PATIENCE).await
+        let changes = KafkaOffsetChanges { groups_partition, is_restored: false, changes, owner };
+        self.change_offsets(&changes, MOVE_PATIENCE).await
     }
 
     /// Hands changes to their coordinator. Asks again while the partition changes its leader, or is being loaded.

@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use elsewhere::Asked;
+use liftbridge_auth::Owner;
 use liftbridge_metadata_raft::{Group, LogIndex};
 use liftbridge_partition::{Partition, PublishError, PublishReply};
 use liftbridge_types::{LeaderEpoch, Message, PartitionId, group_of_cursor};
@@ -42,7 +43,7 @@ pub use errors::CursorError;
 pub use group_place::GroupPlace;
 pub use keeper::{CursorKeeper, LedLog};
 pub(crate) use of_groups::KeptPositions;
-pub(crate) use partition::Cursors;
+pub(crate) use partition::{CURSOR_MEMORY, Cursors};
 pub(crate) use read_ahead::read_ahead;
 pub use replaying::ConnectionId;
 pub use requests::{CursorName, FetchCursor, FoundCursor, SetCursor};
@@ -77,7 +78,7 @@ impl CursorCalls<'_> {
                 }
                 keeper.decide(&set, extent.as_ref(), around)
             });
-            match decided? {
+            match decided.inspect_err(|error| self.note_if_full(error, set.owner.as_ref()))? {
                 Some(message) => self.store_cursor(&place, turn, message).await,
                 None => Ok(()),
             }
@@ -151,6 +152,12 @@ impl CursorCalls<'_> {
         self.broker.publish_own_under(&place.local, place.under, message, reply).await;
         stored.await.unwrap_or(Err(PublishError::Closed))?;
         Ok(())
+    }
+
+    fn note_if_full(self, error: &CursorError, owner: Option<&Owner>) {
+        if matches!(error, CursorError::Full { .. }) {
+            self.node.shared_tables.refused(&CURSOR_MEMORY, owner);
+        }
     }
 
     fn group(self, id: &str) -> Option<Arc<Group>> {

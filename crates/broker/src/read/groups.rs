@@ -5,6 +5,7 @@
 mod coordinator;
 mod errors;
 mod liveness;
+mod memberships;
 mod readers;
 mod reading;
 mod requests;
@@ -14,7 +15,7 @@ mod unread;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use liftbridge_auth::Authorized;
+use liftbridge_auth::{Authorized, Owner};
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{Command, Group, LogIndex};
 use liftbridge_partition::MetadataUnavailable;
@@ -26,6 +27,7 @@ use crate::node::Node;
 
 pub use coordinator::Coordinator;
 pub use errors::{FetchAssignmentsError, JoinGroupError, LeaveGroupError, ReportCoordinatorError};
+pub(crate) use memberships::{MEMBERS, Memberships};
 pub(crate) use readers::lost;
 pub use readers::{GroupReaders, ReaderPlace};
 pub use requests::{
@@ -49,6 +51,7 @@ impl GroupCalls<'_> {
     /// # Errors
     /// See [`JoinGroupError`].
     pub async fn join_group(self, request: Authorized<JoinGroup>) -> Result<GroupDescription, JoinGroupError> {
+        let owner = request.owner().cloned();
         let JoinGroup { group, consumer, streams, replaces } = request.into_request();
         if !self.node.member.lifecycle.is_running() {
             return Err(JoinGroupError::Metadata(MetadataUnavailable::ShuttingDown));
@@ -59,7 +62,7 @@ impl GroupCalls<'_> {
         // The timeout that this server tells the consumer. It applies whichever broker coordinates the group.
         let timeout = Some(self.node.group_timeouts.consumer);
         let join = metadata::JoinGroup { group: group.clone(), consumer: consumer.clone(), streams, timeout, replaces };
-        let joined_at = GroupEpoch::new(self.broker.reach_at(Command::JoinGroup(join)).await?.get());
+        let joined_at = GroupEpoch::new(self.join_within_share(join, owner.as_ref()).await?.get());
         let state = self.node.member.metadata.state();
         let joined = state.groups().get(group.as_str()).ok_or(JoinGroupError::GroupNotFound)?;
         match joined.members.get(&consumer) {
@@ -69,6 +72,28 @@ impl GroupCalls<'_> {
             Some(_) => Err(JoinGroupError::AlreadyInGroup),
             None => Err(JoinGroupError::GroupNotFound),
         }
+    }
+
+    /// Commits a join if its owner has room for it. If this is cancelled, the room stays taken for a while, because
+    /// the join may still be committed.
+    async fn join_within_share(
+        self,
+        join: metadata::JoinGroup,
+        owner: Option<&Owner>,
+    ) -> Result<LogIndex, JoinGroupError> {
+        let ticket = {
+            let (now, state) = (self.node.replicas.clock.elapsed(), self.node.member.metadata.state());
+            self.node.memberships.lock().claim(now, &state, &join, owner)
+        };
+        let Some(ticket) = ticket else {
+            self.node.shared_tables.refused(&MEMBERS, owner);
+            return Err(JoinGroupError::Full);
+        };
+        let joined = self.broker.reach_at(Command::JoinGroup(join)).await.map_err(JoinGroupError::from);
+        if !matches!(joined, Err(JoinGroupError::Metadata(_))) {
+            self.node.memberships.lock().settle(ticket);
+        }
+        joined
     }
 
     /// Removes a consumer from its group. Its partitions go to the other members.
@@ -94,14 +119,17 @@ impl GroupCalls<'_> {
         self,
         request: Authorized<FetchAssignments>,
     ) -> Result<GroupAssignment, FetchAssignmentsError> {
-        let fetch = request.into_request();
+        let (owner, fetch) = (request.owner().cloned(), request.into_request());
         if !self.node.member.lifecycle.is_running() {
             return Err(FetchAssignmentsError::ShuttingDown);
         }
         // An epoch is the index of a change that another server may have applied earlier.
         self.node.member.agreement.catch_up_to(LogIndex::new(fetch.epoch.get()), CATCHING_UP_PATIENCE).await;
         if fetch.joined_at.is_none() {
-            self.let_in_again(&fetch).await;
+            self.let_in_again(&fetch, owner.as_ref()).await;
+        }
+        if let Some(owner) = &owner {
+            self.node.memberships.lock().hear(&fetch.group, &fetch.consumer, owner);
         }
         // If the session with the controller has lapsed, another broker may coordinate the group by now.
         let is_lapsed = !self.node.member.has_opened() || self.node.replicas.host.is_session_lapsed();
@@ -114,10 +142,10 @@ impl GroupCalls<'_> {
     }
 
     /// Makes a consumer a member again if it was put out for its silence.
-    async fn let_in_again(self, FetchAssignments { group, consumer, .. }: &FetchAssignments) {
+    async fn let_in_again(self, FetchAssignments { group, consumer, .. }: &FetchAssignments, owner: Option<&Owner>) {
         let Some(join) = self.node.member.metadata.state().groups().put_out(group, consumer).cloned() else { return };
-        match self.broker.reach(Command::JoinGroup(metadata::JoinGroup::clone(&join))).await {
-            Ok(()) => {
+        match self.join_within_share(metadata::JoinGroup::clone(&join), owner).await {
+            Ok(_) => {
                 tracing::info!(%group, %consumer, "an evicted consumer is active again and has rejoined its group")
             }
             // The consumer's next request tries again.
@@ -196,6 +224,7 @@ impl Node {
             Some(group) => self.coordinator.follow(now, group, &state),
             None => self.coordinator.follow_all(now, &state),
         }
+        self.memberships.lock().follow(&state, changed);
         self.group_readers.follow(&state, changed);
     }
 }

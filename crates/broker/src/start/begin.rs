@@ -145,6 +145,7 @@ async fn begin_node(config: BrokerConfig, clock: Arc<dyn Clock>) -> Result<(Arc<
         cursors: Cursors::default(),
         group_timeouts: config.group_timeouts,
         coordinator: Coordinator::new(identity.id.clone(), config.group_timeouts.consumer),
+        memberships: Default::default(),
         group_readers: Arc::default(),
         access: AccessNews::default(),
         late_relay: LateRelay::default(),
@@ -152,10 +153,12 @@ async fn begin_node(config: BrokerConfig, clock: Arc<dyn Clock>) -> Result<(Arc<
         shared_tables: SharedTables::default(),
         has_founded: identity.presence == Presence::Nothing && membership.is_none(),
     });
+    node.watch_producers();
     if identity.presence == Presence::State && !config.cluster.join.is_empty() {
         say_that_it_has_joined(&node, config.cluster.founds);
     }
     let question = Question::new(config.cluster.clone(), identity.directory.clone(), recovery.raft_id);
+    node.watch_tables_of_readers();
     meet_peers(&node, question.clone(), membership);
     let follower = MetadataFollower::new(&node, applied, carried_out, unremoved);
     Ok((Arc::clone(&node), Start { node, config, identity, missing, question, follower, recovery }))

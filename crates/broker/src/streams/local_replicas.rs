@@ -170,9 +170,14 @@ impl LocalReplicas {
 
     /// Waits a moment for a stream that is not known here. A client may just have created it on another server.
     pub(crate) async fn hear_of_stream(&self, name: &str) {
+        self.hear_until(|| self.streams.get(name).is_some()).await;
+    }
+
+    /// Waits a moment for a change of the metadata that another server may have carried out already.
+    pub(crate) async fn hear_until(&self, is_known: impl Fn() -> bool) {
         let end = Instant::now() + HEARSAY_PATIENCE;
         let mut carried_out = self.member.agreement.carried_out();
-        while self.streams.get(name).is_none() && !self.member.standing.borrow().alone {
+        while !is_known() && !self.member.standing.borrow().alone {
             match tokio::time::timeout_at(end, self.member.agreement.carried_out_after(carried_out)).await {
                 Ok(Some(index)) => carried_out = index,
                 Ok(None) | Err(_) => return,

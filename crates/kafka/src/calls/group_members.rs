@@ -76,7 +76,8 @@ pub(super) async fn join(
     version: i16,
     (client_id, host): (String, String),
 ) -> join_group::Response {
-    let joiner = Joiner { version, client_id, host, unique: uuid_text(rand::random()) };
+    let owner = Some(client.caller.owner().clone());
+    let joiner = Joiner { version, client_id, host, unique: uuid_text(rand::random()), owner };
     let joining = async {
         admit_member(client, &request.group_id)?;
         client
@@ -108,7 +109,8 @@ fn uuid_text(bits: u128) -> String {
 pub(super) async fn sync(client: &Client, request: sync_group::Request, _version: i16) -> sync_group::Response {
     let syncing = async {
         admit_member(client, &request.group_id)?;
-        client.context.coordinator.deferred(&request.group_id, |groups, ticket| groups.sync(&request, ticket)).await
+        let (coordinator, owner) = (&client.context.coordinator, Some(client.caller.owner()));
+        coordinator.deferred(&request.group_id, |groups, ticket| groups.sync(&request, owner, ticket)).await
     };
     let error_code = match syncing.await {
         Ok(Deferred::Sync(response)) => return response,

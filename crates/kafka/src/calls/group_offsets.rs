@@ -18,7 +18,7 @@ use liftbridge_types::PartitionId;
 
 use super::distinct;
 use super::group_members::{admit_member, admit_question};
-use crate::groups::{Committed, Committer, METADATA_BYTES_MAX};
+use crate::groups::{Committed, Committer, KeptOffset, METADATA_BYTES_MAX};
 use crate::session::Client;
 
 /// From this version on, `OffsetFetch` has a list of groups.
@@ -85,7 +85,8 @@ pub(super) async fn commit(client: &Client, request: offset_commit::Request, ver
     }
     if !offsets.is_empty() {
         let (generation, instance_id) = (request.generation_id_or_member_epoch, request.group_instance_id.as_deref());
-        let committer = Committer { generation, member_id: &request.member_id, instance_id };
+        let owner = Some(client.caller.owner());
+        let committer = Committer { generation, member_id: &request.member_id, instance_id, owner };
         let outcome = client.context.coordinator.with(group, |groups| groups.commit(group, committer, offsets)).await;
         fill_in(
             topics.iter_mut().flat_map(|topic| &mut topic.partitions).map(|it| &mut it.error_code),
@@ -175,7 +176,8 @@ async fn offsets_of(
             topic.partition_indexes = distinct(topic.partition_indexes, |index| *index);
             answer_topic(topic, |index| {
                 let Some(stream) = stream.clone()? else { return Ok(None) };
-                Ok(offsets.get(&(stream.name.as_str().to_owned(), index)).filter(|it| it.counts_for(Some(&stream))))
+                let kept = offsets.get(&(stream.name.as_str().to_owned(), index));
+                Ok(kept.map(|kept| &kept.committed).filter(|it| it.counts_for(Some(&stream))))
             })
         };
         let Some(asked) = asked else { return Ok(all_topics(client, offsets).into_iter().map(answer).collect()) };
@@ -211,9 +213,9 @@ fn joined<T, K: Eq + Hash>(items: Vec<T>, key: impl Fn(&T) -> K, join: impl Fn(&
 }
 
 /// The partitions with offsets, as far as their topics exist and the client may see them.
-fn all_topics(client: &Client, offsets: &BTreeMap<(String, i32), Committed>) -> Vec<OffsetFetchRequestTopics> {
+fn all_topics(client: &Client, offsets: &BTreeMap<(String, i32), KeptOffset>) -> Vec<OffsetFetchRequestTopics> {
     let mut topics: Vec<OffsetFetchRequestTopics> = Vec::new();
-    for ((name, partition), committed) in offsets {
+    for ((name, partition), KeptOffset { committed, .. }) in offsets {
         let Some(stream) = client.topic(name).ok().filter(|stream| committed.counts_for(Some(stream))) else {
             continue;
         };

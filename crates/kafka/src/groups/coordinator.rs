@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::group::{Deferred, Group, Ticket};
 use super::operators::ForOperators;
+use super::room::MEMORY;
 use super::shard::Shard;
 use super::state::Groups;
 use crate::config::GroupRules;
@@ -33,6 +34,12 @@ impl Coordinator {
         let rules = GroupRules { record_bytes_max: broker.kafka().message_bytes_max(), ..rules };
         let coordinator = Arc::new(Self { broker, rules, shards: Mutex::default(), stopping });
         coordinator.broker.kafka().attach_groups(Arc::new(ForOperators(Arc::downgrade(&coordinator))));
+        let watched = Arc::downgrade(&coordinator);
+        coordinator.broker.shared_tables().watch(&MEMORY, move || {
+            let Some(coordinator) = watched.upgrade() else { return Vec::new() };
+            let shards = Vec::from_iter(coordinator.shards.lock().values().cloned());
+            shards.iter().filter_map(|shard| shard.table_use(coordinator.rules.bytes_max)).collect()
+        });
         coordinator
     }
 
@@ -83,7 +90,8 @@ impl Coordinator {
                 Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
             }
             Entry::Vacant(free) => {
-                let shard = free.insert(Arc::new(Shard::new(log, kafka_time(self.broker.kafka().now()))));
+                let now = kafka_time(self.broker.kafka().now());
+                let shard = free.insert(Arc::new(Shard::new(log, self.broker.clone(), now)));
                 tokio::spawn(Arc::clone(self).run(partition, Arc::clone(shard)));
                 Ok(Arc::clone(shard))
             }

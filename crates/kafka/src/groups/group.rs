@@ -3,11 +3,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use liftbridge_auth::Owner;
+use liftbridge_broker::Holdings;
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::{join_group, sync_group};
 use liftbridge_types::Message;
 
-use super::record::{Committed, GroupRecord, StoredGroup, StoredMember};
+use super::offsets::KeptOffset;
+use super::record::{GroupRecord, StoredGroup, StoredMember, with_owners};
+use super::room::{Held, Refused, Room};
 use crate::config::GroupRules;
 
 /// A time, in milliseconds since 1970.
@@ -17,6 +21,8 @@ pub(crate) type Ticket = u64;
 
 /// The memory of a group, a member or an offset without its texts. An estimate.
 pub(super) const ENTRY_BYTES: usize = 256;
+/// How long a group without members and offsets is kept. It has nothing that an operator could delete.
+const BARE_RETENTION_MS: Millis = 600_000;
 
 /// The state of a group, under Kafka's names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,6 +64,7 @@ pub(crate) struct Joiner {
     pub(crate) host: String,
     /// A random text for the id of a new member.
     pub(crate) unique: String,
+    pub(crate) owner: Option<Owner>,
 }
 
 /// What the core asks of its shell.
@@ -66,14 +73,14 @@ pub(super) struct Effects {
     /// To be appended, in this order.
     pub(super) records: Vec<Message>,
     pub(super) answers: Vec<(Ticket, Deferred)>,
+    pub(super) refusals: Vec<Refused>,
 }
 
 /// What each change of a group needs.
 pub(super) struct Step<'a> {
     pub(super) now: Millis,
     pub(super) rules: &'a GroupRules,
-    /// Whether the groups may take more memory.
-    pub(super) has_room: bool,
+    pub(super) room: Room,
     pub(super) effects: &'a mut Effects,
 }
 
@@ -104,9 +111,25 @@ pub(crate) struct Member {
     pub(super) syncing: Option<Ticket>,
     /// Whether it has not asked for its assignment in this generation yet.
     pub(super) owes_sync: bool,
+    pub(super) owner: Option<Owner>,
+}
+
+/// An id that was given out and has not joined yet.
+#[derive(Clone, Debug)]
+pub(super) struct Promise {
+    /// When it is forgotten.
+    pub(super) end: Millis,
+    pub(super) held: Held,
 }
 
 impl Member {
+    /// Its memory without its assignment.
+    pub(super) fn held(&self, id: &str) -> Held {
+        let protocols: usize = self.protocols.iter().map(|(name, it)| ENTRY_BYTES + 2 * name.len() + it.len()).sum();
+        let names = 3 * id.len() + 2 * self.instance_id.as_ref().map_or(0, String::len) + self.client_id.len();
+        Held { owner: self.owner.clone(), bytes: ENTRY_BYTES + names + protocols }
+    }
+
     /// Its metadata for a protocol.
     pub(crate) fn metadata(&self, protocol: Option<&str>) -> Option<&Bytes> {
         self.protocols.iter().find(|(name, _)| Some(name.as_str()) == protocol).map(|(_, metadata)| metadata)
@@ -135,14 +158,17 @@ pub(crate) struct Group {
     pub(crate) members: BTreeMap<String, Member>,
     /// The ids of the static members, by their instance ids.
     pub(super) instances: BTreeMap<String, String>,
-    /// Ids that were given out and have not joined yet, with the time at which they are forgotten.
-    pub(super) promised: BTreeMap<String, Millis>,
+    pub(super) promised: BTreeMap<String, Promise>,
     /// When members that have not joined, or have not asked for their assignment, are removed.
     pub(super) phase_end: Option<Millis>,
     /// Until when the first rebalance of an empty group waits for more members.
     pub(super) gathers_until: Option<Millis>,
-    pub(crate) offsets: BTreeMap<(String, i32), Committed>,
-    pub(super) offsets_bytes: usize,
+    pub(crate) offsets: BTreeMap<(String, i32), KeptOffset>,
+    pub(super) offsets_held: Holdings,
+    /// The owner of the group without its members and offsets.
+    pub(super) owner: Option<Owner>,
+    /// The memory of the last assignments. A rebalance keeps it, so that it can complete when no room is left.
+    pub(super) assignments_held: Held,
     /// When it last had members or committed an offset.
     pub(super) used_at: Millis,
 }
@@ -203,18 +229,25 @@ impl Group {
     /// The earliest time at which [`Self::pass_time`] may have something to do.
     pub(super) fn deadline(&self, rules: &GroupRules) -> Option<Millis> {
         let sessions = self.members.values().filter_map(Member::session_end);
-        let expiry = (self.phase == Phase::Empty).then(|| self.used_at.saturating_add(rules.offsets_retention_ms));
+        let expiry = (self.phase == Phase::Empty).then(|| self.expiry(rules));
         sessions
-            .chain(self.promised.values().copied())
+            .chain(self.promised.values().map(|promise| promise.end))
             .chain(self.phase_end)
             .chain(self.gathers_until)
             .chain(expiry)
             .min()
     }
 
+    /// When the group is deleted if it has no members until then.
+    fn expiry(&self, rules: &GroupRules) -> Millis {
+        let is_bare = self.offsets.is_empty() && self.promised.is_empty();
+        let retention = rules.offsets_retention_ms;
+        self.used_at.saturating_add(if is_bare { retention.min(BARE_RETENTION_MS) } else { retention })
+    }
+
     pub(super) fn pass_time(&mut self, step: &mut Step<'_>) {
         let now = step.now;
-        self.promised.retain(|_, end| *end > now);
+        self.promised.retain(|_, promise| promise.end > now);
         self.gathers_until.take_if(|end| *end <= now);
         let is_sync_late =
             self.phase != Phase::PreparingRebalance && self.phase_end.take_if(|end| *end <= now).is_some();
@@ -224,7 +257,7 @@ impl Group {
             self.rebalance(step);
         }
         self.complete_join_if_due(step);
-        if self.phase == Phase::Empty && now >= self.used_at.saturating_add(step.rules.offsets_retention_ms) {
+        if self.phase == Phase::Empty && now >= self.expiry(step.rules) {
             self.delete(step);
         }
     }
@@ -242,14 +275,27 @@ impl Group {
         self.generation == 0 && self.members.is_empty() && self.promised.is_empty() && self.offsets.is_empty()
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        let of_member = |(id, member): (&String, &Member)| {
-            let protocols: usize = member.protocols.iter().map(|(name, it)| ENTRY_BYTES + name.len() + it.len()).sum();
-            ENTRY_BYTES + 3 * id.len() + member.client_id.len() + protocols + member.assignment.len()
-        };
-        let members: usize = self.members.iter().map(of_member).sum();
-        let promised: usize = self.promised.keys().map(|id| ENTRY_BYTES + id.len()).sum();
-        ENTRY_BYTES + 3 * self.id.len() + self.protocol_type.len() + members + promised + self.offsets_bytes
+    /// The memory of the group without its members and offsets, if it had this protocol type.
+    fn own_bytes(&self, protocol_type: &str) -> usize {
+        ENTRY_BYTES + 3 * self.id.len() + protocol_type.len()
+    }
+
+    /// Takes room for the group itself, if it is new or gets a longer protocol type. Returns its owner then.
+    pub(super) fn room_for_itself(&self, protocol_type: &str, room: &mut Room) -> Option<Held> {
+        let bytes = if self.is_void() { 0 } else { self.own_bytes(&self.protocol_type) };
+        room.resize(&Held { owner: self.owner.clone(), bytes }, self.own_bytes(protocol_type))
+    }
+
+    /// Its memory, by owner.
+    pub(super) fn holdings(&self) -> Holdings {
+        let mut holdings = self.offsets_held.clone();
+        let own = Held { owner: self.owner.clone(), bytes: self.own_bytes(&self.protocol_type) };
+        let members = self.members.iter().map(|(id, member)| member.held(id));
+        let promised = self.promised.values().map(|promise| promise.held.clone());
+        for Held { owner, bytes } in members.chain(promised).chain([own, self.assignments_held.clone()]) {
+            holdings.add(owner.as_ref(), bytes as u64);
+        }
+        holdings
     }
 
     /// Writes the group, so that the next coordinator needs no rebalance.
@@ -272,22 +318,33 @@ impl Group {
                 StoredGroup { protocol_type, generation: *generation, protocol, leader, at: step.now, members };
             GroupRecord::Group(self.id.clone(), Some(stored)).encode()
         };
-        let whole = record(self.members.iter().map(member).collect());
-        // Members that do not fit into one message join again at the next coordinator.
-        let fitting = if whole.payload_bytes() <= step.rules.record_bytes_max { whole } else { record(Vec::new()) };
-        step.effects.records.push(fitting);
+        let owners = [&self.owner, &self.assignments_held.owner].into_iter();
+        let owners = owners.chain(self.members.values().map(|member| &member.owner)).map(Option::as_ref);
+        let whole = with_owners(record(self.members.iter().map(member).collect()), owners);
+        // Members whose assignments do not fit into the message join again at the next coordinator.
+        let fits = whole.payload_bytes() <= step.rules.record_bytes_max;
+        step.effects.records.push(if fits { whole } else { with_owners(record(Vec::new()), [self.owner.as_ref()]) });
     }
 
     /// Takes over a stored group. Its members get a whole session to find this coordinator.
-    pub(super) fn restore(&mut self, stored: StoredGroup, now: Millis) {
+    pub(super) fn restore(
+        &mut self,
+        stored: StoredGroup,
+        mut owners: impl Iterator<Item = Option<Owner>>,
+        now: Millis,
+    ) {
         let StoredGroup { protocol_type, generation, protocol, leader, at, members } = stored;
+        self.owner = owners.next().flatten();
+        let bytes = members.iter().map(|member| member.assignment.len()).sum();
+        self.assignments_held = Held { owner: owners.next().flatten(), bytes };
         self.instances = members.iter().filter_map(|it| Some((it.instance_id.clone()?, it.id.clone()))).collect();
         let member = |stored: StoredMember| {
             let StoredMember { instance_id, client_id, host, session_timeout_ms, rebalance_timeout_ms, .. } = stored;
             let protocols = Vec::from_iter(protocol.clone().map(|name| (name, stored.subscription)));
             let known =
                 Member { instance_id, client_id, host, session_timeout_ms, rebalance_timeout_ms, ..Member::default() };
-            (stored.id, Member { protocols, assignment: stored.assignment, heard_at: now, ..known })
+            let owner = owners.next().flatten();
+            (stored.id, Member { protocols, assignment: stored.assignment, heard_at: now, owner, ..known })
         };
         self.members = members.into_iter().map(member).collect();
         self.phase = if self.members.is_empty() { Phase::Empty } else { Phase::Stable };

@@ -1,10 +1,12 @@
 //! The first half of a rebalance: members join, and the group begins a new generation.
 
 use bytes::Bytes;
+use liftbridge_auth::Owner;
 use liftbridge_kafka_codec::messages::join_group::{JoinGroupResponseMember, Request, Response};
 use liftbridge_kafka_codec::{ErrorCode, consumer_protocol};
 
-use super::group::{Deferred, Group, Joiner, Member, Phase, Step, Ticket};
+use super::group::{Deferred, Group, Joiner, Member, Phase, Promise, Step, Ticket};
+use super::room::{GROUP_RECORD, Held};
 
 /// The most members of one group.
 const MEMBERS_MAX: usize = 10_000;
@@ -12,10 +14,15 @@ const MEMBERS_MAX: usize = 10_000;
 const PROTOCOLS_MAX: usize = 16;
 /// The most bytes of a client's name in the id of its member.
 const ID_PREFIX_BYTES_MAX: usize = 200;
+/// The most bytes that a group's record needs beside its texts, and the same for each member in it.
+const RECORD_BYTES: usize = 512;
+const RECORD_MEMBER_BYTES: usize = 24;
 /// From this version on, a new member first gets its id and then joins with it.
 const ID_FIRST_VERSION: i16 = 4;
 /// From this version on, a leader can be told to assign nothing.
 const SKIPS_ASSIGNMENT_VERSION: i16 = 9;
+/// The answer to a join for which its owner has no room.
+const NO_ROOM: ErrorCode = ErrorCode::GROUP_MAX_SIZE_REACHED;
 
 impl Group {
     /// The answer goes to `ticket`, now or when the rebalance completes.
@@ -38,46 +45,82 @@ impl Group {
         if !self.shares_a_protocol_with(request) {
             return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         }
+        if !self.fits_into_a_record_with(request, joiner, step) {
+            step.room.refusal = Some(&GROUP_RECORD);
+            return Err(ErrorCode::GROUP_MAX_SIZE_REACHED);
+        }
         let (instance_id, member) = (request.group_instance_id.as_deref(), new_member(request, joiner, ticket, step));
-        if !request.member_id.is_empty() {
-            if instance_id.is_none() && self.promised.remove(&request.member_id).is_some() {
-                self.add(request.member_id.clone(), member, request, step);
-                return Ok(());
-            }
-            return self.rejoin(&request.member_id, member, step);
+        let id = &request.member_id;
+        if !id.is_empty() {
+            let Some(promise) = self.promised.get(id).filter(|_| instance_id.is_none()) else {
+                return self.rejoin(id, member, step);
+            };
+            return self.add(id.clone(), member, &promise.held.clone(), request, step);
         }
         let name = instance_id.unwrap_or(&joiner.client_id);
         let id = format!("{}-{}", &name[..name.floor_char_boundary(ID_PREFIX_BYTES_MAX)], joiner.unique);
         if let Some(former) = instance_id.and_then(|instance| self.instances.get(instance)).cloned() {
+            let before = self.members.get(&former).map(|it| it.held(&former)).unwrap_or_default();
+            let member = with_room(&id, member, &before, step)?;
             self.replace(&former, (id, member), joiner, step);
-        } else if !step.has_room || self.members.len() + self.promised.len() >= MEMBERS_MAX {
+        } else if self.members.len() + self.promised.len() >= MEMBERS_MAX {
             return Err(ErrorCode::GROUP_MAX_SIZE_REACHED);
         } else if instance_id.is_none() && joiner.version >= ID_FIRST_VERSION {
+            let itself = self.room_for_itself(&self.protocol_type, &mut step.room).ok_or(NO_ROOM)?;
+            let held = step.room.resize(&Held::default(), member.held(&id).bytes).ok_or(NO_ROOM)?;
             // A client that gives up now leaves no member for which rebalances would wait.
             step.refuse_join(ticket, ErrorCode::MEMBER_ID_REQUIRED, &id);
-            self.promised.insert(id, step.now + i64::from(request.session_timeout_ms));
-            self.used_at = step.now;
+            self.promised.insert(id, Promise { end: step.now + i64::from(request.session_timeout_ms), held });
+            (self.owner, self.used_at) = (itself.owner, step.now);
         } else {
-            self.add(id, member, request, step);
+            self.add(id, member, &Held::default(), request, step)?;
         }
         Ok(())
     }
 
-    fn shares_a_protocol_with(&self, request: &Request) -> bool {
-        let others = || {
-            let is_same = |id: &String, it: &Member| {
-                *id == request.member_id || (it.instance_id.is_some() && it.instance_id == request.group_instance_id)
-            };
-            self.members.iter().filter(move |(id, member)| !is_same(id, member))
+    /// The members without the one that sends this request.
+    fn others<'a>(&'a self, request: &'a Request) -> impl Iterator<Item = (&'a String, &'a Member)> {
+        self.members.iter().filter(|(id, it)| {
+            **id != request.member_id && (it.instance_id.is_none() || it.instance_id != request.group_instance_id)
+        })
+    }
+
+    /// Whether the members fit into the group's record, whichever protocol is chosen. Their assignments come later.
+    fn fits_into_a_record_with(&self, request: &Request, joiner: &Joiner, step: &Step<'_>) -> bool {
+        let owner_bytes = |owner: Option<&Owner>| owner.map_or(0, |owner| owner.as_str().len());
+        let of_other = |(id, it): (&String, &Member)| {
+            let names = id.len() + it.instance_id.as_ref().map_or(0, String::len) + it.client_id.len() + it.host.len();
+            let metadata = it.protocols.iter().map(|(_, metadata)| metadata.len()).max().unwrap_or(0);
+            RECORD_MEMBER_BYTES + names + owner_bytes(it.owner.as_ref()) + metadata
         };
-        let is_common = |name: &str| others().all(|(_, member)| member.metadata(Some(name)).is_some());
+        let instance_bytes = request.group_instance_id.as_ref().map_or(0, String::len);
+        let names = instance_bytes + joiner.client_id.len() + joiner.host.len() + owner_bytes(joiner.owner.as_ref());
+        let protocol = request.protocols.iter().map(|it| it.name.len() + it.metadata.len()).max().unwrap_or(0);
+        let own = RECORD_BYTES + self.id.len() + request.protocol_type.len() + names + protocol;
+        own + self.others(request).map(of_other).sum::<usize>() <= step.rules.record_bytes_max
+    }
+
+    fn shares_a_protocol_with(&self, request: &Request) -> bool {
+        let is_common = |name: &str| self.others(request).all(|(_, member)| member.metadata(Some(name)).is_some());
         !request.protocol_type.is_empty()
             && (self.members.is_empty() || self.protocol_type == request.protocol_type)
             && request.protocols.len() <= PROTOCOLS_MAX
             && request.protocols.iter().any(|protocol| is_common(&protocol.name))
     }
 
-    fn add(&mut self, id: String, member: Member, request: &Request, step: &mut Step<'_>) {
+    /// `before` is the memory that was taken for the member when it got its id.
+    fn add(
+        &mut self,
+        id: String,
+        member: Member,
+        before: &Held,
+        request: &Request,
+        step: &mut Step<'_>,
+    ) -> Result<(), ErrorCode> {
+        let itself = self.room_for_itself(&request.protocol_type, &mut step.room).ok_or(NO_ROOM)?;
+        let member = with_room(&id, member, before, step)?;
+        self.owner = itself.owner;
+        self.promised.remove(&id);
         self.protocol_type.clone_from(&request.protocol_type);
         self.instances.extend(member.instance_id.clone().map(|instance| (instance, id.clone())));
         self.members.insert(id, member);
@@ -86,6 +129,7 @@ impl Group {
             self.gathers_until = Some(step.now + step.rules.first_rebalance_delay_ms);
         }
         self.rebalance(step);
+        Ok(())
     }
 
     fn rejoin(&mut self, id: &str, mut member: Member, step: &mut Step<'_>) -> Result<(), ErrorCode> {
@@ -98,11 +142,9 @@ impl Group {
             step.effects.answers.extend(member.joining.map(|ticket| (ticket, Deferred::Join(self.joined(id)))));
             return Ok(());
         }
-        if member.bytes_of_protocols() > 2 * known.bytes_of_protocols() && !step.has_room {
-            return Err(ErrorCode::GROUP_MAX_SIZE_REACHED);
-        }
+        member.instance_id.clone_from(&known.instance_id);
+        let member = with_room(id, member, &known.held(id), step)?;
         known.refuse(id, ErrorCode::REBALANCE_IN_PROGRESS, step);
-        member.instance_id = known.instance_id.take();
         *known = member;
         self.rebalance(step);
         Ok(())
@@ -177,7 +219,7 @@ impl Group {
         (self.generation, self.leader) = (self.generation.checked_add(1).unwrap_or(1), leader);
         self.protocol = self.chosen_protocol();
         if self.members.is_empty() {
-            (self.phase, self.phase_end) = (Phase::Empty, None);
+            (self.phase, self.phase_end, self.assignments_held) = (Phase::Empty, None, Held::default());
             return self.store(step);
         }
         self.phase = Phase::CompletingRebalance;
@@ -224,10 +266,10 @@ impl Group {
     }
 }
 
-impl Member {
-    fn bytes_of_protocols(&self) -> usize {
-        self.protocols.iter().map(|(name, metadata)| name.len() + metadata.len()).sum()
-    }
+/// The member with its owner, if that has room for what the member needs more than `before`.
+fn with_room(id: &str, member: Member, before: &Held, step: &mut Step<'_>) -> Result<Member, ErrorCode> {
+    let Held { owner, .. } = step.room.resize(before, member.held(id).bytes).ok_or(NO_ROOM)?;
+    Ok(Member { owner, ..member })
 }
 
 fn new_member(request: &Request, joiner: &Joiner, ticket: Ticket, step: &Step<'_>) -> Member {

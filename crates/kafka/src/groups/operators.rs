@@ -55,7 +55,8 @@ impl KafkaGroups for ForOperators {
     }
 
     fn change(&self, changes: KafkaOffsetChanges) -> KafkaGroupsFuture<()> {
-        let (coordinator, KafkaOffsetChanges { groups_partition, is_restored, changes }) = (self.0.upgrade(), changes);
+        let (coordinator, KafkaOffsetChanges { groups_partition, is_restored, changes, owner }) =
+            (self.0.upgrade(), changes);
         Box::pin(async move {
             let coordinator = coordinator.ok_or(KafkaGroupsError::NotLeader)?;
             let shard = coordinator.shard(groups_partition).map_err(|_| KafkaGroupsError::Loading)?;
@@ -67,7 +68,7 @@ impl KafkaGroups for ForOperators {
                     groups.store_offsets(changes);
                     Ok(())
                 }
-                false => groups.move_offsets(changes, counts),
+                false => groups.move_offsets(changes, owner.as_ref(), counts),
             });
             changed.await.flatten().map_err(|code| match code {
                 ErrorCode::NON_EMPTY_GROUP => KafkaGroupsError::HasMembers,
@@ -116,6 +117,7 @@ fn details(group: &Group, broker: &Broker) -> KafkaGroup {
     let offsets = group
         .offsets
         .iter()
+        .map(|(place, kept)| (place, &kept.committed))
         .filter(|((topic, _), committed)| committed.counts_for(broker.kafka().stream(topic).as_deref()));
     KafkaGroup {
         members: group.members.iter().map(member).collect(),

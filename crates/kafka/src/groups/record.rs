@@ -2,6 +2,7 @@
 //! value deletes the key.
 
 use bytes::Bytes;
+use liftbridge_auth::Owner;
 use liftbridge_broker::AgreedStream;
 use liftbridge_kafka_codec::{DecodeError, Field, Form, messages};
 use liftbridge_types::{Header, Message, TIME_TO_LIVE_HEADER};
@@ -13,8 +14,15 @@ const GROUP: i8 = 1;
 const OFFSET: i8 = 2;
 /// After this time, compaction keeps only the key of a deletion.
 const DELETION_TIME_TO_LIVE: &str = "24h";
+/// The header with the owners of a record's entries. Earlier releases pass over it.
+const OWNERS_HEADER: &str = "owners";
 
 messages! {
+    /// An empty text stands for an entry without an owner.
+    struct StoredOwners {
+        owners: Vec<String>,
+    }
+
     struct Key {
         kind: i8,
         group: String,
@@ -99,4 +107,21 @@ impl GroupRecord {
             _ => None,
         })
     }
+}
+
+/// Adds the owners of a record's entries: that of an offset, or those of a group, its assignments and each member.
+pub(super) fn with_owners<'a>(mut record: Message, owners: impl IntoIterator<Item = Option<&'a Owner>>) -> Message {
+    let owners = Vec::from_iter(owners.into_iter().map(|owner| owner.map_or("", Owner::as_str).to_owned()));
+    if owners.iter().any(|owner| !owner.is_empty()) {
+        let value = StoredOwners { owners }.encode(FORM).into();
+        record.headers.push(Header { name: OWNERS_HEADER.into(), value });
+    }
+    record
+}
+
+/// The owners that [`with_owners`] has added. A record of an earlier release has none.
+pub(super) fn owners_in(headers: &[Header]) -> impl Iterator<Item = Option<Owner>> + use<> {
+    let header = headers.iter().find(|header| header.name == OWNERS_HEADER);
+    let stored = header.and_then(|header| StoredOwners::decode(header.value.clone(), FORM).ok());
+    stored.unwrap_or_default().owners.into_iter().map(|owner| Owner::parse(&owner))
 }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::pin::pin;
 use std::time::Duration;
 
-use liftbridge_broker::{GroupLog, GroupLogError};
+use liftbridge_broker::{Broker, GroupLog, GroupLogError, TableUse};
 use liftbridge_kafka_codec::ErrorCode;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::group::{Deferred, Millis, Ticket};
+use super::room::Refused;
 use super::state::Groups;
 use crate::config::GroupRules;
 
@@ -58,6 +59,7 @@ impl Loaded {
 #[derive(Debug)]
 pub(super) struct Shard {
     pub(super) log: GroupLog,
+    broker: Broker,
     loaded: Mutex<Option<Loaded>>,
     progress: watch::Sender<Progress>,
     /// Notified when there are new records or an earlier deadline.
@@ -67,13 +69,18 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    pub(super) fn new(log: GroupLog, now: Millis) -> Self {
+    pub(super) fn new(log: GroupLog, broker: Broker, now: Millis) -> Self {
         let (progress, began) = (watch::Sender::new(Progress::Loading), (now, Instant::now()));
-        Self { log, loaded: Mutex::new(None), progress, has_work: Notify::new(), began }
+        Self { log, broker, loaded: Mutex::new(None), progress, has_work: Notify::new(), began }
     }
 
     fn now(&self) -> Millis {
         self.began.0.saturating_add(self.began.1.elapsed().as_millis().try_into().unwrap_or(Millis::MAX))
+    }
+
+    /// The use of the memory for groups, which has this size. `None` while the groups are not loaded.
+    pub(super) fn table_use(&self, size: usize) -> Option<TableUse> {
+        self.loaded.lock().as_ref().map(|loaded| loaded.groups.holdings().table_use(size as u64))
     }
 
     /// Makes [`Self::run`] look whether the leadership has ended.
@@ -102,7 +109,8 @@ impl Shard {
     async fn load(&self, rules: GroupRules) -> Result<(), GroupLogError> {
         let mut groups = Groups::new(rules, self.now());
         let replayed = self.log.replay(|record| {
-            if let Err(error) = groups.replay(record.key.as_deref().unwrap_or_default(), &record.value) {
+            if let Err(error) = groups.replay(record.key.as_deref().unwrap_or_default(), &record.value, &record.headers)
+            {
                 warn!(offset = %record.offset, %error, "a record of `__kafka_groups` is skipped");
             }
         });
@@ -178,6 +186,9 @@ impl Shard {
         let deadline = loaded.groups.deadline().unwrap_or(Millis::MAX);
         loaded.groups.pass_time(self.now());
         let result = change(loaded);
+        for Refused { table, owner } in loaded.groups.effects.refusals.drain(..) {
+            self.broker.shared_tables().refused(table, owner.as_ref());
+        }
         if !loaded.groups.effects.records.is_empty() || loaded.groups.deadline().is_some_and(|due| due < deadline) {
             self.wake();
         }

@@ -2,11 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use liftbridge_auth::Owner;
+use liftbridge_broker::Holdings;
 use liftbridge_kafka_codec::messages::{heartbeat, join_group, sync_group};
 use liftbridge_kafka_codec::{DecodeError, ErrorCode};
+use liftbridge_types::Header;
 
 use super::group::{Effects, Group, Joiner, Millis, Phase, Step, Ticket};
-use super::record::{Committed, GroupRecord, StoredGroup};
+use super::offsets::KeptOffset;
+use super::record::{Committed, GroupRecord, StoredGroup, owners_in};
+use super::room::{Refused, Room};
 use crate::config::GroupRules;
 
 /// The client that commits offsets. A client that is no member has the generation -1.
@@ -15,6 +20,7 @@ pub(crate) struct Committer<'a> {
     pub(crate) generation: i32,
     pub(crate) member_id: &'a str,
     pub(crate) instance_id: Option<&'a str>,
+    pub(crate) owner: Option<&'a Owner>,
 }
 
 /// An offset that an operator or a restore sets. `None` deletes it.
@@ -30,7 +36,7 @@ struct Entry {
     group: Group,
     /// Its place in `timers`. Heartbeats do not move it, so nothing may be due then.
     timer: Option<Millis>,
-    bytes: usize,
+    holdings: Holdings,
 }
 
 #[derive(Debug)]
@@ -38,24 +44,28 @@ pub(crate) struct Groups {
     rules: GroupRules,
     entries: BTreeMap<String, Entry>,
     timers: BTreeSet<(Millis, String)>,
-    bytes: usize,
+    holdings: Holdings,
     now: Millis,
     pub(super) effects: Effects,
 }
 
 impl Groups {
     pub(super) fn new(rules: GroupRules, now: Millis) -> Self {
-        Self { rules, entries: BTreeMap::new(), timers: BTreeSet::new(), bytes: 0, now, effects: Effects::default() }
+        let (entries, timers, holdings, effects) = Default::default();
+        Self { rules, entries, timers, holdings, now, effects }
     }
 
     /// Takes in a record of the log. Call [`Self::begin`] after the last one.
-    pub(super) fn replay(&mut self, key: &[u8], value: &[u8]) -> Result<(), DecodeError> {
-        let now = self.now;
+    pub(super) fn replay(&mut self, key: &[u8], value: &[u8], headers: &[Header]) -> Result<(), DecodeError> {
+        let (now, mut owners) = (self.now, owners_in(headers));
         match GroupRecord::decode(key, value)? {
             Some(GroupRecord::Group(id, stored)) => {
-                self.entry(&id).group.restore(stored.unwrap_or_else(StoredGroup::default), now)
+                self.entry(&id).group.restore(stored.unwrap_or_else(StoredGroup::default), owners, now)
             }
-            Some(GroupRecord::Offset(id, place, committed)) => self.entry(&id).group.set_offset(place, committed),
+            Some(GroupRecord::Offset(id, place, committed)) => {
+                let kept = committed.map(|committed| KeptOffset { committed, owner: owners.next().flatten() });
+                self.entry(&id).group.set_offset(place, kept);
+            }
             None => {}
         }
         Ok(())
@@ -86,17 +96,24 @@ impl Groups {
         self.entries.get(id).map(|entry| &entry.group)
     }
 
+    /// The memory of all groups, by owner.
+    pub(super) fn holdings(&self) -> &Holdings {
+        &self.holdings
+    }
+
     /// All groups, by id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Group> {
         self.entries.values().map(|entry| &entry.group)
     }
 
     pub(crate) fn join(&mut self, request: &join_group::Request, joiner: &Joiner, ticket: Ticket) {
-        self.change(&request.group_id, |group, step| group.join(request, joiner, ticket, step));
+        self.change_for(joiner.owner.as_ref(), &request.group_id, |group, step| {
+            group.join(request, joiner, ticket, step)
+        });
     }
 
-    pub(crate) fn sync(&mut self, request: &sync_group::Request, ticket: Ticket) {
-        self.change(&request.group_id, |group, step| group.sync(request, ticket, step));
+    pub(crate) fn sync(&mut self, request: &sync_group::Request, owner: Option<&Owner>, ticket: Ticket) {
+        self.change_for(owner, &request.group_id, |group, step| group.sync(request, ticket, step));
     }
 
     pub(crate) fn heartbeat(&mut self, request: &heartbeat::Request) -> Result<(), ErrorCode> {
@@ -120,10 +137,10 @@ impl Groups {
     pub(crate) fn commit(
         &mut self,
         id: &str,
-        Committer { generation, member_id, instance_id }: Committer<'_>,
+        Committer { generation, member_id, instance_id, owner }: Committer<'_>,
         offsets: Vec<((String, i32), Committed)>,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
-        self.change(id, |group, step| {
+        self.change_for(owner, id, |group, step| {
             if generation >= 0 || group.phase != Phase::Empty {
                 group.hear((member_id, instance_id), generation, step.now)?;
             }
@@ -149,9 +166,11 @@ impl Groups {
 
     /// Makes the changes without any check, as a restore needs it. Members wait for the offsets of a stream that is
     /// being restored, and the offsets have fitted into the memory of the old cluster.
+    /// Each gets an owner at its next commit.
     pub(super) fn store_offsets(&mut self, changes: Vec<OffsetChange>) {
         for OffsetChange { group, place, committed } in changes {
-            self.change(&group, |group, step| group.store_offset(place, committed, step));
+            let kept = committed.map(|committed| KeptOffset { committed, owner: None });
+            self.change(&group, |group, step| group.store_offset(place, kept, step));
         }
     }
 
@@ -159,26 +178,36 @@ impl Groups {
     pub(super) fn move_offsets(
         &mut self,
         changes: Vec<OffsetChange>,
+        owner: Option<&Owner>,
         counts: impl Fn(&str, &Committed) -> bool,
     ) -> Result<(), ErrorCode> {
-        let mut emptied = BTreeSet::new();
-        for OffsetChange { group: id, place, committed } in &changes {
-            let group = self.get(id);
-            if group.is_some_and(|group| group.phase != Phase::Empty) {
+        let (mut emptied, mut room, mut checked) = (BTreeSet::new(), self.room_of(owner), Vec::new());
+        let mut founded = BTreeSet::new();
+        for OffsetChange { group: id, place, committed } in changes {
+            let new = Group { id: id.clone(), ..Group::default() };
+            let group = self.get(&id).unwrap_or(&new);
+            if group.phase != Phase::Empty {
                 return Err(ErrorCode::NON_EMPTY_GROUP);
             }
-            let is_known = group.is_some_and(|group| group.offsets.contains_key(place));
-            match committed {
-                Some(_) if !is_known && self.bytes >= self.rules.bytes_max => {
-                    return Err(ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
-                }
-                Some(_) => {}
-                None => emptied.extend([id.clone()]),
-            }
+            let Some(committed) = committed else {
+                emptied.insert(id.clone());
+                checked.push((id, place, None));
+                continue;
+            };
+            let is_there = !group.is_void() || !founded.insert(id.clone());
+            let has_room = is_there || group.room_for_itself("", &mut room).is_some();
+            let Some(held) = group.room_for_offset(&place, &committed, &mut room).filter(|_| has_room) else {
+                self.note_refusal(room);
+                return Err(ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
+            };
+            checked.push((id, place, Some(KeptOffset { committed, owner: held.owner })));
         }
-        self.store_offsets(changes);
+        for (id, place, kept) in checked {
+            self.change(&id, |group, step| group.store_offset(place, kept, step));
+        }
         for id in emptied {
-            if self.get(&id).is_some_and(|group| !group.offsets.iter().any(|((topic, _), it)| counts(topic, it))) {
+            let has_offset = |group: &Group| group.offsets.iter().any(|((topic, _), it)| counts(topic, &it.committed));
+            if self.get(&id).is_some_and(|group| !has_offset(group)) {
                 self.change(&id, Group::delete);
             }
         }
@@ -198,19 +227,39 @@ impl Groups {
         self.entries.entry(id.to_owned()).or_insert_with(new)
     }
 
-    /// Changes a group, which need not exist. Then brings its timer and its memory up to date.
+    fn room_of(&self, owner: Option<&Owner>) -> Room {
+        Room { owner: owner.cloned(), share: self.holdings.share(owner, self.rules.bytes_max as u64), refusal: None }
+    }
+
+    fn note_refusal(&mut self, Room { owner, refusal, .. }: Room) {
+        self.effects.refusals.extend(refusal.map(|table| Refused { table, owner }));
+    }
+
+    /// A change that takes no room.
     fn change<T>(&mut self, id: &str, change: impl FnOnce(&mut Group, &mut Step<'_>) -> T) -> T {
-        let Entry { mut group, timer, bytes } = std::mem::take(self.entry(id));
-        let has_room = self.bytes < self.rules.bytes_max;
-        let result =
-            change(&mut group, &mut Step { now: self.now, rules: &self.rules, has_room, effects: &mut self.effects });
-        self.bytes -= bytes;
+        self.change_for(None, id, change)
+    }
+
+    /// Changes a group, which need not exist. Then brings its timer and its memory up to date.
+    fn change_for<T>(
+        &mut self,
+        owner: Option<&Owner>,
+        id: &str,
+        change: impl FnOnce(&mut Group, &mut Step<'_>) -> T,
+    ) -> T {
+        let Entry { mut group, timer, holdings } = std::mem::take(self.entry(id));
+        let mut step =
+            Step { now: self.now, room: self.room_of(owner), rules: &self.rules, effects: &mut self.effects };
+        let result = change(&mut group, &mut step);
+        let Step { room, .. } = step;
+        self.note_refusal(room);
+        self.holdings.remove_all(&holdings);
         timer.map(|due| self.timers.remove(&(due, id.to_owned())));
         if group.is_void() {
             self.entries.remove(id);
         } else {
-            let entry = Entry { timer: group.deadline(&self.rules), bytes: group.bytes(), group };
-            self.bytes += entry.bytes;
+            let entry = Entry { timer: group.deadline(&self.rules), holdings: group.holdings(), group };
+            self.holdings.add_all(&entry.holdings);
             self.timers.extend(entry.timer.map(|due| (due, id.to_owned())));
             *self.entry(id) = entry;
         }

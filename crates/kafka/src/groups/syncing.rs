@@ -24,10 +24,16 @@ impl Group {
         if self.phase == Phase::PreparingRebalance {
             return Err(ErrorCode::REBALANCE_IN_PROGRESS);
         }
+        let assigns = self.phase == Phase::CompletingRebalance && self.leader.as_deref() == Some(named.0);
+        if assigns {
+            let known = request.assignments.iter().filter(|it| self.members.contains_key(&it.member_id));
+            let held = step.room.resize(&self.assignments_held, known.map(|it| it.assignment.len()).sum());
+            self.assignments_held = held.ok_or(ErrorCode::GROUP_MAX_SIZE_REACHED)?;
+        }
         let member = self.member(named.0, named.1)?;
         member.refuse(named.0, ErrorCode::REBALANCE_IN_PROGRESS, step);
         (member.syncing, member.owes_sync) = (Some(ticket), false);
-        if self.phase == Phase::CompletingRebalance && self.leader.as_deref() == Some(named.0) {
+        if assigns {
             for assigned in &request.assignments {
                 if let Some(member) = self.members.get_mut(&assigned.member_id) {
                     member.assignment = Bytes::copy_from_slice(&assigned.assignment);

@@ -1,3 +1,4 @@
+mod shares;
 mod simulation;
 
 use bytes::Bytes;
@@ -50,7 +51,9 @@ fn sync_request(member_id: &str, generation_id: i32, all: &[&str]) -> sync_group
 /// The groups that a new coordinator makes of these records.
 fn replayed(rules: GroupRules, records: &[Message], now: Millis) -> Groups {
     let mut groups = Groups::new(rules, now);
-    records.iter().for_each(|record| groups.replay(record.key.as_ref().unwrap(), &record.value).unwrap());
+    records
+        .iter()
+        .for_each(|record| groups.replay(record.key.as_ref().unwrap(), &record.value, &record.headers).unwrap());
     groups.begin(now);
     groups
 }
@@ -78,12 +81,12 @@ impl Groups {
 
     fn commit_as(&mut self, member_id: &str, generation: i32, offset: i64) -> ErrorCode {
         let offsets = vec![(("t".to_owned(), 0), Committed { offset, ..Committed::default() })];
-        self.commit(GROUP, Committer { generation, member_id, instance_id: None }, offsets)
+        self.commit(GROUP, Committer { generation, member_id, instance_id: None, owner: None }, offsets)
             .map_or_else(|code| code, |codes| codes[0])
     }
 
     fn offset(&self) -> Option<i64> {
-        Some(self.get(GROUP)?.offsets.values().next()?.offset)
+        Some(self.get(GROUP)?.offsets.values().next()?.committed.offset)
     }
 }
 
@@ -93,8 +96,8 @@ fn stable() -> Groups {
     groups.join_as("", None, 1);
     groups.join_as("", None, 2);
     groups.join_as("-1", None, 3);
-    groups.sync(&sync_request("-2", 2, &[]), 4);
-    groups.sync(&sync_request("-1", 2, &["-1", "-2"]), 5);
+    groups.sync(&sync_request("-2", 2, &[]), None, 4);
+    groups.sync(&sync_request("-1", 2, &["-1", "-2"]), None, 5);
     assert_eq!(groups.get(GROUP).unwrap().phase, Phase::Stable);
     groups.effects.answers.clear();
     groups
@@ -161,7 +164,7 @@ fn silent_members_and_a_leader_that_assigns_nothing_are_removed() {
 fn a_static_member_comes_back_without_a_rebalance_and_fences_its_former_process() {
     let mut groups = Groups::new(rules(), 0);
     groups.join_as("", Some("a"), 1);
-    groups.sync(&sync_request("a-1", 1, &["a-1"]), 2);
+    groups.sync(&sync_request("a-1", 1, &["a-1"]), None, 2);
     groups.effects.answers.clear();
     groups.join_as("", Some("a"), 3);
     let [joined] = &groups.joined()[..] else { panic!("one answer") };
@@ -239,16 +242,19 @@ fn a_group_with_members_takes_a_restore_and_refuses_a_move() {
     let mut groups = Groups::new(rules(), 0);
     groups.join_as("", None, 1);
     groups.store_offsets(vec![offset_change("t", Some(40))]);
-    assert_eq!(groups.move_offsets(vec![offset_change("t", Some(0))], |_, _| true), Err(ErrorCode::NON_EMPTY_GROUP));
-    assert_eq!(Vec::from_iter(groups.get(GROUP).unwrap().offsets.values().map(|it| it.offset)), [40]);
+    assert_eq!(
+        groups.move_offsets(vec![offset_change("t", Some(0))], None, |_, _| true),
+        Err(ErrorCode::NON_EMPTY_GROUP)
+    );
+    assert_eq!(Vec::from_iter(groups.get(GROUP).unwrap().offsets.values().map(|it| it.committed.offset)), [40]);
 }
 
 #[test]
 fn a_group_is_deleted_with_its_last_offset_that_counts() {
     let (mut groups, counts) = (Groups::new(rules(), 0), |topic: &str, _: &Committed| topic != "gone");
-    groups.move_offsets(["a", "b", "gone"].map(|topic| offset_change(topic, Some(1))).into(), counts).unwrap();
-    groups.move_offsets(vec![offset_change("a", None)], counts).unwrap();
+    groups.move_offsets(["a", "b", "gone"].map(|topic| offset_change(topic, Some(1))).into(), None, counts).unwrap();
+    groups.move_offsets(vec![offset_change("a", None)], None, counts).unwrap();
     assert_eq!(groups.get(GROUP).unwrap().offsets.len(), 2);
-    groups.move_offsets(vec![offset_change("b", None)], counts).unwrap();
+    groups.move_offsets(vec![offset_change("b", None)], None, counts).unwrap();
     assert!(groups.get(GROUP).is_none() && replayed(rules(), &groups.effects.records, 0).get(GROUP).is_none());
 }

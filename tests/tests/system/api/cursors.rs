@@ -3,7 +3,7 @@
 use liftbridge_tests::api::{Client, assert_refused, connect, wire};
 use liftbridge_tests::server::{Options, Server};
 use tempfile::TempDir;
-use tonic::Code::{Internal, InvalidArgument};
+use tonic::Code::{Internal, InvalidArgument, NotFound};
 use tonic::Status;
 
 use super::Fixture;
@@ -43,6 +43,19 @@ async fn a_cursor_without_a_stream_or_an_id_or_with_a_long_id_is_refused() {
     assert_refused(fetch(client, "c", "").await, InvalidArgument, "No stream provided");
     let long = "c".repeat(1000);
     assert_refused(fetch(client, &long, "s").await, InvalidArgument, "cursorId is 1000 bytes long, the limit is 256");
+}
+
+#[tokio::test]
+async fn a_cursor_in_a_partition_that_does_not_exist_is_refused_and_can_be_deleted() {
+    let mut fixture = Fixture::start().await;
+    let mut set = async |stream: &str, partition, offset| {
+        let (stream, cursor_id) = (stream.to_owned(), "c".to_owned());
+        let request = wire::SetCursorRequest { stream, partition, cursor_id, offset, ..Default::default() };
+        fixture.client.set_cursor(request).await.map(drop)
+    };
+    assert_refused(set("__cursors", 999, 0).await, NotFound, "stream `__cursors` has no partition 999");
+    assert_refused(set("missing", -1, 0).await, NotFound, "stream `missing` has no partition -1");
+    set("__cursors", 999, -1).await.unwrap();
 }
 
 #[tokio::test]

@@ -28,6 +28,7 @@ pub(super) async fn set(broker: &Broker, cursor: &str, partition: i32, position:
             reset: false,
             member: None,
             connection_id: None,
+            owner: None,
         }))
         .await
 }
@@ -44,6 +45,7 @@ async fn reset(broker: &Broker, position: i64) -> Result<(), CursorError> {
             reset: true,
             member: None,
             connection_id: None,
+            owner: None,
         }))
         .await
 }
@@ -181,7 +183,8 @@ async fn a_member_that_wakes_up_while_another_one_replays_does_not_skip_the_rest
     };
     let set = async |connection, position, reset| {
         let connection_id = Some(ConnectionId::new(connection, &open));
-        let set = SetCursor { name: name.clone(), position, stream: None, reset, member: None, connection_id };
+        let set =
+            SetCursor { name: name.clone(), position, stream: None, reset, member: None, connection_id, owner: None };
         broker.cursors().set_cursor(Authorized::internal(set)).await
     };
     assert_eq!(ask(1).await, -1);
@@ -195,8 +198,15 @@ async fn a_member_that_wakes_up_while_another_one_replays_does_not_skip_the_rest
     replaying.next().await.unwrap();
     let late = Err(CursorError::FromBeforeMove { group: "g".to_owned() });
     assert_eq!(set(1, 8, false).await, late);
-    let passed_on =
-        SetCursor { name: name.clone(), position: 8, stream: None, reset: false, member: None, connection_id: None };
+    let passed_on = SetCursor {
+        name: name.clone(),
+        position: 8,
+        stream: None,
+        reset: false,
+        member: None,
+        connection_id: None,
+        owner: None,
+    };
     let asks_here = broker.cursors().set_cursor_for_another(passed_on, None).await;
     assert!(matches!(asks_here, Err(CursorError::NotLeader { .. })), "its connection is not known: {asks_here:?}");
     set(3, 4, false).await.unwrap();
@@ -271,6 +281,7 @@ async fn a_late_commit_does_not_count_in_the_next_stream_of_that_name() {
                 reset: false,
                 member: None,
                 connection_id: None,
+                owner: None,
             }))
             .await
             .unwrap();

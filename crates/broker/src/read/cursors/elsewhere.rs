@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
-use liftbridge_metadata_raft::LogIndex;
-use liftbridge_types::{BrokerId, PartitionId, StreamId};
+use liftbridge_metadata_raft::{LogIndex, PARTITIONS_PER_STREAM_MAX};
+use liftbridge_types::{BrokerId, PartitionId, StreamId, group_of_cursor};
 use tokio::time::Instant;
 
 use super::of_groups::CATCHING_UP_PATIENCE;
@@ -33,7 +33,8 @@ impl CursorCalls<'_> {
     /// # Errors
     /// See [`CursorError`].
     pub async fn set_cursor(self, request: Authorized<SetCursor>) -> Result<(), CursorError> {
-        let set = request.into_request();
+        let set = SetCursor { owner: request.owner().cloned(), ..request.into_request() };
+        self.check_partition(&set).await?;
         let Some((keeper, partition)) = self.other_keeper(&set.name).await else {
             return self.set_cursor_here(set, Asked::Keeper).await;
         };
@@ -74,6 +75,22 @@ impl CursorCalls<'_> {
     ) -> Result<FoundCursor, CursorError> {
         self.hear_of_known(known).await?;
         self.fetch_cursor_here(fetch, Asked::Another).await
+    }
+
+    /// Refuses a position in a partition that its stream does not have, or that no stream can have. Clients set cursors
+    /// before they create the stream. Other rules refuse a group's position at a message that does not exist.
+    async fn check_partition(self, SetCursor { name, position, .. }: &SetCursor) -> Result<(), CursorError> {
+        if *position == -1 || *position >= 0 && group_of_cursor(&name.cursor).is_some() {
+            return Ok(());
+        }
+        let can_exist = || {
+            let count = self.node.replicas.streams.get(&name.stream).map(|stream| stream.partitions.len());
+            usize::try_from(name.partition).is_ok_and(|it| it < count.unwrap_or(PARTITIONS_PER_STREAM_MAX as usize))
+        };
+        // A client may just have added the partition on another server.
+        self.node.replicas.hear_until(can_exist).await;
+        let missing = || CursorError::NoPartition { stream: name.stream.clone(), partition: name.partition };
+        can_exist().then_some(()).ok_or_else(missing)
     }
 
     /// The leader of the partition that keeps a cursor, and the partition, as far as this server knows.

@@ -49,8 +49,19 @@ pub enum CursorError {
         /// The partition.
         partition: PartitionId,
     },
-    /// The partition keeps as many cursors as it may.
-    #[error("cursors partition {partition} keeps as many cursors as it may: delete some by setting them to -1")]
+    /// The position is in a partition that does not exist.
+    #[error("stream `{}` has no partition {partition}", .stream.escape_debug())]
+    NoPartition {
+        /// The name of the stream.
+        stream: String,
+        /// The number in the request.
+        partition: i32,
+    },
+    /// The partition has no room for another cursor of this owner.
+    #[error(
+        "cursors partition {partition} keeps as many cursors as it may for this user, whose share of 256 MiB is half at \
+         most: delete some by setting them to -1"
+    )]
     Full {
         /// The partition.
         partition: PartitionId,

@@ -154,7 +154,8 @@ mod tests {
             By::Reader(given) => (Some(&group), Some(Offset::new(given.start)..Offset::new(given.end))),
         };
         let name = CursorName { cursor: "__group:g".to_owned(), stream: "orders".to_owned(), partition: 0 };
-        let set = SetCursor { name, position, stream: None, reset: false, member: None, connection_id: None };
+        let set =
+            SetCursor { name, position, stream: None, reset: false, member: None, connection_id: None, owner: None };
         let around = Circumstances { agreed: LogIndex::new(20), stream: Some(STREAM), group };
         follow("g", &set, stored, Some(&PartitionExtent { log_end: LOG_END, given }), is_known, &around)
     }

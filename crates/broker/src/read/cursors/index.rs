@@ -4,13 +4,15 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use liftbridge_auth::Owner;
 use liftbridge_commitlog::Record;
 use liftbridge_types::Offset;
 
-use super::record::Cursor;
+use super::record::{Cursor, owner_in};
+use crate::shared_tables::{Holdings, TableUse};
 
-/// The most memory that the cursors of one partition may take. Beyond it no new cursor can be set.
-const INDEX_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// The most memory that the cursors of one partition may take. One owner gets half of it at most.
+const INDEX_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The memory that a cursor takes besides its key.
 const ENTRY_BYTES: usize = 96;
 
@@ -18,15 +20,16 @@ const ENTRY_BYTES: usize = 96;
 #[derive(Debug, Default)]
 pub(super) struct CursorIndex {
     cursors: HashMap<Box<[u8]>, Entry>,
-    bytes: usize,
+    holdings: Holdings,
     /// All records before this offset are in the index.
     next: Offset,
     /// Some records before this offset are damaged. 0 = none.
     damaged_end: Offset,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Entry {
+    owner: Option<Owner>,
     at: Offset,
     /// `None` = deleted.
     cursor: Option<Cursor>,
@@ -47,16 +50,15 @@ impl CursorIndex {
         for record in records {
             self.next = record.offset.next();
             let Some(key) = &record.key else { continue };
-            let entry = Entry { at: record.offset, cursor: Cursor::decode(&record.value) };
+            let former = self.cursors.remove(&key[..]);
+            former.iter().for_each(|former| self.holdings.remove(former.owner.as_ref(), bytes_of(key)));
+            let cursor = Cursor::decode(&record.value);
             // With damaged records, a deleted cursor keeps its entry: its offset proves that the deletion is newer
             // than the damage.
-            let is_kept = entry.cursor.is_some() || self.damaged_end > Offset::ZERO;
-            if is_kept {
-                if self.cursors.insert(key[..].into(), entry).is_none() {
-                    self.bytes += key.len() + ENTRY_BYTES;
-                }
-            } else if self.cursors.remove(&key[..]).is_some() {
-                self.bytes -= key.len() + ENTRY_BYTES;
+            if cursor.is_some() || self.damaged_end > Offset::ZERO {
+                let owner = owner_in(&record.headers).map(|owner| self.holdings.shared(owner));
+                self.holdings.add(owner.as_ref(), bytes_of(key));
+                self.cursors.insert(key[..].into(), Entry { owner, at: record.offset, cursor });
             }
         }
     }
@@ -91,10 +93,23 @@ impl CursorIndex {
         self.cursors.iter().filter_map(|(key, entry)| Some((&**key, entry.cursor?)))
     }
 
-    /// Whether there is room to set the cursor of this key.
-    pub(super) fn has_room(&self, key: &Bytes) -> bool {
-        self.bytes + key.len() + ENTRY_BYTES <= INDEX_BYTES_MAX || self.cursors.contains_key(&key[..])
+    /// Whether there is room for this client to set the cursor of this key. A cursor that exists needs none.
+    pub(super) fn has_room(&self, key: &Bytes, client: Option<&Owner>) -> bool {
+        self.cursors.contains_key(&key[..]) || self.holdings.share(client, INDEX_BYTES_MAX).allows(bytes_of(key))
     }
+
+    /// The owner of a cursor: the client that has set it first. One from a backup or an earlier release has none.
+    pub(super) fn owner_of(&self, key: &Bytes) -> Option<&Owner> {
+        self.cursors.get(&key[..])?.owner.as_ref()
+    }
+
+    pub(super) fn table_use(&self) -> TableUse {
+        self.holdings.table_use(INDEX_BYTES_MAX)
+    }
+}
+
+fn bytes_of(key: &[u8]) -> u64 {
+    (key.len() + ENTRY_BYTES) as u64
 }
 
 #[cfg(test)]
@@ -126,7 +141,7 @@ mod tests {
         check(&index, "a", Ok(Some(3)));
         check(&index, "b", Ok(None));
         check(&index, "c", Ok(None));
-        assert_eq!(index.bytes, 1 + ENTRY_BYTES);
+        assert_eq!(index.table_use().share.used, bytes_of(b"a"));
     }
 
     #[test]
@@ -145,7 +160,19 @@ mod tests {
     fn a_full_index_takes_known_keys_only() {
         let mut index = CursorIndex::default();
         index.take_in(&[set(0, "a", 5)]);
-        index.bytes = INDEX_BYTES_MAX;
-        assert!(index.has_room(&Bytes::from_static(b"a")) && !index.has_room(&Bytes::from_static(b"b")));
+        index.holdings.add(None, INDEX_BYTES_MAX);
+        assert!(index.has_room(&"a".into(), None) && !index.has_room(&"b".into(), None));
+    }
+
+    #[test]
+    fn an_owner_at_the_end_of_its_share_leaves_room_for_others_and_gets_some_by_a_deletion() {
+        let (mut index, ada, bob) = (CursorIndex::default(), Owner::user("ada"), Owner::user("bob"));
+        let stored = crate::read::cursors::record::message("a".into(), set(0, "a", 5).value, Some(&ada));
+        index.take_in(&[Record { headers: stored.headers, ..set(0, "a", 5) }]);
+        index.holdings.add(Some(&ada), INDEX_BYTES_MAX / 2 - bytes_of(b"a"));
+        assert!(index.has_room(&"a".into(), Some(&ada)) && !index.has_room(&"b".into(), Some(&ada)));
+        assert!(index.has_room(&"b".into(), Some(&bob)));
+        index.take_in(&[record(1, "a", Bytes::new())]);
+        assert!(index.has_room(&"b".into(), Some(&ada)));
     }
 }

@@ -23,11 +23,12 @@ use super::errors::CursorError;
 use super::group_place::{GroupPlace, next_behind, place_before, place_of_key};
 use super::group_position;
 use super::index::CursorIndex;
-use super::record::{Cursor, Replay};
+use super::record::{Cursor, Replay, message};
 use super::replaying::{ConnectionId, Replaying};
 use super::{CursorName, SetCursor};
 use crate::peers::{PartitionExtent, PositionCorrection};
 use crate::requests::GroupReader;
+use crate::shared_tables::TableUse;
 
 /// The state of a partition's log on the broker that leads it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,6 +154,10 @@ impl CursorKeeper {
         })
     }
 
+    pub(super) fn table_use(&self) -> TableUse {
+        self.index.table_use()
+    }
+
     /// Takes the turn to set the cursor of this key. Returns `false` if another request has it. The caller has to
     /// end the turn with [`end_turn`](Self::end_turn).
     #[must_use = "a caller without the turn has to wait"]
@@ -177,7 +182,7 @@ impl CursorKeeper {
         extent: Option<&PartitionExtent>,
         around: &Circumstances<'_>,
     ) -> Result<Option<Message>, CursorError> {
-        let SetCursor { name, position, stream: read, reset, member, connection_id } = set;
+        let SetCursor { name, position, stream: read, reset, member, connection_id, owner } = set;
         let named = [read.map(StreamId::get), member.as_ref().map(|member| member.epoch.get())];
         around.check_heard_of(named.into_iter().flatten().max().map(LogIndex::new))?;
         // A client that has read a deleted stream cannot set a position in the new stream of that name.
@@ -206,7 +211,7 @@ impl CursorKeeper {
         if *position == -1 && is_nowhere {
             return Ok(None);
         }
-        if !self.index.has_room(&key) {
+        if !self.index.has_room(&key, owner.as_ref()) {
             return Err(CursorError::Full { partition: self.partition });
         }
         match connection_id.as_ref().filter(|_| next.replay.is_some_and(|replay| !replay.begins)) {
@@ -214,7 +219,8 @@ impl CursorKeeper {
             None => self.replaying.forget(&key),
         }
         let value = if *position == -1 { Bytes::new() } else { next.encode() };
-        Ok(Some(Message { key: Some(key), value, headers: Vec::new() }))
+        let owner = self.index.owner_of(&key).or(owner.as_ref());
+        Ok(Some(message(key, value, owner)))
     }
 
     /// The message at which a consumer group begins to read a partition, and the record to store for that, under
@@ -228,7 +234,7 @@ impl CursorKeeper {
         name: &CursorName,
         beginning: &PositionCorrection,
     ) -> Result<(Offset, Option<Message>), CursorError> {
-        let PositionCorrection { log_end, goes_on_at, stream, .. } = *beginning;
+        let PositionCorrection { log_end, goes_on_at, stream, ref owner, .. } = *beginning;
         let key = name.key();
         let present = self.index.find(&key).map_err(|_| CursorError::DataLoss { partition: self.partition })?;
         let present = present.filter(|cursor| cursor.is_of(Some(stream)));
@@ -241,11 +247,12 @@ impl CursorKeeper {
             None => (place_before(goes_on_at), None),
         };
         let replay = replay.map(|replay| Replay { begins: false, ..replay });
-        if !self.index.has_room(&key) {
+        if !self.index.has_room(&key, owner.as_ref()) {
             return Err(CursorError::Full { partition: self.partition });
         }
         let value = Cursor { position, stream: Some(stream), replay }.encode();
-        Ok((next_behind(position), Some(Message { key: Some(key), value, headers: Vec::new() })))
+        let owner = self.index.owner_of(&key).or(owner.as_ref());
+        Ok((next_behind(position), Some(message(key, value, owner))))
     }
 }
 

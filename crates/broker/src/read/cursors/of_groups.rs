@@ -165,7 +165,8 @@ impl CursorCalls<'_> {
         let place = self.place_of(name).await?;
         let turn = place.cursors.turn(name.key()).await;
         place.cursors.catch_up(&place.replica).await?;
-        let (next, message) = place.cursors.keeper().begin(name, correction)?;
+        let begun = place.cursors.keeper().begin(name, correction);
+        let (next, message) = begun.inspect_err(|error| self.note_if_full(error, correction.owner.as_ref()))?;
         if let Some(message) = message {
             self.store_cursor(&place, turn, message).await?;
         }

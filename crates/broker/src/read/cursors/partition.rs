@@ -22,7 +22,15 @@ use tokio::time::Instant;
 
 use super::errors::CursorError;
 use super::keeper::{CursorKeeper, LedLog};
+use crate::shared_tables::{SharedTable, TableUse};
 use crate::streams::CURSORS;
+
+pub(crate) const CURSOR_MEMORY: SharedTable = SharedTable {
+    label: "cursors",
+    name: "the memory for cursors in a partition of `__cursors`",
+    unit: "bytes",
+    remedy: "remove some with `liftbridge-admin cursors delete` or `groups delete`; the stream has their names and owners",
+};
 
 /// How long a request waits at most until the partition's records are committed, whatever deadline the client sets.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
@@ -62,6 +70,12 @@ impl Cursors {
     /// Forgets a partition that another broker leads now.
     pub(crate) fn forget(&self, partition: PartitionKey) {
         self.partitions.lock().remove(&partition);
+    }
+
+    /// The use of each partition whose cursors are kept here.
+    pub(crate) fn table_uses(&self) -> Vec<TableUse> {
+        let partitions = Vec::from_iter(self.partitions.lock().values().cloned());
+        partitions.iter().map(|cursors| cursors.keeper().table_use()).collect()
     }
 
     pub(super) fn partition(&self, partition: PartitionKey) -> Arc<CursorPartition> {
@@ -200,16 +214,21 @@ mod tests {
         let volume = MemoryVolume::new();
         let broker = start(&volume).await;
         let name = CursorName { cursor: "c".to_owned(), stream: "orders".to_owned(), partition: 0 };
+        let ada = liftbridge_auth::Owner::user("ada");
         broker
             .cursors()
-            .set_cursor(Authorized::internal(SetCursor {
-                name,
-                position: 7,
-                stream: None,
-                reset: false,
-                member: None,
-                connection_id: None,
-            }))
+            .set_cursor(Authorized::by_gate(
+                SetCursor {
+                    name,
+                    position: 7,
+                    stream: None,
+                    reset: false,
+                    member: None,
+                    connection_id: None,
+                    owner: None,
+                },
+                &ada,
+            ))
             .await
             .unwrap();
         broker.shutdown(Shutdown::Graceful(PATIENCE)).await;
@@ -224,6 +243,7 @@ mod tests {
             }
         };
         tokio::time::timeout(PATIENCE, is_read).await.expect("it is read ahead");
+        assert_eq!(broker.node.cursors.table_uses()[0].owner, Some(ada));
         broker.shutdown(Shutdown::Fast).await;
     }
 }

@@ -6,18 +6,21 @@
 //! value:  | version: 1 (u8) | position (i64, little-endian) | stream id (u64, little-endian) |
 //!         and of a group that was moved | begins: 0 or 1 (u8) | end (u64, little-endian) |
 //!         or nothing: the cursor is deleted
+//! header: owner: "user:ada"                      whose share the cursor takes; earlier releases pass over it
 //! ```
 //!
 //! The id of the stream is stored because a position in a deleted stream means nothing in a new stream of that
 //! name. 0 = the stream was not known when the cursor was set.
 
 use bytes::Bytes;
-use liftbridge_types::{Offset, StreamId};
+use liftbridge_auth::Owner;
+use liftbridge_types::{Header, Message, Offset, StreamId};
 
 /// Written to disk, so never use a number again for another format.
 const VERSION: u8 = 1;
 const BEGINS: u8 = 1;
 const VALUE_BYTES: usize = 26;
+const OWNER_HEADER: &str = "owner";
 
 /// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +76,18 @@ impl Cursor {
         });
         Some(Self { position: i64::from_le_bytes(*position), stream, replay })
     }
+}
+
+/// The record of a cursor.
+pub(super) fn message(key: Bytes, value: Bytes, owner: Option<&Owner>) -> Message {
+    let header = |owner: &Owner| Header { name: OWNER_HEADER.into(), value: owner.as_str().to_owned().into() };
+    Message { key: Some(key), value, headers: Vec::from_iter(owner.map(header)) }
+}
+
+/// The owner in the headers of a record.
+pub(super) fn owner_in(headers: &[Header]) -> Option<Owner> {
+    let header = headers.iter().find(|header| header.name == OWNER_HEADER)?;
+    Owner::parse(std::str::from_utf8(&header.value).ok()?)
 }
 
 /// The key of the cursor's record.

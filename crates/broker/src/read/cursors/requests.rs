@@ -1,6 +1,7 @@
 //! Requests for cursors and their answers.
 
 use bytes::Bytes;
+use liftbridge_auth::Owner;
 use liftbridge_types::StreamId;
 
 use super::record::{clients_key, key, partition_of};
@@ -12,7 +13,8 @@ use crate::requests::GroupReader;
 pub struct CursorName {
     /// The name that its owner gave it.
     pub cursor: String,
-    /// The name of the stream that the position is in. The stream need not exist.
+    /// The name of the stream that the position is in. The stream need not exist, but if it does, it must have
+    /// the partition.
     pub stream: String,
     /// The number of the partition in the API.
     pub partition: i32,
@@ -47,6 +49,8 @@ pub struct SetCursor {
     pub member: Option<GroupReader>,
     /// The connection of the request; `None` = not known.
     pub connection_id: Option<ConnectionId>,
+    /// The owner of the cursor if it is new. The broker takes it from the gate, whatever is given here.
+    pub owner: Option<Owner>,
 }
 
 /// A request for the position of a cursor.

@@ -19,6 +19,11 @@ pub enum JoinGroupError {
     /// The consumer has joined, but the group or its membership was removed again at once.
     #[error("consumer group does not exist")]
     GroupNotFound,
+    /// The members of this user take all the memory that they may.
+    #[error(
+        "this user has used up its share of the 256 MiB for members of consumer groups: stop some of its consumers"
+    )]
+    Full,
     /// The cluster rejected the request for another reason.
     #[error("{0}")]
     Refused(Rejection),

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use liftbridge_auth::Owner;
 use liftbridge_metadata_raft::{ClusterState, Group, LogIndex, Stream};
 use liftbridge_partition::{Partition, StartPosition, SubscribeError};
 use liftbridge_types::{Offset, PartitionId, StreamId};
@@ -67,10 +68,11 @@ impl GroupCalls<'_> {
         (stream, partition): (&LocalStream, PartitionId),
         replica: &Arc<Partition>,
         start: StartPosition,
+        owner: Option<&Owner>,
     ) -> Result<(Offset, Option<Offset>), SubscribeError> {
         let begins_at = |goes_on_at| {
             let group = reader.group.clone();
-            PositionCorrection { group, stream: stream.id, partition, log_end: None, goes_on_at }
+            PositionCorrection { group, stream: stream.id, partition, log_end: None, goes_on_at, owner: owner.cloned() }
         };
         let (asked, next) = match start {
             StartPosition::Offset(asked) => {

@@ -56,7 +56,7 @@ impl World {
         if let Some(all) = consumer.must_sync.take() {
             let request =
                 sync_request(&consumer.id, consumer.generation, &Vec::from_iter(all.iter().map(String::as_str)));
-            self.groups.sync(&request, *consumer.waits_for.insert(self.last_ticket));
+            self.groups.sync(&request, None, *consumer.waits_for.insert(self.last_ticket));
         } else if !consumer.is_member {
             let joiner = Joiner { version: 5, unique: self.last_ticket.to_string(), ..Joiner::default() };
             self.groups.join(

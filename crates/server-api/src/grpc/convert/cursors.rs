@@ -19,7 +19,7 @@ pub(crate) fn set_cursor(
     let stream = Some(wire.stream_id).filter(|id| *id != 0).map(StreamId::new);
     let member = group_reader(wire.consumer.as_ref())?;
     let name = name(wire.stream, wire.partition, wire.cursor_id)?;
-    Ok(SetCursor { name, position: wire.offset, stream, reset: wire.reset, member, connection_id })
+    Ok(SetCursor { name, position: wire.offset, stream, reset: wire.reset, member, connection_id, owner: None })
 }
 
 /// Reads a request to fetch a cursor.

@@ -16,6 +16,7 @@ pub(crate) fn cursor(error: &CursorError) -> Status {
         CursorError::NotInGroup { .. } => return not_in_group(error.to_string()),
         CursorError::NoStream | CursorError::Unreadable { .. } => Code::Internal,
         CursorError::DataLoss { .. } => Code::DataLoss,
+        CursorError::NoPartition { .. } => Code::NotFound,
         CursorError::Full { .. } => Code::ResourceExhausted,
         CursorError::BeyondEnd { .. } | CursorError::NotGiven { .. } => Code::OutOfRange,
         CursorError::Late { .. }
@@ -47,6 +48,7 @@ pub(crate) fn join_group(error: &JoinGroupError) -> Status {
         JoinGroupError::AlreadyInGroup | JoinGroupError::StreamNotFound | JoinGroupError::Refused(_) => {
             Code::FailedPrecondition
         }
+        JoinGroupError::Full => Code::ResourceExhausted,
         JoinGroupError::GroupNotFound => Code::NotFound,
         JoinGroupError::Metadata(reason) => return metadata("Failed to join consumer group", reason),
     };

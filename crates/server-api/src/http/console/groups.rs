@@ -163,7 +163,15 @@ async fn move_own_group(
         let last = broker.cursors().fetch_cursor(cursor).await.map_err(failed)?.position;
         before.extend((last != -1).then(|| (*partition, Offset::new(last.saturating_add(1).max(0).cast_unsigned()))));
         let position = to.previous().map_or(BEFORE_THE_FIRST, |last| last.get().cast_signed());
-        moves.push(SetCursor { name, position, stream: Some(stream), reset: true, member: None, connection_id: None });
+        moves.push(SetCursor {
+            name,
+            position,
+            stream: Some(stream),
+            reset: true,
+            member: None,
+            connection_id: None,
+            owner: None,
+        });
     }
     for set in moves.into_iter().filter(|_| !wanted.preview) {
         broker.cursors().set_cursor(caller.admit(set)?).await.map_err(failed)?;

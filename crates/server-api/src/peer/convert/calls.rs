@@ -1,5 +1,6 @@
 //! Converts the calls between servers, such as joining the cluster, heartbeats and proposals.
 
+use liftbridge_auth::Owner;
 use liftbridge_broker::{
     BrokerLife, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, LogIndex, PartitionExtent, PositionCorrection,
     ProposeAnswer, Rejection, StoredPosition, UnreadPartitions,
@@ -161,6 +162,7 @@ pub(crate) fn wire_position_correction(correction: &PositionCorrection) -> v1::C
         partition: correction.partition.get(),
         log_end: correction.log_end.map_or(u64::MAX, Offset::get),
         goes_on_at: correction.goes_on_at.get(),
+        owner: correction.owner.as_ref().map_or("", Owner::as_str).to_owned(),
     }
 }
 
@@ -172,6 +174,7 @@ pub(crate) fn position_correction(wire: &v1::CorrectPositionRequest) -> Result<P
         partition: PartitionId::new(wire.partition).ok_or(Malformed { field: "partition" })?,
         log_end: Some(wire.log_end).filter(|end| *end != u64::MAX).map(Offset::new),
         goes_on_at: Offset::new(wire.goes_on_at),
+        owner: Owner::parse(&wire.owner),
     })
 }
 
@@ -291,7 +294,8 @@ mod tests {
         let (stream, partition) = (StreamId::new(7), PartitionId::default());
         for log_end in [Some(Offset::new(9)), None] {
             let (group, goes_on_at) = (GroupId::new("g").unwrap(), Offset::new(4));
-            let sent = PositionCorrection { group, stream, partition, log_end, goes_on_at };
+            let owner = log_end.map(|_| Owner::user("ada"));
+            let sent = PositionCorrection { group, stream, partition, log_end, goes_on_at, owner };
             assert_eq!(position_correction(&wire_position_correction(&sent)), Ok(sent));
         }
         let without_group = v1::CorrectPositionRequest::default();

@@ -1,6 +1,7 @@
 //! Converts requests for cursors between servers. A server that does not keep a cursor forwards the client's request
 //! to the server that does.
 
+use liftbridge_auth::Owner;
 use liftbridge_broker::{
     CursorError, FetchCursor, FoundCursor, GroupReader, LogIndex, MetadataUnavailable, PublishError, QueuedOutcome,
     SetCursor,
@@ -22,7 +23,7 @@ const ANSWER: Malformed = Malformed { field: "answer" };
 
 /// The wire form of a request to set a cursor. `known` is the id of the stream that has the name now.
 pub(crate) fn wire_set_cursor(set: SetCursor, known: Option<StreamId>) -> v1::ForwardedSetCursor {
-    let SetCursor { name, position, stream, reset, member, connection_id: _ } = set;
+    let SetCursor { name, position, stream, reset, member, connection_id: _, owner } = set;
     let request = api::SetCursorRequest {
         stream: name.stream,
         partition: name.partition,
@@ -32,12 +33,14 @@ pub(crate) fn wire_set_cursor(set: SetCursor, known: Option<StreamId>) -> v1::Fo
         reset,
         consumer: member.as_ref().map(consumer),
     };
-    v1::ForwardedSetCursor { request: Some(request), known_stream_id: known.map_or(0, StreamId::get) }
+    let owner = owner.as_ref().map_or("", Owner::as_str).to_owned();
+    v1::ForwardedSetCursor { request: Some(request), known_stream_id: known.map_or(0, StreamId::get), owner }
 }
 
 /// Reads a request to set a cursor.
 pub(crate) fn set_cursor(wire: v1::ForwardedSetCursor) -> Result<(SetCursor, Option<StreamId>), Malformed> {
     let request = wire.request.and_then(|request| clients::set_cursor(request, None).ok());
+    let request = request.map(|set| SetCursor { owner: Owner::parse(&wire.owner), ..set });
     Ok((request.ok_or(Malformed { field: "request" })?, stream_id(wire.known_stream_id)))
 }
 
@@ -131,6 +134,8 @@ fn cursor_refusal(error: CursorError) -> v1::CursorRefusal {
         CursorError::Behind { named, agreed } => {
             (None, Reason::Behind(v1::OutOfBounds { found: named.get(), limit: agreed.get() }))
         }
+        // The server that the client has asked refuses this itself.
+        CursorError::NoPartition { .. } => (None, Reason::BeyondEnd(v1::OutOfBounds::default())),
         CursorError::BeyondEnd { offset, log_end } => {
             (None, Reason::BeyondEnd(v1::OutOfBounds { found: offset.get(), limit: log_end.get() }))
         }
@@ -215,13 +220,14 @@ mod tests {
         for (id, member) in [(None, None), (Some(StreamId::new(7)), Some(member))] {
             let (name, connection_id, reset) = (name.clone(), None, member.is_some());
             let fetch = FetchCursor { name: name.clone(), reader: member.clone(), connection_id: None };
-            let set = SetCursor { name, position: -2, stream: id, reset, member, connection_id };
+            let owner = reset.then(|| Owner::user("ada"));
+            let set = SetCursor { name, position: -2, stream: id, reset, member, connection_id, owner };
             let arrived = set_cursor(wire_set_cursor(set.clone(), id)).unwrap();
             assert_eq!(format!("{arrived:?}"), format!("{:?}", (set, id)));
             let arrived = fetch_cursor(wire_fetch_cursor(fetch.clone(), id)).unwrap();
             assert_eq!(format!("{arrived:?}"), format!("{:?}", (fetch, id)));
         }
-        let nameless = v1::ForwardedSetCursor { request: Some(api::SetCursorRequest::default()), known_stream_id: 0 };
+        let nameless = v1::ForwardedSetCursor { request: Some(api::SetCursorRequest::default()), ..Default::default() };
         assert_eq!(set_cursor(nameless).unwrap_err(), Malformed { field: "request" });
         assert_eq!(fetch_cursor(v1::ForwardedFetchCursor::default()).unwrap_err(), Malformed { field: "request" });
     }

@@ -1,5 +1,6 @@
 //! Converts the streams of groups, and changes of the offsets of Kafka's groups.
 
+use liftbridge_auth::Owner;
 use liftbridge_broker::{GroupStream, KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::kafka_offset_changes_answer::Outcome;
@@ -16,7 +17,7 @@ pub(crate) fn group_streams(wire: v1::GroupStreamsAnswer) -> Vec<GroupStream> {
 }
 
 pub(crate) fn wire_offset_changes(changes: KafkaOffsetChanges) -> v1::KafkaOffsetChanges {
-    let KafkaOffsetChanges { groups_partition, is_restored, changes } = changes;
+    let KafkaOffsetChanges { groups_partition, is_restored, changes, owner } = changes;
     let change = |KafkaOffsetChange { group, stream, stream_id, partition, offset, metadata }| v1::KafkaOffsetChange {
         group,
         stream,
@@ -29,11 +30,12 @@ pub(crate) fn wire_offset_changes(changes: KafkaOffsetChanges) -> v1::KafkaOffse
         groups_partition,
         restored: is_restored,
         changes: changes.into_iter().map(change).collect(),
+        owner: owner.as_ref().map_or("", Owner::as_str).to_owned(),
     }
 }
 
 pub(crate) fn offset_changes(wire: v1::KafkaOffsetChanges) -> KafkaOffsetChanges {
-    let v1::KafkaOffsetChanges { groups_partition, restored, changes } = wire;
+    let v1::KafkaOffsetChanges { groups_partition, restored, changes, owner } = wire;
     let change = |v1::KafkaOffsetChange { group, stream, stream_id, partition, offset, metadata }| KafkaOffsetChange {
         group,
         stream,
@@ -42,7 +44,8 @@ pub(crate) fn offset_changes(wire: v1::KafkaOffsetChanges) -> KafkaOffsetChanges
         offset,
         metadata,
     };
-    KafkaOffsetChanges { groups_partition, is_restored: restored, changes: changes.into_iter().map(change).collect() }
+    let (changes, owner) = (changes.into_iter().map(change).collect(), Owner::parse(&owner));
+    KafkaOffsetChanges { groups_partition, is_restored: restored, changes, owner }
 }
 
 pub(crate) fn wire_offsets_changed(changed: Result<(), KafkaGroupsError>) -> v1::KafkaOffsetChangesAnswer {

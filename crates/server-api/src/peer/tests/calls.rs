@@ -50,6 +50,7 @@ async fn calls_are_answered() {
         partition: PartitionId::default(),
         log_end: Some(Offset::new(9)),
         goes_on_at: Offset::new(4),
+        owner: None,
     };
     assert_eq!(a.peers.correct_position(&id("b"), correction).await, Ok(StoredPosition::Next(Offset::new(4))));
     let unread = UnreadPartitions { group: GroupId::new("g").unwrap(), partitions: Vec::new() };
@@ -76,7 +77,8 @@ async fn a_cursor_is_asked_for_at_another_server() {
     // These are more calls than may run at the same time.
     let asked = (0..600).map(|_| a.peers.fetch_cursor(&id("b"), fetch.clone(), known, patience));
     assert!(futures_util::future::join_all(asked).await.iter().all(|answer| *answer == Ok(found.clone())));
-    let set = SetCursor { name, position: 1, stream: None, reset: false, member: None, connection_id: None };
+    let set =
+        SetCursor { name, position: 1, stream: None, reset: false, member: None, connection_id: None, owner: None };
     let refused = a.peers.set_cursor(&id("b"), set, known, patience).await;
     assert_eq!(refused, Ok(Err(CursorError::NoStream)), "it answers what the other one says");
     drop(b);

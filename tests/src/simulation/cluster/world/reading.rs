@@ -124,6 +124,7 @@ impl World {
             reset: false,
             member: Some(consumer.reader(epoch)),
             connection_id: None,
+            owner: None,
         };
         let what = What::Commit { stream, next, consumer: consumer.id.clone(), since, epoch };
         let question = Question { group: consumer.group.clone(), partition: key.1, what };
@@ -157,6 +158,7 @@ impl World {
             reset: true,
             member: None,
             connection_id: None,
+            owner: None,
         };
         // Until there is an answer, the position of the group is not known.
         let question = Question { group, partition, what: What::Move { stream: id, next } };

@@ -56,7 +56,15 @@ fn commit(
     member: Option<GroupReader>,
     members: &Group,
 ) -> Result<i64, CursorError> {
-    let set = SetCursor { name: name(), position, stream: Some(STREAM), reset: false, member, connection_id: None };
+    let set = SetCursor {
+        name: name(),
+        position,
+        stream: Some(STREAM),
+        reset: false,
+        member,
+        connection_id: None,
+        owner: None,
+    };
     let extent = PartitionExtent { log_end: Offset::new(100), given: None };
     let message = keeper.decide(&set, Some(&extent), &around(Some(members)))?;
     store(keeper, message);
@@ -107,6 +115,7 @@ fn a_client_that_knows_more_than_this_broker_is_told_to_wait_and_not_that_it_is_
         reset: false,
         member: None,
         connection_id: None,
+        owner: None,
     };
     assert_eq!(keeper.decide(&newer, None, &around(Some(&members))), Err(behind.clone()));
     assert_eq!(keeper.find(&name(), Some(&by("a", 21)), &around(Some(&members))), Err(behind));
@@ -120,7 +129,8 @@ fn a_commit_from_before_the_stream_was_made_anew_does_not_count_in_the_new_one()
     let mut commit = |epoch: u64| {
         // The member has the new stream's id, but read the earlier stream.
         let (stream, member) = (anew.stream, Some(by("a", epoch)));
-        let set = SetCursor { name: name(), position: 4, stream, reset: false, member, connection_id: None };
+        let set =
+            SetCursor { name: name(), position: 4, stream, reset: false, member, connection_id: None, owner: None };
         keeper.decide(&set, None, &anew).unwrap().is_some()
     };
     assert!(!commit(8));

@@ -3,9 +3,8 @@
 from contextlib import ExitStack, closing
 
 import pytest
-from server import run
-
 from raw_requests import Connection, batch
+from server import run
 
 NOT_ENOUGH_REPLICAS = 19
 CLUSTER_AUTHORIZATION_FAILED = 31

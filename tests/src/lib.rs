@@ -9,6 +9,7 @@ pub mod cluster_test;
 pub mod damage;
 pub mod dice;
 pub mod disks;
+pub mod misbehaving;
 pub mod nats;
 pub mod server;
 pub mod simulation;

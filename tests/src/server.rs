@@ -227,7 +227,12 @@ impl Drop for Server {
 
 /// The command that starts a server. The operating system chooses the ports.
 pub fn command(data: &Path, options: &Options) -> Command {
-    let mut command = Command::new(binary("liftbridged"));
+    command_of(&binary("liftbridged"), data, options)
+}
+
+/// The same for this build of the server.
+pub fn command_of(program: &Path, data: &Path, options: &Options) -> Command {
+    let mut command = Command::new(program);
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("LIFTBRIDGE_")) {
         command.env_remove(name);
     }

@@ -15,6 +15,7 @@ mod fixtures;
 mod group_commands;
 mod http;
 mod log_tools;
+mod misbehaving;
 mod nats;
 mod nats_endpoint;
 mod one_program;

@@ -1,0 +1,32 @@
+//! Clients that misbehave at the doors of a server, and a user who behaves well beside them. A system test and a
+//! benchmark share them.
+//!
+//! | module | job |
+//! |---|---|
+//! | `table` | the ways to misbehave |
+//! | `script`, `requests` | what the clients of one row send at one door |
+//! | `crowd`, `http2` | sends that on raw sockets |
+//! | `user` | publishes and reads at every door |
+//! | `site` | the streams, users and rules of the servers |
+//! | `doors`, `kafka` | connections and logins |
+
+mod crowd;
+mod doors;
+mod http2;
+mod kafka;
+mod requests;
+mod script;
+mod site;
+mod table;
+mod user;
+
+pub use crowd::Crowd;
+pub use doors::{Door, Doors, Login};
+pub use kafka::KafkaLink;
+pub use script::Scale;
+pub use site::{Mode, Role, Site, with_all_doors};
+pub use table::{ROWS, Row};
+pub use user::{HttpLink, LARGER_BYTES, SMALL_BYTES, User};
+
+/// The reason why a request failed.
+pub type Failure = Box<dyn std::error::Error + Send + Sync>;

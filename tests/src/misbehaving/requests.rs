@@ -1,0 +1,135 @@
+//! The requests of misbehaving clients, in the bytes of each door.
+
+use std::io::Write as _;
+
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use liftbridge_kafka_codec::Call;
+use prost::Message;
+
+use super::doors::{Door, HOST, Login};
+use super::kafka;
+use super::script::{Request, Scale};
+use super::site::{NOISE, WIDE};
+use crate::api::wire;
+
+/// A misbehaving client at one door.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sender {
+    pub(super) door: Door,
+    pub(super) login: Option<Login>,
+    /// The partition of [`WIDE`] that has the backlog.
+    pub(super) partition: i32,
+    pub(super) scale: Scale,
+}
+
+impl Sender {
+    /// A publish that announces `announced` bytes, and has `sent` of them.
+    pub(super) fn unfinished(&self, announced: usize, sent: usize) -> Request {
+        let length = u32::try_from(announced).expect("a request is below 4 GiB").to_be_bytes();
+        let head = match self.door {
+            Door::Grpc => {
+                return Request { body: [&[0][..], &length, &lines(sent)].concat().into(), ..self.call("Publish") };
+            }
+            Door::Http1 | Door::Http2 => self.post(announced, &[]),
+            // A text frame, with a mask of zeros.
+            Door::WebSocket => [&[0x81, 0xff, 0, 0, 0, 0][..], &length, &[0; 4]].concat().into(),
+            Door::Kafka => length.to_vec().into(),
+            Door::Nats => format!("PUB {NOISE} {announced}\r\n").into(),
+        };
+        Request { head, body: lines(sent).into(), ends: false }
+    }
+
+    /// A publish by HTTP whose body has no end. What it has expands to `bytes`.
+    pub(super) fn compressed(&self, bytes: usize) -> Request {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+        encoder.write_all(&lines(bytes)).and_then(|()| encoder.flush()).expect("memory takes all");
+        let body = Bytes::from(encoder.get_ref().clone());
+        Request { head: self.post(bytes, &[("content-encoding", "gzip")]), body, ends: false }
+    }
+
+    /// The headers of a gRPC call, and no body.
+    pub(super) fn call(&self, method: &str) -> Request {
+        let head = self.head("POST", &format!("/proto.API/{method}"), &[("content-type", "application/grpc")]);
+        Request { head, ..Request::default() }
+    }
+
+    /// A complete gRPC call.
+    pub(super) fn call_with(&self, method: &str, message: &impl Message) -> Request {
+        let length = u32::try_from(message.encoded_len()).expect("a request is below 4 GiB").to_be_bytes();
+        let body = [&[0][..], &length, &message.encode_to_vec()].concat().into();
+        Request { body, ends: true, ..self.call(method) }
+    }
+
+    pub(super) fn metadata(&self, streams: Vec<String>) -> Request {
+        self.call_with("FetchMetadata", &wire::FetchMetadataRequest { streams, groups: Vec::new() })
+    }
+
+    pub(super) fn subscribe(&self, start: wire::StartPosition) -> Request {
+        let (stream, partition, start_position) = (WIDE.to_owned(), self.partition, start.into());
+        self.call_with("Subscribe", &wire::SubscribeRequest { stream, partition, start_position, ..Default::default() })
+    }
+
+    /// A read by HTTP.
+    pub(super) fn read(&self, query: &str, accept: &str) -> Request {
+        self.get(&format!("/v1/streams/{WIDE}/messages?{query}"), &[("accept", accept)])
+    }
+
+    pub(super) fn get(&self, path: &str, headers: &[(&str, &str)]) -> Request {
+        Request { head: self.head("GET", path, headers), body: Bytes::new(), ends: true }
+    }
+
+    /// The request that opens a WebSocket.
+    pub(super) fn upgrade(&self, query: &str) -> Bytes {
+        let headers = [
+            ("connection", "upgrade"),
+            ("upgrade", "websocket"),
+            ("sec-websocket-version", "13"),
+            ("sec-websocket-key", "AAAAAAAAAAAAAAAAAAAAAA=="),
+        ];
+        self.head("GET", &format!("/v1/streams/{WIDE}/messages?{query}"), &headers)
+    }
+
+    fn post(&self, bytes: usize, headers: &[(&str, &str)]) -> Bytes {
+        let length = bytes.to_string();
+        let headers = [headers, &[("content-length", length.as_str())]].concat();
+        self.head("POST", &format!("/v1/streams/{WIDE}/publish/raw?lines=true"), &headers)
+    }
+
+    fn head(&self, method: &str, path: &str, headers: &[(&str, &str)]) -> Bytes {
+        let basic = self.login.map(Login::basic);
+        let headers = headers.iter().copied().chain(basic.as_deref().map(|basic| ("authorization", basic)));
+        if !self.door.is_http2() {
+            let lines: String = headers.map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+            return format!("{method} {path} HTTP/1.1\r\nhost: {HOST}\r\n{lines}\r\n").into();
+        }
+        let first = [(":method", method), (":scheme", "http"), (":authority", HOST), (":path", path)];
+        let mut block = Vec::new();
+        for (name, value) in first.into_iter().chain(headers) {
+            // A literal that is not indexed (RFC 7541, 6.2.2).
+            block.push(0);
+            for text in [name, value] {
+                block.push(u8::try_from(text.len()).ok().filter(|length| *length < 127).expect("a short header"));
+                block.extend_from_slice(text.as_bytes());
+            }
+        }
+        block.into()
+    }
+}
+
+/// A request of these bytes.
+pub(super) fn raw(bytes: impl Into<Bytes>) -> Request {
+    Request { head: bytes.into(), ..Request::default() }
+}
+
+pub(super) fn of_kafka(request: &impl Call) -> Request {
+    raw(kafka::frame(request))
+}
+
+/// Lines of 1 KiB, cut to this size.
+pub(super) fn lines(bytes: usize) -> Vec<u8> {
+    let mut lines = [&[b'x'; 1023][..], b"\n"].concat().repeat(bytes.div_ceil(1024));
+    lines.truncate(bytes);
+    lines
+}

@@ -1,0 +1,239 @@
+//! The ways to misbehave. A new way is one row and its script.
+
+use liftbridge_kafka_codec::messages::{api_versions, describe_configs, metadata};
+
+use super::doors::Door::{self, Grpc, Http1, Http2, Kafka, Nats, WebSocket};
+use super::kafka::fetch_from;
+use super::requests::{Sender, lines, of_kafka, raw};
+use super::script::{Manner, Opening, Request, Script};
+use super::site::{BACKLOG_MESSAGE_BYTES, NOISE, WIDE, WIDE_PARTITIONS};
+use crate::api::wire::StartPosition;
+
+const KIB: usize = 1024;
+const MIB: usize = 1024 * KIB;
+/// A request of this size counts as small at every door.
+const SMALL_BYTES: usize = 15 * KIB;
+/// A body that the HTTP API still checks as a whole.
+const BODY_BYTES: usize = 15 * MIB;
+/// The connections of a client that has many calls on each.
+const FEW: usize = 4;
+/// The most streams on one HTTP/2 connection of the HTTP API.
+const HTTP_STREAMS_MAX: usize = 128;
+
+/// One way to misbehave.
+#[derive(Clone, Copy, Debug)]
+pub struct Row {
+    /// What the clients do.
+    pub name: &'static str,
+    /// The doors at which that is possible.
+    pub doors: &'static [Door],
+    /// Whether the clients hold subscriptions, for which a server may take more memory.
+    pub subscribes: bool,
+    pub(super) script: fn(&Sender) -> Script,
+}
+
+impl Row {
+    const fn new(name: &'static str, doors: &'static [Door], script: fn(&Sender) -> Script) -> Self {
+        Self { name, doors, subscribes: false, script }
+    }
+
+    const fn subscribing(self) -> Self {
+        Self { subscribes: true, ..self }
+    }
+}
+
+/// All ways to misbehave.
+pub const ROWS: &[Row] = &[
+    Row::new("silent connections", &[Grpc, Http1, Kafka, Nats], silent),
+    Row::new("idle connections", Door::ALL, idle),
+    Row::new("lengths without bytes", Door::ALL, lengths_without_bytes),
+    Row::new("stalled large requests", Door::ALL, stalled_large),
+    Row::new("stalled small requests", Door::ALL, stalled_small),
+    Row::new("calls without bodies", &[Grpc, Http2], without_bodies),
+    Row::new("stalled compressed bodies", &[Http1, Http2], stalled_compressed),
+    Row::new("slow senders", Door::ALL, slow),
+    Row::new("repeated names", &[Grpc, Kafka], repeated_names),
+    Row::new("unread large answers", &[Grpc, Kafka], large_answers),
+    Row::new("unread small answers", Door::ALL, small_answers),
+    Row::new("unread messages", Door::ALL, unread_messages).subscribing(),
+    Row::new("waiting reads", &[Http1, Http2, Kafka], waiting_reads).subscribing(),
+    Row::new("too many subscriptions", &[Grpc, Http1, Http2, WebSocket, Nats], subscriptions).subscribing(),
+];
+
+/// Every other connection sends one byte, with which a request can begin at each door.
+fn silent(sender: &Sender) -> Script {
+    Script { opening: Opening::Nothing, ..Script::new(sender.scale.connections_beyond_limit, [raw(""), raw("P")]) }
+}
+
+/// The connections log in, which takes one request in gRPC and HTTP.
+fn idle(sender: &Sender) -> Script {
+    let request = match sender.door {
+        Grpc => sender.metadata(vec!["missing".to_owned()]),
+        Http1 | Http2 => sender.read("partition=0&from=new", "application/json"),
+        WebSocket | Kafka | Nats => raw(""),
+    };
+    Script::new(sender.scale.connections_beyond_limit, [request])
+}
+
+fn lengths_without_bytes(sender: &Sender) -> Script {
+    let requests: Vec<Request> = large_sizes(sender.door).iter().map(|bytes| sender.unfinished(*bytes, 0)).collect();
+    Script { repeats: streams(sender, 16), ..Script::new(sender.scale.connections, requests) }
+}
+
+fn stalled_large(sender: &Sender) -> Script {
+    let sizes = large_sizes(sender.door);
+    let requests: Vec<Request> = sizes.iter().map(|bytes| sender.unfinished(*bytes, bytes - 1)).collect();
+    let count = (sender.scale.bytes * sizes.len()).div_ceil(sizes.iter().sum());
+    spread(sender, requests, count.max(sizes.len()))
+}
+
+fn stalled_small(sender: &Sender) -> Script {
+    let count = sender.scale.calls.min(sender.scale.bytes / SMALL_BYTES);
+    spread(sender, vec![sender.unfinished(SMALL_BYTES, SMALL_BYTES - 1)], count)
+}
+
+fn without_bodies(sender: &Sender) -> Script {
+    let requests = match sender.door {
+        Grpc => ["Publish", "PublishAsync", "Subscribe", "FetchMetadata"].map(|method| sender.call(method)).to_vec(),
+        _ => vec![sender.unfinished(1, 0)],
+    };
+    spread(sender, requests, sender.scale.calls)
+}
+
+fn stalled_compressed(sender: &Sender) -> Script {
+    spread(sender, vec![sender.compressed(BODY_BYTES)], sender.scale.bytes / BODY_BYTES)
+}
+
+fn slow(sender: &Sender) -> Script {
+    let requests = [SMALL_BYTES, 500 * KIB].map(|bytes| sender.unfinished(bytes, bytes - 1));
+    Script { manner: Manner::Slow, repeats: streams(sender, 2), ..Script::new(sender.scale.connections, requests) }
+}
+
+fn repeated_names(sender: &Sender) -> Script {
+    let names = vec![WIDE.to_owned(); sender.scale.names];
+    let requests = match sender.door {
+        Grpc => vec![sender.metadata(names)],
+        _ => {
+            let resource_name = WIDE.to_owned();
+            let topic =
+                describe_configs::DescribeConfigsResource { resource_type: 2, resource_name, configuration_keys: None };
+            let resources = vec![topic; names.len()];
+            let configs = describe_configs::Request { resources, include_synonyms: true, include_documentation: true };
+            let fetch = fetch_from(WIDE, sender.partition, 0, names.len());
+            vec![kafka_metadata(Some(names)), of_kafka(&configs), of_kafka(&fetch)]
+        }
+    };
+    Script::new(requests.len(), requests)
+}
+
+/// Some connections ask for all streams, again and again. The others name many streams that do not exist.
+fn large_answers(sender: &Sender) -> Script {
+    let missing = (0..sender.scale.names / 100).map(|number| format!("s{number}")).collect();
+    let requests = match sender.door {
+        Grpc => [sender.metadata(Vec::new()), sender.metadata(missing)],
+        _ => [kafka_metadata(None), kafka_metadata(Some(missing))],
+    };
+    Script::new(FEW, requests).in_all(sender.scale.calls / 32).deaf()
+}
+
+/// Requests that need no right, where the door has some.
+fn small_answers(sender: &Sender) -> Script {
+    let request = match sender.door {
+        Grpc => sender.metadata(vec!["missing".to_owned()]),
+        Http1 | Http2 => sender.get("/openapi.json", &[]),
+        // A ping with the longest payload.
+        WebSocket => raw([&[0x89, 0x80 | 125, 0, 0, 0, 0][..], &[0; 125]].concat()),
+        Kafka => of_kafka(&api_versions::Request {
+            client_software_name: "deaf".to_owned(),
+            client_software_version: "1".to_owned(),
+            ..Default::default()
+        }),
+        Nats => raw("PING\r\n"),
+    };
+    Script::new(FEW, [request]).in_all(sender.scale.calls).deaf()
+}
+
+fn unread_messages(sender: &Sender) -> Script {
+    let (connections, all) = (sender.scale.connections, format!("partition={}&from=earliest", sender.partition));
+    let script = match sender.door {
+        Grpc => Script::new(FEW, [sender.subscribe(StartPosition::Earliest)]).in_all(sender.scale.bytes / MIB),
+        Http1 | Http2 => {
+            let forms = ["application/json", "application/x-ndjson", "text/event-stream"];
+            let requests = forms.map(|form| sender.read(&all, form));
+            Script { repeats: 2, ..Script::new(connections / 2, requests) }
+        }
+        WebSocket => Script { opening: Opening::Complete(all), ..Script::new(connections / 2, [raw("")]) },
+        Kafka => {
+            Script { repeats: 8, ..Script::new(connections, [of_kafka(&fetch_from(WIDE, sender.partition, 0, 1))]) }
+        }
+        // Each connection gets the messages of all, eight times.
+        Nats => {
+            let subscriptions: String = (0..8).map(|sid| format!("SUB {NOISE} {sid}\r\n")).collect();
+            let head = format!("{subscriptions}PUB {NOISE} {}\r\n", 60 * KIB);
+            let request = raw([head.as_bytes(), &lines(60 * KIB), b"\r\n"].concat());
+            Script::new(connections, [request]).in_all(sender.scale.bytes / (60 * KIB * 8 * connections))
+        }
+    };
+    script.deaf()
+}
+
+fn waiting_reads(sender: &Sender) -> Script {
+    match sender.door {
+        Kafka => {
+            let end = sender.scale.backlog_bytes / BACKLOG_MESSAGE_BYTES;
+            let request = fetch_from(WIDE, sender.partition, end as i64, 1);
+            Script::new(sender.scale.connections, [of_kafka(&request)]).in_all(sender.scale.calls)
+        }
+        _ => spread(sender, vec![sender.read("partition=0&from=new&wait=60", "application/json")], sender.scale.calls),
+    }
+}
+
+/// A read by HTTP counts once for each partition.
+fn subscriptions(sender: &Sender) -> Script {
+    let count = sender.scale.subscriptions;
+    let reads = count.div_ceil(WIDE_PARTITIONS.unsigned_abs() as usize);
+    match sender.door {
+        Grpc => spread(sender, vec![sender.subscribe(StartPosition::NewOnly)], count),
+        WebSocket => {
+            Script { opening: Opening::Complete("from=new".to_owned()), ..spread(sender, vec![raw("")], reads) }
+        }
+        Nats => {
+            let operations: String = (0..count).map(|sid| format!("SUB {NOISE}.{sid} {sid}\r\n")).collect();
+            Script::new(FEW, [raw(operations)])
+        }
+        _ => spread(sender, vec![sender.read("from=new", "text/event-stream")], reads),
+    }
+}
+
+/// The sizes of large requests that a door takes. Kafka's first size is the largest before a login.
+fn large_sizes(door: Door) -> &'static [usize] {
+    match door {
+        Grpc => &[4 * MIB],
+        Http1 | Http2 => &[BODY_BYTES],
+        WebSocket | Nats => &[1_000_000],
+        Kafka => &[512 * KIB, 8 * MIB, 100 * MIB],
+    }
+}
+
+/// Has up to `count` requests under way at the same time. Without HTTP/2, each needs a connection.
+fn spread(sender: &Sender, requests: Vec<Request>, count: usize) -> Script {
+    match sender.door {
+        Grpc => Script::new(FEW, requests).in_all(count),
+        Http2 => {
+            let connections = count.div_ceil(HTTP_STREAMS_MAX).clamp(FEW, sender.scale.connections);
+            Script::new(connections, requests).in_all(count.min(connections * HTTP_STREAMS_MAX))
+        }
+        _ => Script::new(count.min(sender.scale.connections), requests),
+    }
+}
+
+/// How many unfinished requests one connection can have, up to `wanted`.
+fn streams(sender: &Sender, wanted: usize) -> usize {
+    if sender.door.is_http2() { wanted } else { 1 }
+}
+
+fn kafka_metadata(names: Option<Vec<String>>) -> Request {
+    let topic = |name| metadata::MetadataRequestTopic { name: Some(name), ..Default::default() };
+    let topics = names.map(|names| names.into_iter().map(topic).collect());
+    of_kafka(&metadata::Request { topics, allow_auto_topic_creation: false, ..Default::default() })
+}

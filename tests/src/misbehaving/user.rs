@@ -1,0 +1,117 @@
+//! The well-behaved user. It publishes a message and reads it back, at every door. It repeats no request, so each
+//! refusal and each closed connection is a failure.
+
+mod grpc;
+mod http;
+mod nats;
+mod websocket;
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use liftbridge_commitlog::kafka::KafkaBatch;
+use tokio::time::timeout;
+
+use super::Failure;
+use super::doors::Door;
+use super::kafka::{KafkaLink, fetch_from};
+use super::site::{ORDERS, Site};
+use grpc::GrpcLink;
+pub use http::HttpLink;
+use nats::NatsLink;
+use websocket::WebSocketLink;
+
+/// The size of a small message.
+pub const SMALL_BYTES: usize = 256;
+/// The size of a message that no door counts as small.
+pub const LARGER_BYTES: usize = 200_000;
+/// A request that takes longer has failed. This is less than any deadline of the server, so a request fails if it has
+/// to wait until the server drops a misbehaving client.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(8);
+
+/// A user with one connection to each door. A connection is made when it is first needed, and after a failure.
+pub struct User<'a> {
+    site: &'a Site,
+    links: Vec<Option<Link>>,
+    message_count: u64,
+}
+
+enum Link {
+    Grpc(GrpcLink),
+    Http(HttpLink),
+    WebSocket(Box<WebSocketLink>),
+    Kafka(KafkaLink),
+    Nats(NatsLink),
+}
+
+impl<'a> User<'a> {
+    /// A user without connections.
+    pub fn new(site: &'a Site) -> Self {
+        Self { site, links: Door::ALL.iter().map(|_| None).collect(), message_count: 0 }
+    }
+
+    /// Publishes and reads a message of this size at all doors at the same time. Returns for each door how long that
+    /// took, or what failed.
+    pub async fn visit(&mut self, bytes: usize) -> Vec<Result<Duration, String>> {
+        self.message_count += 1;
+        let (site, number) = (self.site, self.message_count);
+        let visits = Door::ALL.iter().zip(&mut self.links).map(|(door, link)| async move {
+            let mut value = format!("{door:?} {number} ");
+            value += &"x".repeat(bytes - value.len());
+            let connection = if link.is_some() { "an old" } else { "a new" };
+            let what = format!("a publish and a read of {bytes} bytes on {connection} connection at {door:?}");
+            let start = Instant::now();
+            match timeout(REQUEST_TIME_MAX, exchange(site, *door, link, &value)).await {
+                Ok(Ok(())) => Ok(start.elapsed()),
+                Ok(Err(error)) => Err(format!("{what} failed: {error:?}")),
+                Err(_) => Err(format!("{what} did not happen within {REQUEST_TIME_MAX:?}")),
+            }
+        });
+        join_all(visits).await
+    }
+}
+
+/// Leaves the connection in `kept` only if all went well.
+async fn exchange(site: &Site, door: Door, kept: &mut Option<Link>, value: &str) -> Result<(), Failure> {
+    let mut link = match kept.take() {
+        Some(link) => link,
+        None => open(site, door).await?,
+    };
+    let read = match &mut link {
+        Link::Grpc(link) => link.exchange(value).await?,
+        Link::Http(link) => link.exchange(value).await?,
+        Link::WebSocket(link) => link.exchange(value).await?,
+        Link::Kafka(link) => exchange_by_kafka(link, value).await?,
+        Link::Nats(link) => link.exchange(value).await?,
+    };
+    if read != value {
+        return Err(format!("another message came back: {:?}", read.slice(..read.len().min(40))).into());
+    }
+    *kept = Some(link);
+    Ok(())
+}
+
+async fn open(site: &Site, door: Door) -> Result<Link, Failure> {
+    let (doors, login) = (&site.doors, site.login);
+    Ok(match door {
+        Door::Grpc => Link::Grpc(GrpcLink::open(doors, login).await?),
+        Door::Http1 | Door::Http2 => Link::Http(HttpLink::open(doors, door, login).await?),
+        Door::WebSocket => Link::WebSocket(Box::new(WebSocketLink::open(doors, login).await?)),
+        Door::Kafka => Link::Kafka(KafkaLink::open(doors, login).await?),
+        Door::Nats => Link::Nats(NatsLink::open(doors, login).await?),
+    })
+}
+
+async fn exchange_by_kafka(link: &mut KafkaLink, value: &str) -> Result<Bytes, Failure> {
+    link.send(&KafkaLink::batch(ORDERS, value.as_bytes(), 1, -1)).await?;
+    let offset = link.stored().await?;
+    let answer = link.call(&fetch_from(ORDERS, 0, offset, 1)).await?;
+    let partition = answer.responses.into_iter().flat_map(|topic| topic.partitions).next().ok_or("no partition")?;
+    partition.error_code.check().map_err(|code| format!("`Fetch`: {code}"))?;
+    let batch = KafkaBatch::take_from(&mut partition.records.into_bytes())?;
+    // The batch has one record. After its value comes one byte, the number of its headers.
+    let section = batch.section();
+    let start = section.len().checked_sub(value.len() + 1).ok_or("the batch is too short")?;
+    Ok(section.slice(start..start + value.len()))
+}

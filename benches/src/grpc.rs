@@ -5,8 +5,8 @@
 //! for both. So the ratio compares whole systems: the speed for a user, and the speed that the transport would
 //! allow.
 
-mod connection;
-mod publish;
+pub(crate) mod connection;
+pub(crate) mod publish;
 mod subscribe;
 
 use std::time::Instant;

@@ -5,6 +5,7 @@
 //! the least work that is possible with the same bytes, on the same disk, at almost the same time. This crate also
 //! defines the bounds that the results have to keep.
 
+mod builds;
 mod cluster;
 mod compaction;
 mod cursors;
@@ -16,6 +17,7 @@ mod grpc;
 mod idempotence;
 mod idle;
 mod log;
+mod misbehaving;
 mod nats;
 pub mod noop_server;
 mod partition_files;
@@ -27,6 +29,7 @@ mod subjects;
 mod table;
 mod versus;
 
+pub use builds::measure as measure_builds;
 pub use cluster::measure as measure_cluster;
 pub use compaction::measure as measure_compaction;
 pub use cursors::measure as measure_cursors;
@@ -35,6 +38,7 @@ pub use grpc::measure as measure_grpc;
 pub use idempotence::measure as measure_idempotence;
 pub use idle::measure as measure_idle;
 pub use log::measure as measure_log;
+pub use misbehaving::measure as measure_misbehaving;
 pub use nats::measure as measure_nats;
 pub use publish::measure as measure_publish;
 pub use scale::Scale;

@@ -4,7 +4,7 @@
 //! The client is the same in all cases and does very little: it sends messages that are already encoded, and counts
 //! the bytes that arrive. So the ratio compares the servers.
 
-mod client;
+pub(crate) mod client;
 
 use std::fs::File;
 use std::io::Write as _;

@@ -194,13 +194,7 @@ impl ServerProcess {
 
     /// The processor time of the server's threads, without threads that have ended.
     pub(crate) fn processor_time(&self) -> Result<Duration, Failure> {
-        let mut nanos = 0;
-        for thread in fs::read_dir(format!("/proc/{}/task", self.child.id()))? {
-            // A thread may end while its file is read.
-            let Ok(text) = fs::read_to_string(thread?.path().join("schedstat")) else { continue };
-            nanos += text.split(' ').next().unwrap_or_default().parse::<u64>()?;
-        }
-        Ok(Duration::from_nanos(nanos))
+        processor_time_of(self.child.id())
     }
 }
 
@@ -210,6 +204,17 @@ impl Drop for ServerProcess {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// The processor time of the threads that this process has now.
+pub(crate) fn processor_time_of(process: u32) -> Result<Duration, Failure> {
+    let mut nanos = 0;
+    for thread in fs::read_dir(format!("/proc/{process}/task"))? {
+        // A thread may end while its file is read.
+        let Ok(text) = fs::read_to_string(thread?.path().join("schedstat")) else { continue };
+        nanos += text.split(' ').next().unwrap_or_default().parse::<u64>()?;
+    }
+    Ok(Duration::from_nanos(nanos))
 }
 
 fn liftbridged(data: &Path) -> Result<Command, Failure> {

@@ -28,6 +28,8 @@ pub struct Scale {
     pub producers: u64,
     /// How long the server with unused streams is observed.
     pub idle_time: Duration,
+    /// How long a user is measured beside each row of misbehaving clients.
+    pub misbehaving_time: Duration,
 }
 
 impl Scale {
@@ -45,6 +47,7 @@ impl Scale {
             idle_streams: 10_000,
             producers: 1_000_000,
             idle_time: Duration::from_secs(10),
+            misbehaving_time: Duration::from_millis(1200),
         }
     }
 
@@ -62,6 +65,7 @@ impl Scale {
             idle_streams: 500,
             producers: 10_000,
             idle_time: Duration::from_secs(2),
+            misbehaving_time: Duration::from_millis(300),
         }
     }
 }

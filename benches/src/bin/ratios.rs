@@ -1,13 +1,14 @@
 //! Runs the requested measurements and prints their results in one table. Each group of measurements has its own
 //! file in the library.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use liftbridge_benches::{
-    Failure, Scale, Table, VersusArguments, measure_cluster, measure_compaction, measure_cursors, measure_groups,
-    measure_grpc, measure_idempotence, measure_idle, measure_log, measure_nats, measure_publish, measure_stored_forms,
-    measure_subjects, measure_versus,
+    Failure, Scale, Table, VersusArguments, measure_builds, measure_cluster, measure_compaction, measure_cursors,
+    measure_groups, measure_grpc, measure_idempotence, measure_idle, measure_log, measure_misbehaving, measure_nats,
+    measure_publish, measure_stored_forms, measure_subjects, measure_versus,
 };
 
 /// What can be measured.
@@ -37,6 +38,10 @@ enum Group {
     Idle,
     /// Three servers beside one.
     Cluster,
+    /// A user beside misbehaving clients, and the same user alone.
+    Misbehaving,
+    /// Publishing at each door, beside the build that `--other-server` names.
+    Builds,
 }
 
 /// Measures Liftbridge beside what the machine could do.
@@ -56,6 +61,9 @@ struct Arguments {
     /// Fails when a bound is missed.
     #[arg(long)]
     check: bool,
+    /// Another `liftbridged`, for the group `builds`.
+    #[arg(long, value_name = "PATH")]
+    other_server: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]
@@ -112,6 +120,8 @@ fn run(arguments: &Arguments) -> Result<Table, Failure> {
                 Group::Nats => measure_nats(&scale)?,
                 Group::Idle => measure_idle(&scale)?,
                 Group::Cluster => measure_cluster(&scale)?,
+                Group::Misbehaving => measure_misbehaving(&scale)?,
+                Group::Builds => measure_builds(&scale, arguments.other_server.as_deref())?,
             });
         }
     }

@@ -10,7 +10,7 @@ use tonic::transport::{Channel, Endpoint};
 use crate::Failure;
 
 /// The stream for publishing.
-pub(super) const WRITTEN: &str = "written";
+pub(crate) const WRITTEN: &str = "written";
 /// The stream for reading.
 pub(super) const READ: &str = "read";
 
@@ -24,13 +24,13 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
 /// A connection, and the partition that it uses.
 #[derive(Clone)]
-pub(super) struct Connection {
-    pub(super) client: ApiClient<Channel>,
+pub(crate) struct Connection {
+    pub(crate) client: ApiClient<Channel>,
     pub(super) partition: i32,
 }
 
 impl Connection {
-    pub(super) async fn open(server: SocketAddr, partition: i32) -> Result<Self, Failure> {
+    pub(crate) async fn open(server: SocketAddr, partition: i32) -> Result<Self, Failure> {
         let channel = Endpoint::new(format!("http://{server}"))?
             .tcp_nodelay(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -40,7 +40,7 @@ impl Connection {
         Ok(Self { client: ApiClient::new(channel), partition })
     }
 
-    pub(super) async fn create_streams(&self, partitions: i32) -> Result<(), Failure> {
+    pub(crate) async fn create_streams(&self, partitions: i32) -> Result<(), Failure> {
         for name in [WRITTEN, READ] {
             let mut request = api::CreateStreamRequest {
                 subject: name.to_owned(),

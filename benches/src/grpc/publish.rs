@@ -20,7 +20,7 @@ const WINDOW: u64 = 4096;
 const WAKE_EVERY: u64 = WINDOW / 4;
 
 /// Publishes `count` messages under `LEADER` and returns when the last one is acknowledged.
-pub(super) async fn publish(mut connection: Connection, stream: &str, count: u64) -> Result<(), Failure> {
+pub(crate) async fn publish(mut connection: Connection, stream: &str, count: u64) -> Result<(), Failure> {
     let progress = Arc::new(Progress::default());
     let template = api::PublishRequest {
         value: VALUE,

@@ -13,19 +13,19 @@ const BURST_MESSAGES: u64 = 256;
 const READ_BYTES_MAX: usize = 256 * 1024;
 
 /// A connection that publishes on one subject.
-pub(super) struct Publisher {
+pub(crate) struct Publisher {
     stream: TcpStream,
     message: Vec<u8>,
 }
 
 impl Publisher {
-    pub(super) fn connect(address: SocketAddr, subject: &str) -> Result<Self, Failure> {
+    pub(crate) fn connect(address: SocketAddr, subject: &str) -> Result<Self, Failure> {
         let head = format!("PUB {subject} {}\r\n", PAYLOAD.len());
         Ok(Self { stream: connect(address, "")?, message: [head.as_bytes(), &PAYLOAD, b"\r\n"].concat() })
     }
 
     /// Publishes `messages` messages, and returns when the server has processed them.
-    pub(super) fn publish(&mut self, messages: u64) -> Result<(), Failure> {
+    pub(crate) fn publish(&mut self, messages: u64) -> Result<(), Failure> {
         let burst = self.message.repeat(usize::try_from(BURST_MESSAGES)?);
         for _ in 0..messages / BURST_MESSAGES {
             self.stream.write_all(&burst)?;

@@ -1,0 +1,207 @@
+//! Measures how fast one client publishes at each door. The reference is another build of the server.
+//!
+//! Both servers run all the time, with the default settings. They take turns in many short rounds, and each begins
+//! every other round. Publishers wait for the leader only, so that the disk decides as little as possible.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use liftbridge_client::{AckPolicy, Client, Record};
+use liftbridge_proto::api;
+use liftbridge_tests::misbehaving::{Door, Doors, HttpLink, KafkaLink, with_all_doors};
+use liftbridge_tests::server::{Options, Server, command_of};
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+
+use crate::figures::{median, per_second, to_f64};
+use crate::grpc::connection::{Connection, WRITTEN};
+use crate::grpc::publish::publish;
+use crate::nats::client::Publisher;
+use crate::noop_server::VALUE;
+use crate::process::processor_time_of;
+use crate::table::{Bound, Row, Unit};
+use crate::{Failure, Scale, directory};
+
+const BOUND: Bound = Bound::AtLeast(0.97);
+/// A round here is short, so there are this many for each round of other measurements.
+const ROUNDS_FACTOR: usize = 3;
+/// The unary calls that wait for their acks at the same time.
+const UNARY_CALLS: u64 = 32;
+/// The messages of a body of lines, and of a Kafka batch of 16 KiB.
+const BODY_LINES: u64 = 1000;
+const BATCH_RECORDS: u32 = 60;
+/// The requests that a Kafka producer has in flight.
+const KAFKA_REQUESTS: u64 = 5;
+
+/// How a client publishes.
+#[derive(Clone, Copy, Debug)]
+enum Way {
+    Pipelined,
+    Unary,
+    Batches,
+    HttpSingle,
+    HttpLines,
+    Kafka,
+    Nats,
+}
+
+/// Each way with its name, and its messages in a round as a share of those in the measurements of gRPC.
+const WAYS: [(Way, &str, f64); 7] = [
+    (Way::Pipelined, "gRPC, pipelined", 0.3),
+    (Way::Unary, "gRPC, 32 unary calls", 0.025),
+    (Way::Batches, "gRPC, batches", 1.5),
+    (Way::HttpSingle, "HTTP, one message in a body", 0.005),
+    (Way::HttpLines, "HTTP, 1000 lines in a body", 0.6),
+    (Way::Kafka, "Kafka, batches of 16 KiB", 0.6),
+    (Way::Nats, "NATS, 128 B", 1.5),
+];
+
+/// Measures the server beside this program against the server at `other`.
+///
+/// # Errors
+/// If a server does not start, or refuses a request.
+pub fn measure(scale: &Scale, other: Option<&Path>) -> Result<Vec<Row>, Failure> {
+    let Some(other) = other else { return Ok(vec![Row::left_out("builds", "`--other-server` names no program")]) };
+    let (runtime, ours) = (Runtime::new()?, directory::binaries()?.join("liftbridged"));
+    let builds = [runtime.block_on(Build::start(&ours))?, runtime.block_on(Build::start(other))?];
+    let mut rows = Vec::new();
+    for (way, name, share) in WAYS {
+        #[expect(clippy::cast_possible_truncation, reason = "a count of messages")]
+        let messages = (to_f64(scale.grpc_messages) * share) as u64;
+        let mut rounds = [Vec::new(), Vec::new()];
+        // The first round warms up, and does not count.
+        for number in 0..=scale.rounds.max(1) * ROUNDS_FACTOR {
+            for side in [number % 2, 1 - number % 2] {
+                let round = runtime.block_on(builds[side].round(way, messages))?;
+                rounds[side].extend((number > 0).then_some(round));
+            }
+        }
+        let medians = |figure: fn(&Round) -> f64| rounds.each_ref().map(|all| median(all.iter().map(figure).collect()));
+        let ([rate, other_rate], [busy, other_busy]) = (medians(|it| it.rate), medians(|it| it.busy_micros));
+        let name = format!("builds: {name}");
+        rows.push(Row::new(&name, rate, Unit::MessagesPerSecond).beside(other_rate).bound(BOUND));
+        rows.push(Row::new(format!("{name}, server's processor time"), busy, Unit::Microseconds).beside(other_busy));
+    }
+    Ok(rows)
+}
+
+/// Starts this server with its data in `directory`.
+pub(crate) async fn start_with_all_doors(program: &Path, directory: &TempDir) -> Result<Server, Failure> {
+    let mut command = command_of(program, &directory.path().join("data"), &with_all_doors(Options::default()));
+    Ok(Server::spawn(&mut command).await.map_err(|refusal| refusal.stderr)?)
+}
+
+/// One of the two servers.
+struct Build {
+    server: Server,
+    connection: Connection,
+    client: Client,
+    _directory: TempDir,
+}
+
+struct Round {
+    rate: f64,
+    /// The processor time of the server for each message.
+    busy_micros: f64,
+}
+
+impl Build {
+    async fn start(program: &Path) -> Result<Self, Failure> {
+        let directory = directory::scratch()?;
+        let server = start_with_all_doors(program, &directory).await?;
+        let connection = Connection::open(server.grpc, 0).await?;
+        connection.create_streams(1).await?;
+        let client = Client::builder([server.grpc.to_string()]).connect().await?;
+        Ok(Self { server, connection, client, _directory: directory })
+    }
+
+    /// A round ends when its messages are committed, so no sync is left for the round of the other server.
+    async fn round(&self, way: Way, messages: u64) -> Result<Round, Failure> {
+        let (first, busy_before) = (self.committed().await?, processor_time_of(self.server.process_id())?);
+        let start = Instant::now();
+        let sent = self.publish(way, messages).await?;
+        while self.committed().await? - first < sent {
+            if start.elapsed() > Duration::from_secs(60) {
+                return Err(format!("messages of {way:?} were not stored").into());
+            }
+            tokio::task::yield_now().await;
+        }
+        let rate = per_second(sent, start.elapsed());
+        let busy = processor_time_of(self.server.process_id())?.saturating_sub(busy_before);
+        Ok(Round { rate, busy_micros: busy.as_secs_f64() * 1e6 / to_f64(sent) })
+    }
+
+    async fn committed(&self) -> Result<u64, Failure> {
+        let partition = liftbridge_types::PartitionId::new(0).ok_or("there is a partition 0")?;
+        Ok(self.client.fetch_partition_metadata(WRITTEN, partition).await?.high_watermark.get())
+    }
+
+    /// Publishes about this many messages, and returns their number.
+    async fn publish(&self, way: Way, messages: u64) -> Result<u64, Failure> {
+        let doors = Doors::of(&self.server, None);
+        match way {
+            Way::Pipelined => tokio::spawn(publish(self.connection.clone(), WRITTEN, messages)).await??,
+            Way::Unary => return unary(&self.connection, messages.div_ceil(UNARY_CALLS)).await,
+            Way::Batches => batches(&self.client, messages).await?,
+            Way::HttpSingle => return by_http(&doors, 1, messages).await,
+            Way::HttpLines => return by_http(&doors, BODY_LINES, messages.div_ceil(BODY_LINES)).await,
+            Way::Kafka => return by_kafka(&doors, messages.div_ceil(BATCH_RECORDS.into())).await,
+            Way::Nats => {
+                let mut publisher = Publisher::connect(self.server.nats.ok_or("NATS is on")?, WRITTEN)?;
+                tokio::task::spawn_blocking(move || publisher.publish(messages)).await??;
+            }
+        }
+        Ok(messages)
+    }
+}
+
+async fn unary(connection: &Connection, calls_in_a_row: u64) -> Result<u64, Failure> {
+    let (stream, ack_policy) = (WRITTEN.to_owned(), api::AckPolicy::Leader.into());
+    let request = &api::PublishRequest { value: VALUE, stream, ack_policy, expected_offset: -1, ..Default::default() };
+    let callers = (0..UNARY_CALLS).map(|_| async move {
+        let mut client = connection.client.clone();
+        for _ in 0..calls_in_a_row {
+            client.publish(request.clone()).await?;
+        }
+        Ok::<_, Failure>(())
+    });
+    try_join_all(callers).await?;
+    Ok(UNARY_CALLS * calls_in_a_row)
+}
+
+async fn batches(client: &Client, messages: u64) -> Result<(), Failure> {
+    let (producer, value) = (client.producer_for(WRITTEN).ack(AckPolicy::Leader).build().await?, VALUE);
+    let mut acks = Vec::new();
+    for _ in 0..messages {
+        acks.push(producer.send(Record::new(&value)).await?);
+    }
+    for ack in acks {
+        ack.await?;
+    }
+    Ok(())
+}
+
+async fn by_http(doors: &Doors, lines: u64, requests: u64) -> Result<u64, Failure> {
+    let body = Bytes::from(format!("{}\n", "x".repeat(VALUE.len())).repeat(usize::try_from(lines)?));
+    let path = format!("/v1/streams/{WRITTEN}/publish/raw?lines=true&ack=leader");
+    let mut link = HttpLink::open(doors, Door::Http1, None).await?;
+    for _ in 0..requests {
+        link.post(&path, body.clone()).await?;
+    }
+    Ok(lines * requests)
+}
+
+async fn by_kafka(doors: &Doors, requests: u64) -> Result<u64, Failure> {
+    let (mut link, frame) = (KafkaLink::open(doors, None).await?, KafkaLink::batch(WRITTEN, &VALUE, BATCH_RECORDS, 1));
+    for number in 0..requests + KAFKA_REQUESTS {
+        if number >= KAFKA_REQUESTS {
+            link.stored().await?;
+        }
+        if number < requests {
+            link.send(&frame).await?;
+        }
+    }
+    Ok(requests * u64::from(BATCH_RECORDS))
+}

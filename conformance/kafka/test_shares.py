@@ -6,9 +6,8 @@ from itertools import count
 
 import httpx
 import pytest
-from server import wait_until
-
 from raw_requests import Connection
+from server import wait_until
 
 GROUP_MAX_SIZE_REACHED = 81
 WARNING = "the address 127.0.0.1 is at the end of its share of the memory for Kafka's groups"

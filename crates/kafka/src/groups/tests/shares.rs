@@ -12,7 +12,7 @@ fn small() -> GroupRules {
 
 impl Groups {
     fn held_by(&self, user: &str) -> usize {
-        self.holdings().share(Some(&Owner::user(user)), 0).held as usize
+        usize::try_from(self.holdings().share(Some(&Owner::user(user)), 0).held).unwrap()
     }
 
     /// Joins as the static member `instance`, whose id is then `INSTANCE-x`. Returns the refusal, if one comes at once.

@@ -14,7 +14,7 @@ use crate::intake::Forbidden;
 pub struct Sender {
     pass: Pass,
     pub(crate) permissions: Arc<Permissions>,
-    /// What a quota makes the client wait before its next operation.
+    /// What a quota makes the client wait before its next message.
     pub(crate) delay: Option<Delay>,
 }
 

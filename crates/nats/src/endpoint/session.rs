@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures_util::future::BoxFuture;
 use liftbridge_auth::Action;
-use liftbridge_gate::{Caller, Gate, Need, Visitor};
+use liftbridge_gate::{Caller, Delay, Gate, Need, Visitor};
 use liftbridge_pool::Pool;
 use tracing::debug;
 
@@ -35,8 +35,8 @@ use subscriptions::Subscriptions;
 
 /// The headers that a requester gets when its request has no responder.
 const NO_RESPONDERS: &[u8] = b"NATS/1.0 503\r\n\r\n";
-/// The longest pause for a quota. A client takes a server that does not answer its PING for dead.
-const PAUSE_TIME_MAX: Duration = Duration::from_secs(1);
+/// A pause for a quota goes in steps of this length. After each, the client counts as heard, so it does not go stale.
+const PAUSE_STEP: Duration = Duration::from_secs(1);
 
 /// The rules of an endpoint that concern one client.
 #[derive(Clone, Debug)]
@@ -65,6 +65,8 @@ pub(crate) enum Step {
 pub(crate) enum Resume {
     /// The gate has checked the credentials of a CONNECT with these options.
     LoggedIn(Result<Caller, Refusal>, ClientOptions),
+    /// A step of a pause is over, and the quota asks for the rest of this delay.
+    Delayed(Delay),
     /// More bytes have come, or the pause for a quota is over.
     Input,
 }
@@ -132,14 +134,11 @@ impl Session {
         self.was_heard = true;
         let bounds = self.config.limits.of_operations();
         loop {
-            if let Some(delay) = self.admitted.as_mut().and_then(|admitted| admitted.sender.delay.take()) {
-                // The debt stays if the pause is too short for it, so the next message pauses again.
-                return Step::Suspend(Box::pin(async {
-                    let _ = tokio::time::timeout(PAUSE_TIME_MAX, delay).await;
-                    Resume::Input
-                }));
+            let next = operation::next(input, &bounds);
+            if let Some(pause) = self.pause_before(&next, input) {
+                return pause;
             }
-            let done = match operation::next(input, &bounds) {
+            let done = match next {
                 // Only PUB and HPUB have more than one line. Nothing of them is kept for clients that are not
                 // admitted.
                 Ok(Next::Missing(_)) if !self.is_admitted() && input.contains(&b'\n') => Err(Refusal::Unauthorized),
@@ -161,6 +160,21 @@ impl Session {
                 }
             }
         }
+    }
+
+    /// Holds a message back while its client is over a quota. Other operations pass, so that a PING is answered.
+    #[inline]
+    fn pause_before<E>(&mut self, next: &Result<Next<'_>, E>, input: &[u8]) -> Option<Step> {
+        let is_message = || match next {
+            Ok(Next::Operation(operation, _)) => matches!(operation, Operation::Publish(_)),
+            // Only a message has more than one line. The rest of it stays with the client.
+            Ok(Next::Missing(_)) => input.contains(&b'\n'),
+            Err(_) => false,
+        };
+        let mut delay = self.admitted.as_mut()?.sender.delay.take_if(|_| is_message())?;
+        Some(Step::Suspend(Box::pin(async move {
+            tokio::time::timeout(PAUSE_STEP, &mut delay).await.map_or(Resume::Delayed(delay), |()| Resume::Input)
+        })))
     }
 
     /// Hands over what was published, because no more bytes are at hand. The caller has to wait for what this

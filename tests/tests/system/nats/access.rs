@@ -1,6 +1,6 @@
 //! The cluster's users, rules and quotas at the embedded endpoint.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_nats::{Client as NatsClient, ConnectError, ConnectErrorKind, ConnectOptions, Event};
 use futures_util::StreamExt as _;
@@ -198,20 +198,21 @@ async fn a_client_over_its_quota_is_slowed_down_and_its_ping_is_answered() {
     let login = format!(r#"CONNECT {{"verbose":false,"user":"ada","pass":"{PASSWORD}","name":"importer"}}"#);
     // At this rate each message takes 1,000 seconds, which is longer than a test waits.
     let message = format!("PUB orders.eu 100000\r\n{}\r\n", "x".repeat(100_000));
-    let began = Instant::now();
-    importer.write_all(format!("{login}\r\n{message}{message}PING\r\n").as_bytes()).await.unwrap();
+    importer.write_all(format!("{login}\r\n{message}PING\r\n{message}").as_bytes()).await.unwrap();
     let mut lines = importer.lines();
     let mut next = async || within("a line", lines.next_line()).await.unwrap().unwrap();
     assert!(next().await.contains("\"auth_required\":true"));
     assert_eq!(next().await, "PONG");
-    assert!(began.elapsed() >= Duration::from_secs(2), "it paused after each message");
-    let delays = r#"liftbridge_quota_delayed_total{limit="produce","#;
-    let page = server.http_get("/metrics").await.1;
-    assert!(page.lines().any(|line| line.starts_with(delays) && line.ends_with(" 2")), "{page}");
+    // The second message must outlast a step of the pause, which takes a second.
+    tokio::time::timeout(Duration::from_millis(1200), next()).await.unwrap_err();
 
     let refusal = User::with(&server, password("ada", PASSWORD).name("importer")).await.err().unwrap();
     assert!(refusal.to_string().contains("maximum connections exceeded"), "{refusal}");
     User::named(&server, "ada").await.store("by another program").await;
+    root.remove_quota(&Holder::UserClient("ada".into(), "importer".into()), &[]).await.unwrap();
     let values = stored(&mut api::connect(&server).await, "orders", 0, 3).await;
-    assert_eq!(Vec::from_iter(values.iter().map(|message| message.value.len())), [100_000, 100_000, 18]);
+    assert_eq!(Vec::from_iter(values.iter().map(|message| message.value.len())), [100_000, 18, 100_000]);
+    let delays = r#"liftbridge_quota_delayed_total{limit="produce","#;
+    let page = server.http_get("/metrics").await.1;
+    assert!(page.lines().any(|line| line.starts_with(delays)), "{page}");
 }

@@ -96,7 +96,14 @@ impl Session {
 
     /// Finishes a login, if that is what the session has waited for. Returns `false` when the client is refused.
     pub(crate) fn on_resume(&mut self, resume: Resume) -> bool {
-        let Resume::LoggedIn(caller, options) = resume else { return true };
+        let (caller, options) = match (resume, &mut self.admitted) {
+            (Resume::LoggedIn(caller, options), _) => (caller, options),
+            (Resume::Delayed(delay), Some(admitted)) => {
+                admitted.sender.delay = Some(delay);
+                return true;
+            }
+            (Resume::Delayed(_) | Resume::Input, _) => return true,
+        };
         self.is_logging_in = false;
         // The configuration may have been read again during the login.
         let caller =

@@ -1,16 +1,16 @@
 //! The table of requests: the rights that each one needs, and what the audit log says about a change.
 
-use std::ops::Range;
-
 use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
     AddPartitions, AlterStream, AppendBatches, BeginImport, ChangeArchive, ChangeKeys, CreateStream, CursorName,
     DeleteStream, ElectLeader, Fetch, FetchAssignments, FetchCursor, FinalizeUpgrade, ImportBatches, JoinGroup,
-    LeaveGroup, MoveKafkaGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject, RemoveMember,
-    ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetCursor, SetMaintenance, SetStreamReadonly,
-    SubjectMessage, Subscribe, TrimPartition, TrimPoint,
+    LeaveGroup, MoveKafkaGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject, ReleaseNames,
+    RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetCursor, SetMaintenance,
+    SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
 };
-use liftbridge_types::{SettingOverrides, StreamSettings, Subject, TimeText, group_of_cursor};
+use liftbridge_types::{SettingOverrides, StreamSettings, TimeText, group_of_cursor};
+
+use crate::listening::Listening;
 
 /// A right that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,9 +43,9 @@ pub trait Governed {
         std::iter::once(self.need())
     }
 
-    /// Further resources on which no rule may deny [`Action::AttachSubject`].
-    fn further_subjects(&self) -> impl Iterator<Item = String> {
-        std::iter::empty()
+    /// The partitions that it attaches to subjects. The rights for these depend on the other streams.
+    fn attaches(&self) -> Option<Listening<'_>> {
+        None
     }
 }
 
@@ -83,6 +83,7 @@ governed! {
     RemoveMember: RemoveMember on |_it| Resource::CLUSTER.name;
     ChangeKeys: MasterKeys on |_it| Resource::CLUSTER.name;
     SetMaintenance: MaintainCluster on |_it| Resource::CLUSTER.name;
+    ReleaseNames: MaintainCluster on |_it| Resource::CLUSTER.name;
     FinalizeUpgrade: MaintainCluster on |_it| Resource::CLUSTER.name;
     ChangeArchive: ManageArchive on |_it| Resource::CLUSTER.name;
     Restore: ManageArchive on |_it| Resource::CLUSTER.name;
@@ -110,8 +111,9 @@ impl Governed for CreateStream {
         std::iter::once(self.need()).chain(self.overrides.topic_configs.listens().then_some(attach))
     }
 
-    fn further_subjects(&self) -> impl Iterator<Item = String> {
-        partition_subjects(&self.subject, 1..if self.overrides.topic_configs.listens() { self.partitions } else { 0 })
+    fn attaches(&self) -> Option<Listening<'_>> {
+        let listens = self.overrides.topic_configs.listens();
+        listens.then(|| Listening::new(self.name.as_str(), self.subject.as_str(), 0..self.partitions))
     }
 }
 
@@ -120,14 +122,10 @@ impl Governed for AddPartitions {
         Need::on(Action::AlterStream, &self.name)
     }
 
-    fn further_subjects(&self) -> impl Iterator<Item = String> {
-        self.listening.iter().flat_map(|(subject, present)| partition_subjects(subject, *present..self.partitions))
+    fn attaches(&self) -> Option<Listening<'_>> {
+        let (subject, present) = self.listening.as_ref()?;
+        Some(Listening::new(&self.name, subject.as_str(), *present..self.partitions))
     }
-}
-
-fn partition_subjects(subject: &Subject, partitions: Range<u32>) -> impl Iterator<Item = String> {
-    (partitions.start..partitions.end.min(liftbridge_broker::PARTITIONS_PER_STREAM_MAX))
-        .map(move |it| format!("{subject}.{it}"))
 }
 
 impl Governed for Subscribe {
@@ -251,6 +249,7 @@ changes! {
     };
     RemoveMember: |it| format!("server={} forced={}", it.id, it.forced);
     SetMaintenance: |it| format!("server={} maintenance={}", shortened(&it.server), it.is_on);
+    ReleaseNames: |it| shortened(&format!("{it:?}")).to_owned();
     FinalizeUpgrade: |_it| "finalize upgrade".to_owned();
     ChangeArchive: |it| shortened(&format!("{it:?}")).to_owned();
     Restore: |it| shortened(&format!("{it:?}")).to_owned();

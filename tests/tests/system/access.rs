@@ -4,8 +4,10 @@ mod audit;
 mod cluster;
 mod logins;
 mod policy_files;
+mod producers;
 mod quotas;
 mod rights;
+mod subjects;
 
 use bytes::{Buf, BufMut};
 use data_encoding::BASE64;

@@ -46,6 +46,8 @@ pub struct Crowd {
 /// What the clients of a crowd have done so far.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
+    /// The connections that wait for room in the listener's queue. The system tries again after a second.
+    dialing: AtomicUsize,
     connected: AtomicUsize,
     /// The connections that got as far as their requests.
     opened: AtomicUsize,
@@ -90,16 +92,21 @@ impl Crowd {
         self.tally.connected.load(Relaxed)
     }
 
+    /// Whether a client is about to connect, although its thread does not run.
+    pub(super) fn is_dialing(&self) -> bool {
+        self.tally.dialing.load(Relaxed) > 0
+    }
+
     /// A number that grows while the clients get on. Slow senders never finish, so their bytes do not count.
     pub(super) fn progress(&self) -> usize {
-        let Tally { connected, opened, ended, sent_bytes, received_bytes, dripped_bytes: _ } = &*self.tally;
+        let Tally { connected, opened, ended, sent_bytes, received_bytes, .. } = &*self.tally;
         [connected, opened, ended, sent_bytes, received_bytes].iter().map(|count| count.load(Relaxed)).sum()
     }
 }
 
 impl fmt::Display for Crowd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Tally { connected, opened, ended, sent_bytes, dripped_bytes, received_bytes } = &*self.tally;
+        let Tally { connected, opened, ended, sent_bytes, dripped_bytes, received_bytes, .. } = &*self.tally;
         let sent = (sent_bytes.load(Relaxed) + dripped_bytes.load(Relaxed)) / 1024;
         let received = received_bytes.load(Relaxed) / 1024;
         write!(f, "{connected:?} connected, {opened:?} opened, {ended:?} ended, {sent} KiB sent, {received} KiB read")
@@ -165,7 +172,10 @@ impl Group {
 
     async fn open(&self) -> Result<Socket, Failure> {
         let Sender { door, login, .. } = self.sender;
-        let stream = self.doors.dial(door, self.source, self.script.manner != Manner::Deaf).await?;
+        self.tally.dialing.fetch_add(1, Relaxed);
+        let dialed = self.doors.dial(door, self.source, self.script.manner != Manner::Deaf).await;
+        self.tally.dialing.fetch_sub(1, Relaxed);
+        let stream = dialed?;
         self.tally.connected.fetch_add(1, Relaxed);
         let Opening::Complete(query) = &self.script.opening else { return Ok(Box::new(stream)) };
         let mut socket = self.doors.secure(door, stream).await?;

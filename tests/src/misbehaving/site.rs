@@ -160,7 +160,8 @@ impl Site {
     pub async fn comes_to_rest(&self, crowd: Option<&Crowd>, time_max: Duration) -> bool {
         let (end, mut before) = (Instant::now() + time_max, None);
         while Instant::now() < end {
-            let is_working = crowd.is_some_and(|crowd| is_running(&crowd.thread_directory)) || self.is_working();
+            let is_working = crowd.is_some_and(|crowd| crowd.is_dialing() || is_running(&crowd.thread_directory))
+                || self.is_working();
             let now = (!is_working).then(|| crowd.map(Crowd::progress));
             if now.is_some() && now == before {
                 return true;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use liftbridge_auth::{AccessMode, Action, Identity, Owner};
-use liftbridge_pool::{Allowance, Claim, Entrance, EntranceConfig, Place, Pool, Purpose};
+use liftbridge_pool::{Allowance, Claim, Entrance, EntranceConfig, InTurns, Lanes, Place, Pool, Purpose};
 use parking_lot::Mutex;
 
 use crate::arrival::Door;
@@ -54,17 +54,18 @@ impl Default for DoorLimits {
     }
 }
 
-/// The memory of all doors.
+/// The memory and the processors of all doors.
 #[derive(Debug)]
 pub(crate) struct Pools {
     requests: Pool,
     strangers: Pool,
+    lanes: Lanes,
 }
 
 impl Pools {
     pub(crate) fn new(limits: DoorLimits) -> Self {
         let requests = Pool::of_bytes(REQUESTS, limits.request_bytes);
-        Self { requests, strangers: Pool::of_bytes(STRANGERS, limits.stranger_bytes) }
+        Self { requests, strangers: Pool::of_bytes(STRANGERS, limits.stranger_bytes), lanes: Lanes::default() }
     }
 }
 
@@ -119,6 +120,7 @@ impl Gate {
             connections_max,
             spare: (connections_max / 8).clamp(1, SPARE_CONNECTIONS_MAX),
             login_time: self.0.config.limits.login_time,
+            lanes: self.0.pools.lanes.clone(),
             is_open: Box::new(move || gate.welcomes_anonymous_clients()),
         })
     }
@@ -130,6 +132,11 @@ impl Gate {
 }
 
 impl Caller {
+    /// Makes a task that works for the client take turns with those of other users.
+    pub fn in_turns<F: Future>(&self, task: F) -> InTurns<F> {
+        self.gate().pools.lanes.of(self.owner()).take(task)
+    }
+
     /// Whether the client has a name, or may do something without one.
     pub fn is_welcome(&self) -> bool {
         !self.identity().is_anonymous() || self.may(WELCOME)

@@ -66,10 +66,14 @@ const SASL_AUTHENTICATE: i16 = m::sasl_authenticate::Request::API.key;
 const JOIN_GROUP: i16 = m::join_group::Request::API.key;
 const SYNC_GROUP: i16 = m::sync_group::Request::API.key;
 
+pub(crate) fn is_produce(frame: &[u8]) -> bool {
+    frame.starts_with(&PRODUCE.to_be_bytes())
+}
+
 /// How much room a frame needs before it is decoded. Small frames and batches need no more than they have.
 pub(crate) fn room_to_decode(frame: &[u8]) -> usize {
     const PLAIN_BYTES_MAX: usize = 4096;
-    let is_plain = frame.len() <= PLAIN_BYTES_MAX || frame.starts_with(&PRODUCE.to_be_bytes());
+    let is_plain = frame.len() <= PLAIN_BYTES_MAX || is_produce(frame);
     if is_plain { frame.len() } else { frame.len() + ALLOWANCE_BYTES }
 }
 

@@ -67,7 +67,7 @@ async fn read_requests(
         else {
             return Ok(());
         };
-        let may_wait_long = calls::may_wait_long(&frame);
+        let (may_wait_long, is_batch) = (calls::may_wait_long(&frame), calls::is_produce(&frame));
         let gone = async {
             if !may_wait_long || source.fill_buf().await.is_ok_and(|bytes| !bytes.is_empty()) {
                 std::future::pending::<()>().await;
@@ -87,6 +87,10 @@ async fn read_requests(
         }
         if is_large {
             drop(replies.reserve_many(WAITING_REPLIES_MAX).await);
+        }
+        // A request about thousands of names takes long, and the next one may have arrived already.
+        if !is_batch && (is_large || !source.buffer().is_empty()) {
+            tokio::task::yield_now().await;
         }
         session.closing.take().map_or(Ok(()), Err)?;
     }

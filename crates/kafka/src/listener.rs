@@ -158,7 +158,7 @@ impl Reception {
                 continue;
             };
             let reception = Arc::clone(&self);
-            self.tasks.spawn(async move {
+            self.tasks.spawn(place.turns().clone().take(async move {
                 reception.context.metrics.connections.increment(1.0);
                 tokio::select! {
                     biased;
@@ -167,7 +167,7 @@ impl Reception {
                     () = reception.cut.cancelled() => {}
                 }
                 reception.context.metrics.connections.decrement(1.0);
-            });
+            }));
         }
     }
 

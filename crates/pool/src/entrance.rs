@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::claim::Claim;
 use crate::pool::{Full, Pool, Purpose, Refusals};
+use crate::turns::{Lanes, Turns};
 
 static LATE_LOGINS: Refusals = Refusals::new(Purpose {
     label: "login_timeout",
@@ -34,6 +35,8 @@ pub struct EntranceConfig {
     pub spare: usize,
     /// How long a connection may stay a stranger.
     pub login_time: Duration,
+    /// The lanes that all listeners of the server share.
+    pub lanes: Lanes,
     /// Whether clients without a login may do anything at the moment. Then their address takes the user's place.
     pub is_open: Box<dyn Fn() -> bool + Send + Sync>,
 }
@@ -78,6 +81,7 @@ struct Seat {
     is_admitted: AtomicBool,
     was_refused: AtomicBool,
     pushed_out: CancellationToken,
+    turns: Turns,
 }
 
 impl Entrance {
@@ -90,7 +94,14 @@ impl Entrance {
     /// A listener whose clients count by their address alone.
     pub fn by_address(purpose: Purpose, connections_max: usize) -> Self {
         let is_open = Box::new(|| true);
-        Self::new(EntranceConfig { purpose, connections_max, spare: 0, login_time: Duration::ZERO, is_open })
+        Self::new(EntranceConfig {
+            purpose,
+            connections_max,
+            spare: 0,
+            login_time: Duration::ZERO,
+            lanes: Lanes::default(),
+            is_open,
+        })
     }
 
     /// The place of a new connection. `None` = it has to be closed at once.
@@ -101,6 +112,7 @@ impl Entrance {
         let number = if claim.is_some() { 0 } else { self.add_stranger(&address, is_open, &pushed_out)? };
         Some(Place(Arc::new(Seat {
             entrance: self.clone(),
+            turns: config.lanes.of(&address),
             address,
             number,
             arrived_at: Instant::now(),
@@ -150,6 +162,11 @@ impl Place {
         !self.0.is_admitted.load(Ordering::Acquire)
     }
 
+    /// The turns that the connection's tasks take on the processors.
+    pub fn turns(&self) -> &Turns {
+        &self.0.turns
+    }
+
     /// Whether it is a stranger because there was no place for it.
     pub fn is_refused(&self) -> bool {
         self.is_stranger() && self.0.was_refused.load(Ordering::Relaxed)
@@ -175,6 +192,9 @@ impl Place {
             }
             seat.was_refused.store(true, Ordering::Relaxed);
             return Err(entrance.admitted.refuse(Some(owner)));
+        }
+        if owner.user_name().is_some() {
+            seat.turns.move_to(owner);
         }
         seat.is_admitted.store(true, Ordering::Release);
         entrance.strangers.lock().remove(&seat.address, seat.number);
@@ -239,7 +259,14 @@ mod tests {
 
     fn entrance(is_open: bool) -> Entrance {
         let (purpose, is_open) = (Purpose { label: "test", refusal: "full" }, Box::new(move || is_open));
-        Entrance::new(EntranceConfig { purpose, connections_max: 8, spare: 2, login_time: LOGIN_TIME, is_open })
+        Entrance::new(EntranceConfig {
+            purpose,
+            connections_max: 8,
+            spare: 2,
+            login_time: LOGIN_TIME,
+            lanes: Lanes::default(),
+            is_open,
+        })
     }
 
     fn arrive(entrance: &Entrance, host: u8) -> Option<Place> {

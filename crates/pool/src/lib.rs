@@ -10,14 +10,17 @@
 //! | `pool`, `claim` | a pool, and what one request holds of it |
 //! | `entrance` | the connections of one listener, before and after their login |
 //! | `pace` | the deadline of a request that has not arrived completely |
+//! | `turns` | the processors: one user's ready tasks do not queue in front of all others |
 
 mod claim;
 mod entrance;
 mod ledger;
 mod pace;
 mod pool;
+mod turns;
 
 pub use claim::{ALLOWANCE_BYTES, Allowance, Claim};
 pub use entrance::{Entrance, EntranceConfig, Place};
 pub use pace::{Pace, TooSlow};
 pub use pool::{Full, Pool, Purpose, describe_metrics};
+pub use turns::{InTurns, Lanes, Turns};

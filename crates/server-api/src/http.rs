@@ -38,7 +38,7 @@ use tracing::debug;
 use crate::connection::Connection;
 use crate::counted_answer::Turn;
 use crate::diagnostics::Inspector;
-use crate::http2::Http2Bounds;
+use crate::http2::{CallExecutor, Http2Bounds};
 use crate::lifetime::Lifetime;
 use crate::listener::Serve;
 use crate::ping_watch::{PING_INTERVAL, PING_TIME_MAX};
@@ -132,7 +132,7 @@ impl Serve for HttpServer {
         let (visitor, valve) = (connection.visit(&self.gate, Door::Http), connection.valve());
         let routes = self.routes_without_certificate.as_ref().filter(|_| connection.certificate().is_none());
         let (routes, requests, turn) = (routes.unwrap_or(&self.routes), TaskTracker::new(), Turn::default());
-        let mut builder = BOUNDS.server_of_any_version(&lifetime.tasks, &requests);
+        let mut builder = BOUNDS.server_of_any_version(CallExecutor::new(&lifetime.tasks, &requests, visitor.place()));
         builder.http2().max_header_list_size(HEAD_BYTES_MAX.try_into().unwrap_or(u32::MAX));
         let mut http1 = builder.http1();
         http1

@@ -7,6 +7,7 @@ use std::time::Duration;
 use hyper::rt::Executor;
 use hyper_util::rt::TokioTimer;
 use hyper_util::server::conn::auto;
+use liftbridge_pool::{Place, Turns};
 use tokio_util::task::TaskTracker;
 
 /// The largest frame. It is larger than the protocol's default of 16 KiB, which saves work on fast connections, and
@@ -33,18 +34,14 @@ pub(crate) struct Http2Bounds {
 }
 
 impl Http2Bounds {
-    /// The server's side of a connection with these limits. Its `calls` run among `tasks`.
-    pub(crate) fn server(&self, tasks: &TaskTracker, calls: &TaskTracker) -> auto::Builder<CallExecutor> {
-        self.server_of_any_version(tasks, calls).http2_only()
+    /// The server's side of a connection with these limits.
+    pub(crate) fn server(&self, executor: CallExecutor) -> auto::Builder<CallExecutor> {
+        self.server_of_any_version(executor).http2_only()
     }
 
     /// The same for a connection whose client may also speak HTTP/1.1.
-    pub(crate) fn server_of_any_version(
-        &self,
-        tasks: &TaskTracker,
-        calls: &TaskTracker,
-    ) -> auto::Builder<CallExecutor> {
-        let mut builder = auto::Builder::new(CallExecutor { tasks: tasks.clone(), calls: calls.clone() });
+    pub(crate) fn server_of_any_version(&self, executor: CallExecutor) -> auto::Builder<CallExecutor> {
+        let mut builder = auto::Builder::new(executor);
         builder
             .http2()
             .timer(TokioTimer::new())
@@ -81,6 +78,14 @@ impl Http2Bounds {
 pub(crate) struct CallExecutor {
     tasks: TaskTracker,
     calls: TaskTracker,
+    turns: Option<Turns>,
+}
+
+impl CallExecutor {
+    /// Its `calls` run among `tasks`. Those of a client with a `place` take turns with the calls of other users.
+    pub(crate) fn new(tasks: &TaskTracker, calls: &TaskTracker, place: Option<&Place>) -> Self {
+        Self { tasks: tasks.clone(), calls: calls.clone(), turns: place.map(|place| place.turns().clone()) }
+    }
 }
 
 impl<F> Executor<F> for CallExecutor
@@ -88,7 +93,11 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     fn execute(&self, call: F) {
-        self.tasks.spawn(self.calls.track_future(call));
+        let call = self.calls.track_future(call);
+        match &self.turns {
+            Some(turns) => self.tasks.spawn(turns.take(call)),
+            None => self.tasks.spawn(call),
+        };
     }
 }
 

@@ -59,6 +59,8 @@ pub(crate) struct ListenerConfig {
     pub(crate) name: &'static str,
     pub(crate) protocol: Protocol,
     pub(crate) entrance: Entrance,
+    /// Whether its connections take turns on the processors. Those of other servers do not.
+    pub(crate) takes_turns: bool,
     /// The text for a client that gets no place, before its connection is closed. Only without encryption.
     pub(crate) refusal: &'static [u8],
     pub(crate) tls: Option<Arc<Tls>>,
@@ -117,7 +119,8 @@ impl Listener {
             debug!(listener = name, %peer, %error, "cannot turn off Nagle's algorithm");
         }
         let (server, config, serving) = (server.clone(), self.config.clone(), lifetime.clone());
-        lifetime.tasks.spawn(async move {
+        let turns = place.turns().clone();
+        let task = async move {
             // A refused client counts at once, and not as an open connection.
             let counted = if place.is_refused() {
                 count_refused(name);
@@ -138,7 +141,11 @@ impl Listener {
             if is_turned_away && counted.is_some() {
                 count_refused(name);
             }
-        });
+        };
+        match self.config.takes_turns {
+            true => lifetime.tasks.spawn(turns.take(task)),
+            false => lifetime.tasks.spawn(task),
+        };
     }
 }
 

@@ -75,6 +75,7 @@ impl Server {
             name: "grpc",
             protocol: Protocol::Http2,
             entrance: config.gate.entrance(Door::Grpc, config.connections_max),
+            takes_turns: true,
             refusal: b"",
             tls: config.tls.clone(),
         };
@@ -99,6 +100,7 @@ impl Server {
             name: "http",
             protocol: Protocol::Http { takes_certificates: self.config.http_tls == HttpTls::Mutual },
             entrance: self.config.gate.entrance(Door::Http, self.config.http_connections_max),
+            takes_turns: true,
             refusal: http::REFUSAL,
             tls: self.config.tls.clone().filter(|_| self.config.http_tls != HttpTls::None),
         };

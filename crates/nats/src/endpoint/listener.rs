@@ -2,7 +2,7 @@
 //!
 //! The accept loop never waits for a client.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -80,10 +80,7 @@ impl Reception {
                 accepted = listener.accept() => accepted,
             };
             match accepted {
-                Ok((stream, address)) => {
-                    let reception = Arc::clone(&self);
-                    tasks.spawn(async move { reception.receive(stream, address).await });
-                }
+                Ok((stream, address)) => self.receive(stream, address, &tasks),
                 Err(error) => {
                     warn!(%error, "cannot accept a NATS connection");
                     tokio::time::sleep(ACCEPT_RETRY).await;
@@ -92,7 +89,7 @@ impl Reception {
         }
     }
 
-    async fn receive(&self, stream: TcpStream, address: SocketAddr) {
+    fn receive(self: &Arc<Self>, stream: TcpStream, address: SocketAddr, tasks: &TaskTracker) {
         let id = self.client_count.fetch_add(1, Ordering::Relaxed) + 1;
         let terms = self.terms.subscribe();
         // A client without a place may stay for its login, which can show that it is another user.
@@ -102,15 +99,19 @@ impl Reception {
             // A client expects an INFO before anything else.
             let refusal =
                 terms.known().info.line(id, address, &self.session.gate) + Refusal::TooManyConnections.line().as_str();
-            // Best effort: a client that does not read now misses the reason.
-            let _ = stream.try_write(refusal.as_bytes());
+            // Best effort: a client that does not read now misses the reason. The runtime does not know yet that a new
+            // socket is writable, so it is not asked.
+            let _ = stream.into_std().and_then(|mut stream| stream.write(refusal.as_bytes()));
             return;
         };
-        tokio::select! {
-            biased;
-            () = self.open(stream, Newcomer { id, address, place: place.clone() }, terms) => {}
-            () = place.until_over() => self.dispatch.traffic.refused(Refused::Authorization),
-        }
+        let reception = Arc::clone(self);
+        tasks.spawn(place.turns().clone().take(async move {
+            tokio::select! {
+                biased;
+                () = reception.open(stream, Newcomer { id, address, place: place.clone() }, terms) => {}
+                () = place.until_over() => reception.dispatch.traffic.refused(Refused::Authorization),
+            }
+        }));
     }
 
     async fn open(&self, mut stream: TcpStream, Newcomer { id, address, place }: Newcomer, terms: KnownTerms) {

@@ -59,12 +59,12 @@ impl ApiService {
         // A task, because other streams on the subject must get each stored batch, even if the client is gone.
         let cut = self.lifetime.cut.clone();
         let (report_end, end) = oneshot::channel();
-        self.lifetime.tasks.spawn(self.lifetime.publishes.track_future(async move {
+        self.lifetime.tasks.spawn(caller.in_turns(self.lifetime.publishes.track_future(async move {
             if let Some(end) = cut.run_until_cancelled(appending.run()).await {
                 // The client may be gone.
                 let _ = report_end.send(end);
             }
-        }));
+        })));
         // The server's stop waits for the answers.
         Box::pin(answers_and_end(receiver, end, self.lifetime.publishes.token()))
     }

@@ -42,7 +42,7 @@ use super::socket::Socket;
 use super::subscribe::SubscribeRoute;
 use super::{ApiService, flatbuffers, status};
 use crate::connection::Connection;
-use crate::http2::Http2Bounds;
+use crate::http2::{CallExecutor, Http2Bounds};
 use crate::lifetime::Lifetime;
 use crate::listener::Serve;
 use crate::ping_watch::{PING_INTERVAL, PING_TIME_MAX};
@@ -160,7 +160,7 @@ impl Serve for GrpcServer {
         });
         let calls = TaskTracker::new();
         let (socket, flusher) = Socket::new(connection, valve.clone());
-        let mut builder = BOUNDS.server(&lifetime.tasks, &calls);
+        let mut builder = BOUNDS.server(CallExecutor::new(&lifetime.tasks, &calls, visitor.place()));
         builder.http2().max_header_list_size(TOKEN_ROOM_BYTES.try_into().unwrap_or(u32::MAX));
         let served = builder.serve_connection(TokioIo::new(socket), service);
         if let Err(error) = flusher.run(lifetime.until_dismissed(&visitor, &valve, served, &calls)).await {

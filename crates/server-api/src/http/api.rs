@@ -9,7 +9,9 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use futures_util::FutureExt as _;
+use liftbridge_gate::Visitor;
 use liftbridge_ingest_formats::Format;
+use liftbridge_pool::Turns;
 use tokio_util::task::TaskTracker;
 
 use super::context::Api;
@@ -112,13 +114,14 @@ async fn answer(api: Arc<Api>, &(_, handler, known): &Route, request: Request) -
         return ([(header::ALLOW, allowed)], refusal).into_response();
     }
     let ((head, body), tasks) = (request.into_parts(), api.lifetime.tasks.clone());
+    let turns = head.extensions.get().and_then(Visitor::place).map(|place| place.turns().clone());
     match handler {
         Handler::Publish(_) if head.method == Method::HEAD => publish::check(&api, &head).await.into_response(),
         Handler::Publish(format) => {
-            to_its_end(&tasks, async move { publish::publish(&api, format, known, &head, body).await }).await
+            to_its_end(&tasks, turns, async move { publish::publish(&api, format, known, &head, body).await }).await
         }
         Handler::InfluxWrite(version) => {
-            to_its_end(&tasks, async move { influx::write(&api, version, known, &head, body).await }).await
+            to_its_end(&tasks, turns, async move { influx::write(&api, version, known, &head, body).await }).await
         }
         Handler::Read => Box::pin(read::read(api, known, head)).await,
         Handler::InfluxPing => influx::ping(),
@@ -131,10 +134,15 @@ async fn answer(api: Arc<Api>, &(_, handler, known): &Route, request: Request) -
 /// Runs a publish as a task, which goes on if the client leaves. Otherwise a part of a whole body would be stored.
 fn to_its_end(
     tasks: &TaskTracker,
+    turns: Option<Turns>,
     publish: impl Future<Output = Response> + Send + 'static,
 ) -> impl Future<Output = Response> {
     let failed = |_| Refusal::unacknowledged("the request has failed, see the server's log").into_response();
-    tasks.spawn(publish).map(move |answer| answer.unwrap_or_else(failed))
+    let task = match turns {
+        Some(turns) => tasks.spawn(turns.take(publish)),
+        None => tasks.spawn(publish),
+    };
+    task.map(move |answer| answer.unwrap_or_else(failed))
 }
 
 #[cfg(test)]

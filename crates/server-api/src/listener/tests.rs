@@ -43,6 +43,7 @@ impl Fixture {
                 liftbridge_pool::Purpose { label: "test", refusal: "full" },
                 connections_max,
             ),
+            takes_turns: true,
             refusal: REFUSAL,
             tls,
         };

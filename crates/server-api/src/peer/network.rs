@@ -63,6 +63,7 @@ impl PeerNetwork {
             name: "peer",
             protocol: Protocol::Http2,
             entrance: Entrance::by_address(CONNECTIONS, config.connections_max),
+            takes_turns: false,
             refusal: b"",
             tls: config.tls.as_ref().map(|tls| tls.listening()),
         };

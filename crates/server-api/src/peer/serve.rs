@@ -21,6 +21,7 @@ use tower::ServiceExt;
 use tracing::debug;
 
 use crate::connection::Connection;
+use crate::http2::CallExecutor;
 use crate::lifetime::Lifetime;
 use crate::listener::Serve;
 use crate::peer::greeting::GreetingService;
@@ -69,7 +70,7 @@ impl Serve for PeerListenerServer {
             }
         });
         let calls = TaskTracker::new();
-        let builder = BOUNDS.server(&lifetime.tasks, &calls);
+        let builder = BOUNDS.server(CallExecutor::new(&lifetime.tasks, &calls, None));
         let served = builder.serve_connection(TokioIo::new(connection), service);
         let served = lifetime.until_stopped(served, &calls);
         let ended = tokio::select! {

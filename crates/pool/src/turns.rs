@@ -1,0 +1,297 @@
+//! Shares the processors between users.
+//!
+//! The runtime runs ready tasks in their order. So a user with ten thousand ready calls would be ten thousand places
+//! ahead of every other user, and of the cluster's heartbeats. Here all tasks of a user share a *lane*. When a lane has
+//! used its slice of time, one of its tasks goes to the end of the runtime's queue, and the others stand aside until
+//! that one is back. While a processor is idle no task waits, so a user who is alone keeps all processors.
+
+use std::collections::{BTreeMap, HashMap};
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock, Weak};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::{Duration, Instant};
+
+use liftbridge_auth::Owner;
+use parking_lot::Mutex;
+
+/// The slice of a lane on each processor while other lanes are in use, and while it is alone.
+const SHARED_SLICE: Duration = Duration::from_micros(250);
+const LONE_SLICE: Duration = Duration::from_millis(5);
+/// A lane is alone when no other has run for this long.
+const LONE_TIME: Duration = Duration::from_secs(1);
+/// A lane that uses less than this part of one processor never stands aside.
+const MODEST_DIVISOR: u64 = 4;
+
+/// The lanes of one server. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct Lanes(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    by_owner: Mutex<HashMap<Owner, Weak<Lane>>>,
+    began: Instant,
+    processors: u64,
+    lane_count: AtomicU64,
+    /// The number of the lane that ran last, and when another ran before it. Times are nanoseconds since `began`.
+    latest: AtomicU64,
+    switched_at: AtomicU64,
+}
+
+impl Default for Shared {
+    fn default() -> Self {
+        let (by_owner, lane_count, latest, switched_at) = Default::default();
+        let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
+        Self { by_owner, began: Instant::now(), processors, lane_count, latest, switched_at }
+    }
+}
+
+#[derive(Debug)]
+struct Lane {
+    lanes: Lanes,
+    owner: Owner,
+    number: u64,
+    /// How much of its slice it has used.
+    spent: AtomicU64,
+    /// Whether `line` has tasks. It is read without the lock.
+    has_line: AtomicBool,
+    line: Mutex<Line>,
+}
+
+#[derive(Debug, Default)]
+struct Line {
+    slice_began_at: u64,
+    /// Whether a task is on its way through the runtime's queue.
+    is_closed: bool,
+    aside: BTreeMap<u64, Waker>,
+    tickets: u64,
+}
+
+/// The lane of one connection: that of its address, and that of its user after a login. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Turns(Arc<LanesOfConnection>);
+
+#[derive(Debug)]
+struct LanesOfConnection {
+    first: Arc<Lane>,
+    after_login: OnceLock<Arc<Lane>>,
+}
+
+impl Lanes {
+    /// The turns of this owner.
+    pub fn of(&self, owner: &Owner) -> Turns {
+        Turns(Arc::new(LanesOfConnection { first: self.lane(owner), after_login: OnceLock::new() }))
+    }
+
+    fn lane(&self, owner: &Owner) -> Arc<Lane> {
+        let mut by_owner = self.0.by_owner.lock();
+        by_owner.get(owner).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let (number, (spent, has_line, line)) = (self.0.lane_count.fetch_add(1, Relaxed), Default::default());
+            let lane = Arc::new(Lane { lanes: self.clone(), owner: owner.clone(), number, spent, has_line, line });
+            by_owner.insert(owner.clone(), Arc::downgrade(&lane));
+            lane
+        })
+    }
+
+    fn now(&self) -> u64 {
+        nanos(self.0.began.elapsed())
+    }
+}
+
+/// Whether a thread of the runtime has nothing to do. Its count is odd while it sleeps.
+fn has_idle_thread() -> bool {
+    let runtime = tokio::runtime::Handle::current().metrics();
+    (0..runtime.num_workers()).any(|worker| runtime.worker_park_unpark_count(worker) % 2 == 1)
+}
+
+fn nanos(time: Duration) -> u64 {
+    time.as_nanos().try_into().unwrap_or(u64::MAX)
+}
+
+impl Turns {
+    /// Makes the future of a task take turns with the tasks of other users. It must be the whole task: other tasks of
+    /// its user wait for it to be polled.
+    pub fn take<F: Future>(&self, task: F) -> InTurns<F> {
+        InTurns { task, runner: Runner { turns: self.clone(), waits: None } }
+    }
+
+    pub(crate) fn move_to(&self, owner: &Owner) {
+        self.0.after_login.get_or_init(|| self.0.first.lanes.lane(owner));
+    }
+
+    fn lane(&self) -> &Arc<Lane> {
+        self.0.after_login.get().unwrap_or(&self.0.first)
+    }
+}
+
+impl Lane {
+    fn has_time(&self, now: u64) -> bool {
+        let Shared { latest, switched_at, processors, .. } = &*self.lanes.0;
+        if latest.load(Relaxed) != self.number {
+            latest.store(self.number, Relaxed);
+            switched_at.store(now, Relaxed);
+        }
+        let is_alone = now.saturating_sub(switched_at.load(Relaxed)) > nanos(LONE_TIME);
+        self.spent.load(Relaxed) < processors * nanos(if is_alone { LONE_SLICE } else { SHARED_SLICE })
+    }
+
+    fn begin_slice(&self, line: &mut Line, now: u64) {
+        (line.is_closed, line.slice_began_at) = (false, now);
+        self.spent.store(0, Relaxed);
+    }
+
+    /// Wakes the first task that stands aside.
+    fn call_next(&self) {
+        if self.has_line.load(Relaxed) {
+            let mut line = self.line.lock();
+            let next = if line.is_closed { None } else { line.aside.pop_first() };
+            self.has_line.store(!line.aside.is_empty(), Relaxed);
+            drop(line);
+            next.into_iter().for_each(|(_, waker)| waker.wake());
+        }
+    }
+}
+
+impl Drop for Lane {
+    fn drop(&mut self) {
+        let mut by_owner = self.lanes.0.by_owner.lock();
+        if by_owner.get(&self.owner).is_some_and(|lane| lane.strong_count() == 0) {
+            by_owner.remove(&self.owner);
+        }
+    }
+}
+
+/// Why a task does not run.
+#[derive(Clone, Copy, Debug)]
+enum Wait {
+    /// It is the one that goes through the runtime's queue.
+    InQueue,
+    /// It stands aside with this ticket.
+    Aside(u64),
+}
+
+#[derive(Debug)]
+struct Runner {
+    turns: Turns,
+    waits: Option<(Arc<Lane>, Wait)>,
+}
+
+impl Runner {
+    fn poll_turn(&mut self, context: &mut Context<'_>, now: u64) -> Poll<()> {
+        let lane = Arc::clone(self.waits.as_ref().map_or(self.turns.lane(), |(lane, _)| lane));
+        let (mut line, wait) = (lane.line.lock(), self.waits.take().map(|(_, wait)| wait));
+        let ticket = if let Some(Wait::Aside(ticket)) = wait { Some(ticket) } else { None };
+        if line.is_closed && !matches!(wait, Some(Wait::InQueue)) {
+            line.tickets += 1;
+            let ticket = ticket.unwrap_or(line.tickets);
+            line.aside.insert(ticket, context.waker().clone());
+            lane.has_line.store(true, Relaxed);
+            drop(line);
+            self.waits = Some((lane, Wait::Aside(ticket)));
+            return Poll::Pending;
+        }
+        ticket.and_then(|ticket| line.aside.remove(&ticket));
+        let is_modest = now.saturating_sub(line.slice_began_at) > MODEST_DIVISOR * lane.spent.load(Relaxed);
+        let has_time = lane.has_time(now);
+        if line.is_closed || (!has_time && (is_modest || has_idle_thread())) {
+            lane.begin_slice(&mut line, now);
+        } else if !has_time {
+            line.is_closed = true;
+            drop(line);
+            self.waits = Some((lane, Wait::InQueue));
+            // Unlike a plain wake, this also lets the runtime look for new requests of other users.
+            if pin!(tokio::task::yield_now()).poll(context).is_ready() {
+                context.waker().wake_by_ref();
+            }
+            return Poll::Pending;
+        }
+        drop(line);
+        // Each task wakes two, so the lane soon has all processors again.
+        lane.call_next();
+        lane.call_next();
+        Poll::Ready(())
+    }
+}
+
+impl Drop for Runner {
+    fn drop(&mut self) {
+        let Some((lane, wait)) = self.waits.take() else { return };
+        let mut line = lane.line.lock();
+        match wait {
+            Wait::InQueue => lane.begin_slice(&mut line, lane.lanes.now()),
+            Wait::Aside(ticket) => drop(line.aside.remove(&ticket)),
+        }
+        drop(line);
+        lane.call_next();
+    }
+}
+
+pin_project_lite::pin_project! {
+    /// A task that takes turns. See [`Turns::take`].
+    #[derive(Debug)]
+    pub struct InTurns<F> {
+        #[pin]
+        task: F,
+        runner: Runner,
+    }
+}
+
+impl<F: Future> Future for InTurns<F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        let this = self.project();
+        let began = this.runner.turns.lane().lanes.now();
+        if this.runner.waits.is_some() || !this.runner.turns.lane().has_time(began) {
+            ready!(this.runner.poll_turn(context, began));
+        }
+        let (polled, lane) = (this.task.poll(context), this.runner.turns.lane());
+        lane.spent.fetch_add(lane.lanes.now().saturating_sub(began), Relaxed);
+        polled
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicUsize;
+
+    use tokio::task::JoinSet;
+
+    use super::*;
+
+    /// Starts tasks that each use a whole slice, and count themselves.
+    fn crowd(turns: &Turns, count: usize, done: &Arc<AtomicUsize>) -> JoinSet<()> {
+        let task = |done: Arc<AtomicUsize>| async move {
+            let began = Instant::now();
+            while began.elapsed() < SHARED_SLICE {}
+            done.fetch_add(1, Relaxed);
+        };
+        (0..count).map(|_| turns.take(task(Arc::clone(done)))).collect()
+    }
+
+    #[tokio::test]
+    async fn a_task_does_not_wait_for_the_crowd_of_another_user() {
+        let (lanes, done) = (Lanes::default(), Arc::new(AtomicUsize::new(0)));
+        let count = 100 * usize::try_from(lanes.0.processors).unwrap();
+        let crowd = crowd(&lanes.of(&Owner::user("ada")), count, &done);
+        let seen = Arc::clone(&done);
+        let before_bob = tokio::spawn(lanes.of(&Owner::user("bob")).take(async move { seen.load(Relaxed) }));
+        assert!(before_bob.await.unwrap() as u64 <= 21 * lanes.0.processors, "at most one slice comes first");
+        crowd.join_all().await;
+        assert_eq!(done.load(Relaxed), count);
+        assert!(lanes.0.by_owner.lock().is_empty());
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_lane_goes_on_whichever_of_its_tasks_are_dropped() {
+        let (turns, done) = (Lanes::default().of(&Owner::user("ada")), Arc::new(AtomicUsize::new(0)));
+        for _ in 0..20 {
+            let mut dropped = crowd(&turns, 50, &Arc::default());
+            let kept = crowd(&turns, 5, &done);
+            dropped.join_next().await;
+            drop(dropped);
+            kept.join_all().await;
+        }
+        assert_eq!(done.load(Relaxed), 100);
+    }
+}

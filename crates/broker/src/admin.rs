@@ -13,11 +13,11 @@ mod move_replicas;
 mod operations;
 mod partition_trouble;
 mod prefer_leader;
+mod producer_names;
 mod report;
 mod storage_troubles;
 mod trim_partition;
 
-pub(crate) use self::metrics::{count_table_refusal, show_table};
 pub use administration::{
     ClusterDescription, ExplainedFollower, ExplainedLog, ExplainedReplica, MemberDescription, MemberRegistration,
     MemberState, Obstacle, PartitionCounts, PartitionExplanation, PartitionTrouble, RemoveMember, ReplicaStorage,
@@ -28,4 +28,5 @@ pub use move_replicas::ReplicaMove;
 pub use operations::{
     DescribedServer, DescribedServers, FinalizeUpgrade, OperationError, SetMaintenance, UpgradeState,
 };
+pub use producer_names::ReleaseNames;
 pub use report::Reported;

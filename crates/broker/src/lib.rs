@@ -50,8 +50,9 @@ pub use access_follower::{AccessFollower, AccessStanding};
 pub use admin::{
     ChangeKeysError, ClusterDescription, DescribedServer, DescribedServers, ExplainedFollower, ExplainedLog,
     ExplainedReplica, FinalizeUpgrade, KeysReport, MemberDescription, MemberRegistration, MemberState, Obstacle,
-    OperationError, PartitionCounts, PartitionExplanation, PartitionTrouble, RemoveMember, ReplicaMove, ReplicaStorage,
-    Reported, SetMaintenance, StorageTroubles, TroubledPage, TroubledPartition, TroubledReplica, UpgradeState,
+    OperationError, PartitionCounts, PartitionExplanation, PartitionTrouble, ReleaseNames, RemoveMember, ReplicaMove,
+    ReplicaStorage, Reported, SetMaintenance, StorageTroubles, TroubledPage, TroubledPartition, TroubledReplica,
+    UpgradeState,
 };
 pub use archive::{
     ArchiveStatus, Backup, BeginImport, ChangeArchive, ImportBatches, LaggingPartition, Restore, RestoreMode, Restored,
@@ -86,8 +87,7 @@ pub use peers::{
 };
 pub use publish::{
     AckInbox, Announced, Audience, BatchPublisher, DescribedProducers, InboxAcks, Listener, ListenerPublisher,
-    Listeners, PublishedBatch, Publisher, ReleaseNames, SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply,
-    Waiting,
+    Listeners, PublishedBatch, Publisher, SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply, Waiting,
 };
 pub use read::{
     Circumstances, ConnectionId, Coordinator, CursorError, CursorKeeper, CursorName, Fetch, FetchAssignments,

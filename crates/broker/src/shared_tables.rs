@@ -12,7 +12,9 @@ use liftbridge_auth::{Owner, Share};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::admin::{count_table_refusal, show_table};
+const TABLE_USED: &str = "liftbridge_table_used_ratio";
+const TABLE_FULL: &str = "liftbridge_table_full";
+const TABLE_REFUSED: &str = "liftbridge_table_refused_total";
 
 /// Begins a line about a server that is no reason to call the cluster degraded. `liftbridge-admin` knows it, too.
 pub const WARNING_PREFIX: &str = "warning: ";
@@ -190,6 +192,28 @@ impl fmt::Debug for SharedTables {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SharedTables").finish_non_exhaustive()
     }
+}
+
+/// Shows the use of a shared table, and the owners at the end of their share, to the recorder of one scrape.
+fn show_table<'a>(table: &'static str, used_ratio: f64, fillers: impl Iterator<Item = Option<&'a Owner>>) {
+    metrics::describe_gauge!(TABLE_USED, "The used part of a table that all users share, from 0 to 1.");
+    metrics::describe_gauge!(TABLE_FULL, "1 while an owner is at the end of its share of a table, or it is full.");
+    metrics::gauge!(TABLE_USED, "table" => table).set(used_ratio);
+    metrics::gauge!(TABLE_FULL, "table" => table, "owner" => "none").set(0.0);
+    for owner in fillers {
+        let owner = owner.map_or("none", Owner::as_str).to_owned();
+        metrics::gauge!(TABLE_FULL, "table" => table, "owner" => owner).set(1.0);
+    }
+}
+
+/// Counts a request that a shared table has refused.
+fn count_table_refusal(table: &'static str) {
+    metrics::describe_counter!(
+        TABLE_REFUSED,
+        metrics::Unit::Count,
+        "Requests that a table of all users has refused, by table."
+    );
+    metrics::counter!(TABLE_REFUSED, "table" => table).increment(1);
 }
 
 #[cfg(test)]

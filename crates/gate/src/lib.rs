@@ -25,9 +25,11 @@ mod meter;
 mod metrics;
 mod needs;
 mod pass;
+mod rechecks;
 mod refusal;
 mod remote_users;
 mod room;
+mod sharing;
 mod standing;
 mod subject_ways;
 #[cfg(test)]

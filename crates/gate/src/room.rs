@@ -1,23 +1,10 @@
-//! The memory and the places that clients get at all doors. `liftbridge-pool` has the rules of sharing them.
+//! The pools that all doors share, and what one connection has of them.
 
 use std::time::Duration;
 
-use liftbridge_auth::{AccessMode, Action, Identity, Owner};
-use liftbridge_pool::{Allowance, Claim, Entrance, EntranceConfig, InTurns, Lanes, Place, Pool, Purpose};
+use liftbridge_auth::Owner;
+use liftbridge_pool::{Allowance, Full, Lanes, Place, Pool, Purpose};
 use parking_lot::Mutex;
-
-use crate::arrival::Door;
-use crate::caller::Caller;
-use crate::gate::Gate;
-use crate::needs::Need;
-use crate::refusal::Refusal;
-use crate::standing::Standing;
-use crate::visitor::Visitor;
-
-/// Every client that has logged in has this right. An anonymous client has it only if a rule gives it anything.
-const WELCOME: Need<'_> = Need::on_cluster(Action::FetchMetadata);
-/// The most strangers of a listener whose users have all places. Open files are scarce then.
-const SPARE_CONNECTIONS_MAX: usize = 32;
 
 const REQUESTS: Purpose = Purpose {
     label: "requests",
@@ -28,7 +15,6 @@ const STRANGERS: Purpose = Purpose {
     label: "strangers",
     refusal: "requests without a login fill `limits.strangers.bytes` of the server: log in, or try again later",
 };
-const TOO_MANY: &str = "too many connections: close some, or raise `limits.connections` of the server";
 
 /// The limits that hold at all doors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,9 +43,9 @@ impl Default for DoorLimits {
 /// The memory and the processors of all doors.
 #[derive(Debug)]
 pub(crate) struct Pools {
-    requests: Pool,
-    strangers: Pool,
-    lanes: Lanes,
+    pub(crate) requests: Pool,
+    pub(crate) strangers: Pool,
+    pub(crate) lanes: Lanes,
 }
 
 impl Pools {
@@ -73,10 +59,10 @@ impl Pools {
 #[derive(Debug)]
 pub(crate) struct Room {
     /// `None` on the local socket, which a full server must still serve.
-    place: Option<Place>,
-    allowance: Allowance,
+    pub(crate) place: Option<Place>,
+    pub(crate) allowance: Allowance,
     /// The owner of the latest request that was welcome. Before that, the one that the connection shows.
-    owner: Mutex<Owner>,
+    pub(crate) owner: Mutex<Owner>,
 }
 
 impl Room {
@@ -89,100 +75,13 @@ impl Room {
         Self { place, allowance: Allowance::default(), owner: Mutex::new(owner) }
     }
 
-    /// Counts the connection for a client that may do anything. Any other client stays a stranger.
-    pub(crate) fn admit(&self, caller: &Caller) -> Result<(), Refusal> {
-        if caller.is_welcome() {
-            self.place.iter().try_for_each(|place| place.admit(caller.owner()))?;
-            let mut owner = self.owner.lock();
-            if *owner != *caller.owner() {
-                owner.clone_from(caller.owner());
-            }
+    /// Counts the connection for the owner of a request that is welcome.
+    pub(crate) fn admit(&self, owner: &Owner) -> Result<(), Full> {
+        self.place.iter().try_for_each(|place| place.admit(owner))?;
+        let mut latest = self.owner.lock();
+        if *latest != *owner {
+            latest.clone_from(owner);
         }
         Ok(())
-    }
-}
-
-impl Gate {
-    /// The places of a listener for clients.
-    pub fn entrance(&self, door: Door, connections_max: usize) -> Entrance {
-        let purpose = match door {
-            Door::Grpc => Purpose { label: "grpc_connections", refusal: TOO_MANY },
-            Door::Http => Purpose { label: "http_connections", refusal: TOO_MANY },
-            Door::Kafka => Purpose { label: "kafka_connections", refusal: TOO_MANY },
-            Door::Nats => Purpose {
-                label: "nats_connections",
-                refusal: "too many connections: close some, or raise `max_connections` of the NATS endpoint",
-            },
-        };
-        let gate = self.clone();
-        Entrance::new(EntranceConfig {
-            purpose,
-            connections_max,
-            spare: (connections_max / 8).clamp(1, SPARE_CONNECTIONS_MAX),
-            login_time: self.0.config.limits.login_time,
-            lanes: self.0.pools.lanes.clone(),
-            is_open: Box::new(move || gate.welcomes_anonymous_clients()),
-        })
-    }
-
-    fn welcomes_anonymous_clients(&self) -> bool {
-        let view = self.0.view();
-        view.mode != AccessMode::Enforce || Standing::new(&self.0, view, Identity::anonymous()).allows(WELCOME)
-    }
-}
-
-impl Caller {
-    /// Makes a task that works for the client take turns with those of other users.
-    pub fn in_turns<F: Future>(&self, task: F) -> InTurns<F> {
-        self.gate().pools.lanes.of(self.owner()).take(task)
-    }
-
-    /// Whether the client has a name, or may do something without one.
-    pub fn is_welcome(&self) -> bool {
-        !self.identity().is_anonymous() || self.may(WELCOME)
-    }
-}
-
-impl Visitor {
-    /// The connection's place at its listener.
-    pub fn place(&self) -> Option<&Place> {
-        self.room().place.as_ref()
-    }
-
-    /// Whether the connection gets nothing but refusals, because a limit or a quota of connections is reached.
-    pub fn is_refused(&self) -> bool {
-        self.refusal().is_some() || self.place().is_some_and(Place::is_refused)
-    }
-
-    /// How long the server waits for the rest of a request.
-    pub fn request_time(&self) -> Duration {
-        self.gate().config.limits.request_time
-    }
-
-    /// A claim on memory for a request whose client is not known yet, or for an answer. It belongs to the connection's
-    /// latest user.
-    pub fn claim(&self) -> Claim {
-        let pools = &self.gate().pools;
-        let pool = if self.place().is_some_and(Place::is_stranger) { &pools.strangers } else { &pools.requests };
-        self.claim_in(pool, &self.room().owner.lock())
-    }
-
-    /// A claim on another pool, with the connection's allowance.
-    pub fn claim_in(&self, pool: &Pool, owner: &Owner) -> Claim {
-        pool.claim(Some(owner)).with(&self.room().allowance)
-    }
-
-    /// Makes a claim that of the request's client, now that it is known.
-    ///
-    /// # Errors
-    /// When that client has no room for it.
-    pub fn hand_over(&self, claim: &mut Claim, caller: &Caller) -> Result<(), Refusal> {
-        let pools = &self.gate().pools;
-        let pool = if caller.is_welcome() { &pools.requests } else { &pools.strangers };
-        if claim.is_of(pool, caller.owner()) {
-            return Ok(());
-        }
-        let size = std::mem::replace(claim, self.claim_in(pool, caller.owner())).size();
-        if claim.try_resize(size) { Ok(()) } else { Err(claim.refuse().into()) }
     }
 }

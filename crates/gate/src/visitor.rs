@@ -225,7 +225,11 @@ impl Visitor {
                 slots.push(slot);
             }
         }
-        self.0.room.admit(caller)
+        // Any other client stays a stranger.
+        if caller.is_welcome() {
+            self.0.room.admit(caller.owner())?;
+        }
+        Ok(())
     }
 }
 

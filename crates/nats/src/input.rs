@@ -66,8 +66,8 @@ impl Input {
         }
     }
 
-    /// Announces that at least `missing` bytes are missing of what was put back. The next read makes room for all of them at
-    /// once. This does not change the room for later reads.
+    /// Announces that at least `missing` bytes are missing of what was put back. The next read makes room for all of
+    /// them at once. This does not change the room for later reads.
     pub(crate) fn expect(&mut self, missing: usize) {
         self.missing = Some(missing);
     }

@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use liftbridge_auth::Owner;
 use liftbridge_commitlog::Volume;
 use liftbridge_partition::{ServerShortage, TrafficCounts, as_gauge};
 use liftbridge_types::{PartitionId, StreamName};
@@ -38,9 +37,6 @@ const DISK_FREE: &str = "liftbridge_disk_free_bytes";
 const DISK_SIZE: &str = "liftbridge_disk_size_bytes";
 const FEATURE_LEVEL: &str = "liftbridge_feature_level";
 const SHORTAGE: &str = "liftbridge_shortage";
-const TABLE_USED: &str = "liftbridge_table_used_ratio";
-const TABLE_FULL: &str = "liftbridge_table_full";
-const TABLE_REFUSED: &str = "liftbridge_table_refused_total";
 const CONTROLLER: &str = "liftbridge_controller";
 
 /// The gauges of one stream.
@@ -121,24 +117,6 @@ pub(crate) fn show_shortages(is_disk_full: bool, shortages: &[ServerShortage]) {
     for (resource, is_short) in [("space", is_disk_full), ("inodes", inodes), ("files", files), ("memory", memory)] {
         metrics::gauge!(SHORTAGE, "resource" => resource).set(if is_short { 1.0 } else { 0.0 });
     }
-}
-
-/// Shows the use of a shared table, and the owners at the end of their share, to the recorder of one scrape.
-pub(crate) fn show_table<'a>(table: &'static str, used_ratio: f64, fillers: impl Iterator<Item = Option<&'a Owner>>) {
-    metrics::describe_gauge!(TABLE_USED, "The used part of a table that all users share, from 0 to 1.");
-    metrics::describe_gauge!(TABLE_FULL, "1 while an owner is at the end of its share of a table, or it is full.");
-    metrics::gauge!(TABLE_USED, "table" => table).set(used_ratio);
-    metrics::gauge!(TABLE_FULL, "table" => table, "owner" => "none").set(0.0);
-    for owner in fillers {
-        let owner = owner.map_or("none", Owner::as_str).to_owned();
-        metrics::gauge!(TABLE_FULL, "table" => table, "owner" => owner).set(1.0);
-    }
-}
-
-/// Counts a request that a shared table has refused.
-pub(crate) fn count_table_refusal(table: &'static str) {
-    metrics::describe_counter!(TABLE_REFUSED, Unit::Count, "Requests that a table of all users has refused, by table.");
-    metrics::counter!(TABLE_REFUSED, "table" => table).increment(1);
 }
 
 /// Shows how many consumers a group has, to the recorder of one scrape.

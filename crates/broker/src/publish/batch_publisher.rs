@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use crate::broker::Broker;
 use crate::publish::publish_one::Target;
-use crate::publish::stamp_check::SentStamp;
+use crate::publish::sent_stamp::SentStamp;
 use crate::requests::AppendBatches;
 use crate::streams::Purpose;
 

@@ -12,7 +12,14 @@ use crate::broker::Broker;
 use crate::errors::{DescribeProducersError, OpenProducerError};
 use crate::node::Node;
 use crate::publish::producer_ids::{Naming, new_id};
-use crate::publish::producer_names::NAMES;
+use crate::shared_tables::SharedTable;
+
+pub(crate) const PRODUCER_NAMES: SharedTable = SharedTable {
+    label: "producer_names",
+    name: "the table of producer names",
+    unit: "names",
+    remedy: "use the same names again, or free some with `producers free`",
+};
 
 /// What the leader of a partition knows of its producers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +87,7 @@ impl Broker {
             error.translate(OpenProducerError::Metadata, |rejection| match rejection {
                 Rejection::ProducerOfAnother { .. } => Some(OpenProducerError::OfAnother(rejection.clone())),
                 Rejection::TooManyProducerNames { .. } | Rejection::ProducerNamesShare { .. } => {
-                    self.node.shared_tables.refused(&NAMES, request.owner());
+                    self.node.shared_tables.refused(&PRODUCER_NAMES, request.owner());
                     Some(OpenProducerError::TooManyNames(rejection.clone()))
                 }
                 _ => None,

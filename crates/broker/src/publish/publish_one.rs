@@ -16,7 +16,7 @@ use crate::errors::NotAgreed;
 use crate::publish::ack_inbox::AckInbox;
 use crate::publish::audience::Announced;
 use crate::publish::burst::Burst;
-use crate::publish::stamp_check::{SentStamp, with_owner};
+use crate::publish::sent_stamp::{SentStamp, with_owner};
 use crate::publish::subject_reply::SubjectReply;
 use crate::requests::{PublishToSubject, SubjectMessage};
 use crate::streams::{LocalPartition, LocalStream, Purpose};

@@ -14,7 +14,7 @@ use crate::broker::Broker;
 use crate::publish::burst::Burst;
 use crate::publish::publish_one::Target;
 use crate::publish::relay::Others;
-use crate::publish::stamp_check::{SentStamp, with_owner};
+use crate::publish::sent_stamp::{SentStamp, with_owner};
 use crate::streams::Purpose;
 
 /// Work that must end before the publisher may go on: admission of its messages, or the resumption of a paused

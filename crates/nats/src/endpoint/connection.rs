@@ -127,10 +127,7 @@ async fn read(
                     false => return true,
                 }
             }
-            () = overdue(room.as_ref()) => {
-                session.on_overdue();
-                return true;
-            }
+            () = overdue(room.as_ref()) => return give_up(session),
         }
         let said = input.take();
         let said_bytes = said.len();
@@ -149,10 +146,7 @@ async fn read(
                 () = terms.until_stopping() => continue,
                 grown = room.grow(&session.visitor, arrived, missing) => grown,
             };
-            let Ok(expected) = grown else {
-                session.on_overdue();
-                return true;
-            };
+            let Ok(expected) = grown else { return give_up(session) };
             input.expect(expected);
         }
         if input.is_pouring() {
@@ -175,6 +169,12 @@ async fn more(
     let resume = waiting.await;
     *suspension = None;
     Some(resume)
+}
+
+/// Refuses a client whose large message cannot be finished. Returns what [`read`] returns then.
+fn give_up(session: &mut Session) -> bool {
+    session.on_overdue();
+    true
 }
 
 /// Returns when a large message has missed its deadline.

@@ -63,7 +63,7 @@ impl ConnectionMemory {
         }
         let keeps = match shape {
             Shape::Short | Shape::Subscription => Keeps::All,
-            // The Go client has one such call, and does not recover from its end. Its buffer counts as the connection's.
+            // The Go client has one such call, and does not recover from its end. So that buffer is not counted.
             Shape::Publishing if Arc::strong_count(&self.publishers) == 1 => Keeps::Unfinished,
             Shape::Publishing => Keeps::Largest,
         };

@@ -5,6 +5,7 @@ use liftbridge_auth::{AccessChange, Action, Authorized, Member, Password, StoreA
 use liftbridge_broker::{Broker, BrokerConfig};
 use liftbridge_commitlog::MemoryVolume;
 use liftbridge_types::BrokerId;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::*;

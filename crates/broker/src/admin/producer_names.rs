@@ -10,17 +10,11 @@ use liftbridge_types::ProducerName;
 use crate::admin::OperationError;
 use crate::broker::AdminCalls;
 use crate::node::Node;
+use crate::publish::PRODUCER_NAMES;
 use crate::shared_tables::{SharedTable, SharedTables, TableUse};
 
 /// How many names one answer lists.
 const LISTED_MAX: usize = 1000;
-
-pub(super) const NAMES: SharedTable = SharedTable {
-    label: "producer_names",
-    name: "the table of producer names",
-    unit: "names",
-    remedy: "use the same names again, or free some with `producers free`",
-};
 
 const MEMORY: SharedTable = SharedTable {
     label: "producers",
@@ -79,7 +73,8 @@ impl Node {
     /// Shows the names and the memory of producers in health, the metrics and the log.
     pub(crate) fn watch_producers(self: &Arc<Self>) {
         let (of_names, of_memory) = (Arc::downgrade(self), Arc::downgrade(self));
-        self.shared_tables.watch(&NAMES, move || Vec::from_iter(of_names.upgrade().map(|node| node.names_use())));
+        self.shared_tables
+            .watch(&PRODUCER_NAMES, move || Vec::from_iter(of_names.upgrade().map(|node| node.names_use())));
         self.shared_tables.watch(&MEMORY, move || {
             let present = of_memory.upgrade().map(|node| node.replicas.host.producer_memory_use());
             Vec::from_iter(present.map(|ProducerMemoryUse { owner, share }| TableUse { owner, share }))

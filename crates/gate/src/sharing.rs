@@ -1,0 +1,106 @@
+//! How doors get memory, places and turns for their clients. `liftbridge-pool` has the rules of sharing them.
+
+use std::time::Duration;
+
+use liftbridge_auth::{AccessMode, Action, Identity, Owner};
+use liftbridge_pool::{Claim, Entrance, EntranceConfig, InTurns, Place, Pool, Purpose};
+
+use crate::arrival::Door;
+use crate::caller::Caller;
+use crate::gate::Gate;
+use crate::needs::Need;
+use crate::refusal::Refusal;
+use crate::standing::Standing;
+use crate::visitor::Visitor;
+
+/// Every client that has logged in has this right. An anonymous client has it only if a rule gives it anything.
+const WELCOME: Need<'_> = Need::on_cluster(Action::FetchMetadata);
+/// The most strangers of a listener whose users have all places. Open files are scarce then.
+const SPARE_CONNECTIONS_MAX: usize = 32;
+
+const TOO_MANY: &str = "too many connections: close some, or raise `limits.connections` of the server";
+
+impl Gate {
+    /// The places of a listener for clients.
+    pub fn entrance(&self, door: Door, connections_max: usize) -> Entrance {
+        let purpose = match door {
+            Door::Grpc => Purpose { label: "grpc_connections", refusal: TOO_MANY },
+            Door::Http => Purpose { label: "http_connections", refusal: TOO_MANY },
+            Door::Kafka => Purpose { label: "kafka_connections", refusal: TOO_MANY },
+            Door::Nats => Purpose {
+                label: "nats_connections",
+                refusal: "too many connections: close some, or raise `max_connections` of the NATS endpoint",
+            },
+        };
+        let gate = self.clone();
+        Entrance::new(EntranceConfig {
+            purpose,
+            connections_max,
+            spare: (connections_max / 8).clamp(1, SPARE_CONNECTIONS_MAX),
+            login_time: self.0.config.limits.login_time,
+            lanes: self.0.pools.lanes.clone(),
+            is_open: Box::new(move || gate.welcomes_anonymous_clients()),
+        })
+    }
+
+    fn welcomes_anonymous_clients(&self) -> bool {
+        let view = self.0.view();
+        view.mode != AccessMode::Enforce || Standing::new(&self.0, view, Identity::anonymous()).allows(WELCOME)
+    }
+}
+
+impl Caller {
+    /// Makes a task that works for the client take turns with those of other users.
+    pub fn in_turns<F: Future>(&self, task: F) -> InTurns<F> {
+        self.gate().pools.lanes.of(self.owner()).take(task)
+    }
+
+    /// Whether the client has a name, or may do something without one.
+    pub fn is_welcome(&self) -> bool {
+        !self.identity().is_anonymous() || self.may(WELCOME)
+    }
+}
+
+impl Visitor {
+    /// The connection's place at its listener.
+    pub fn place(&self) -> Option<&Place> {
+        self.room().place.as_ref()
+    }
+
+    /// Whether the connection gets nothing but refusals, because a limit or a quota of connections is reached.
+    pub fn is_refused(&self) -> bool {
+        self.refusal().is_some() || self.place().is_some_and(Place::is_refused)
+    }
+
+    /// How long the server waits for the rest of a request.
+    pub fn request_time(&self) -> Duration {
+        self.gate().config.limits.request_time
+    }
+
+    /// A claim on memory for a request whose client is not known yet, or for an answer. It belongs to the connection's
+    /// latest user.
+    pub fn claim(&self) -> Claim {
+        let pools = &self.gate().pools;
+        let pool = if self.place().is_some_and(Place::is_stranger) { &pools.strangers } else { &pools.requests };
+        self.claim_in(pool, &self.room().owner.lock())
+    }
+
+    /// A claim on another pool, with the connection's allowance.
+    pub fn claim_in(&self, pool: &Pool, owner: &Owner) -> Claim {
+        pool.claim(Some(owner)).with(&self.room().allowance)
+    }
+
+    /// Makes a claim that of the request's client, now that it is known.
+    ///
+    /// # Errors
+    /// When that client has no room for it.
+    pub fn hand_over(&self, claim: &mut Claim, caller: &Caller) -> Result<(), Refusal> {
+        let pools = &self.gate().pools;
+        let pool = if caller.is_welcome() { &pools.requests } else { &pools.strangers };
+        if claim.is_of(pool, caller.owner()) {
+            return Ok(());
+        }
+        let size = std::mem::replace(claim, self.claim_in(pool, caller.owner())).size();
+        if claim.try_resize(size) { Ok(()) } else { Err(claim.refuse().into()) }
+    }
+}

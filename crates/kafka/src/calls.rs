@@ -220,8 +220,13 @@ fn body<C: Call>(header: &RequestHeader, Undecoded { mut reader, claim }: Undeco
     let malformed =
         |error| Closing::new("request", format!("`{}` of version {}: {error}", C::API.name, header.version));
     let request = header.body(&mut reader).map_err(malformed)?;
-    // A fetch keeps its elements for minutes.
-    claim.force(claim.size() + reader.element_count() * ELEMENT_BYTES);
+    // A fetch keeps its elements for minutes. Those of a usual request pass, so that a busy producer only has to wait.
+    let element_bytes = reader.element_count() * ELEMENT_BYTES;
+    let (size, is_usual) = (claim.size() + element_bytes, element_bytes <= claim.size().max(ALLOWANCE_BYTES));
+    if !is_usual && !claim.try_resize(size) {
+        return Err(Closing::new("limit", claim.refuse()));
+    }
+    claim.force(size);
     Ok(request)
 }
 

@@ -21,6 +21,8 @@ const TLS_HANDSHAKE: usize = 0x16;
 const FIRST_BYTES: usize = 16 * 1024;
 /// A buffer is at most this many times as large as what the client has shown that it sends.
 const GROWTH: usize = 4;
+/// The most that earlier frames count for. So a frame gets at most 2 MiB before its own bytes arrive.
+const REMEMBERED_BYTES_MAX: usize = 512 * 1024;
 
 /// The requests of one connection.
 #[derive(Debug, Default)]
@@ -54,7 +56,8 @@ impl Requests {
         let (mut frame, mut pace) = (Vec::new(), Pace::new(time));
         while let missing @ 1.. = length - frame.len() {
             if frame.len() == frame.capacity() {
-                let capacity = length.min(FIRST_BYTES.max(GROWTH * self.largest_bytes));
+                let shown = frame.len().max(self.largest_bytes.min(REMEMBERED_BYTES_MAX));
+                let capacity = length.min(FIRST_BYTES.max(GROWTH * shown));
                 if !claim.try_resize(capacity) {
                     wait_for_room(claim, capacity, time).await?;
                     // The wait was not the client's fault.

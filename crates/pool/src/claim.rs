@@ -94,11 +94,12 @@ impl Claim {
         size <= before
     }
 
-    /// Changes the size whether there is room or not. For memory that is in use already.
+    /// Changes the size whether there is room or not. For memory that is in use already. What does not fit holds back
+    /// only its owner, so the caller must bound it.
     pub fn force(&mut self, size: usize) {
         if !self.try_resize(size) {
             let missing = size - self.of_allowance - self.of_pool;
-            self.pool.change(&self.holder, |ledger, holder| ledger.take(holder, missing));
+            self.pool.change(&self.holder, |ledger, holder| ledger.force(holder, missing));
             (self.size, self.of_pool) = (size, self.of_pool + missing);
         }
     }

@@ -80,6 +80,7 @@ struct Seat {
     claim: Mutex<Option<Claim>>,
     is_admitted: AtomicBool,
     was_refused: AtomicBool,
+    has_deadline: AtomicBool,
     pushed_out: CancellationToken,
     turns: Turns,
 }
@@ -118,6 +119,7 @@ impl Entrance {
             arrived_at: Instant::now(),
             is_admitted: AtomicBool::new(claim.is_some()),
             was_refused: AtomicBool::new(is_open && claim.is_none()),
+            has_deadline: AtomicBool::new(true),
             claim: Mutex::new(claim),
             pushed_out,
         })))
@@ -201,6 +203,11 @@ impl Place {
         Ok(())
     }
 
+    /// Lets a stranger stay without a login, until it has to make way.
+    pub fn lift_deadline(&self) {
+        self.0.has_deadline.store(false, Ordering::Relaxed);
+    }
+
     /// Resolves when a stranger has to make way for a newer one. Its connection must end at once.
     pub async fn until_pushed_out(&self) {
         self.0.pushed_out.cancelled().await;
@@ -235,7 +242,7 @@ impl Place {
         if self.is_stranger() {
             sleep_until(self.0.arrived_at + time).await;
         }
-        if !self.is_stranger() {
+        if !self.is_stranger() || !self.0.has_deadline.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
         }
     }

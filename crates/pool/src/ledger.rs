@@ -32,6 +32,8 @@ pub(crate) struct Waiter {
 #[derive(Debug, Default)]
 struct Account {
     held: usize,
+    /// The part of `held` that it has forced beyond the common part.
+    excess: usize,
     has_overdraft: bool,
     line: BTreeMap<Ticket, Waiter>,
 }
@@ -41,6 +43,8 @@ pub(crate) struct Ledger {
     common: usize,
     size: usize,
     used: usize,
+    /// The sum of the accounts' excesses. It is a part of `used`.
+    excess: usize,
     overdrafts: usize,
     accounts: HashMap<Holder, Account>,
     /// The holders with a line. They are served in turns.
@@ -61,18 +65,26 @@ impl Ledger {
         self.used
     }
 
-    fn fits(&self, held: usize, amount: usize) -> bool {
-        let (used_then, held_then) = (self.used.saturating_add(amount), held.saturating_add(amount));
-        let share = Share { size: self.size as u64, used: self.used as u64, held: held as u64 };
-        let is_modest = share.allows(amount as u64) || (held == 0 && used_then <= self.size);
-        used_then <= self.common || (is_modest && held_then <= self.common)
+    /// The pool as a holder sees it. The excess of others is their own problem, so it cannot take the reserve. Addresses
+    /// cost a client little, so together they leave a quarter of the reserve to users with a name.
+    fn share_of(&self, holder: &Holder) -> Share {
+        let (held, own_excess) = self.accounts.get(holder).map_or((0, 0), |account| (account.held, account.excess));
+        let is_address = holder.as_ref().is_some_and(|owner| owner.user_name().is_none());
+        let size = if is_address { self.size - (self.size - self.common) / 4 } else { self.size };
+        Share { size: size as u64, used: (self.used - self.excess + own_excess) as u64, held: held as u64 }
+    }
+
+    fn fits(&self, share: Share, amount: usize) -> bool {
+        let (amount, common) = (amount as u64, self.common as u64);
+        let used_then = share.used.saturating_add(amount);
+        let is_modest = share.allows(amount) || (share.held == 0 && used_then <= share.size);
+        used_then <= common || (is_modest && share.held.saturating_add(amount) <= common)
     }
 
     /// Takes an amount if it fits, and no earlier request of the holder waits.
     pub(crate) fn try_take(&mut self, holder: &Holder, amount: usize) -> bool {
-        let account = self.accounts.get(holder);
-        let is_next = account.is_none_or(|account| account.line.is_empty());
-        let fits = is_next && self.fits(account.map_or(0, |account| account.held), amount);
+        let is_next = self.accounts.get(holder).is_none_or(|account| account.line.is_empty());
+        let fits = is_next && self.fits(self.share_of(holder), amount);
         if fits {
             self.take(holder, amount);
         }
@@ -80,7 +92,14 @@ impl Ledger {
     }
 
     /// Takes an amount whether it fits or not.
-    pub(crate) fn take(&mut self, holder: &Holder, amount: usize) {
+    pub(crate) fn force(&mut self, holder: &Holder, amount: usize) {
+        let excess = amount.saturating_sub(self.common.saturating_sub(self.used - self.excess));
+        self.take(holder, amount);
+        self.excess += excess;
+        self.accounts.entry(holder.clone()).or_default().excess += excess;
+    }
+
+    fn take(&mut self, holder: &Holder, amount: usize) {
         self.used += amount;
         self.accounts.entry(holder.clone()).or_default().held += amount;
     }
@@ -89,6 +108,9 @@ impl Ledger {
         let Some(account) = self.accounts.get_mut(holder) else { return };
         match grant {
             Grant::Room(amount) => {
+                let excess = amount.min(account.excess);
+                account.excess -= excess;
+                self.excess -= excess;
                 account.held -= amount;
                 self.used -= amount;
             }
@@ -152,7 +174,7 @@ impl Ledger {
     }
 
     fn serve_first(&mut self, holder: &Holder) -> bool {
-        let Some(grant) = self.accounts.get(holder).and_then(|account| self.grant_for(account)) else { return false };
+        let Some(grant) = self.grant_for(holder) else { return false };
         let Some(account) = self.accounts.get_mut(holder) else { return false };
         let Some((ticket, waiter)) = account.line.pop_first() else { return false };
         match grant {
@@ -167,11 +189,12 @@ impl Ledger {
         true
     }
 
-    fn grant_for(&self, account: &Account) -> Option<Grant> {
+    fn grant_for(&self, holder: &Holder) -> Option<Grant> {
+        let (account, share) = (self.accounts.get(holder)?, self.share_of(holder));
         let (_, Waiter { amount, may_overdraw, .. }) = account.line.first_key_value()?;
         // An amount that can never fit gets through alone, and other users' small ones cannot starve it.
-        let goes_alone = !may_overdraw && account.held == 0 && self.used < self.size;
-        if goes_alone || self.fits(account.held, *amount) {
+        let goes_alone = !may_overdraw && share.held == 0 && share.used < share.size;
+        if goes_alone || self.fits(share, *amount) {
             return Some(Grant::Room(*amount));
         }
         (*may_overdraw && !account.has_overdraft && self.overdrafts < OVERDRAFTS_MAX).then_some(Grant::Overdraft)
@@ -211,6 +234,24 @@ mod tests {
         let ledger = &mut Ledger::new(96, 32);
         assert_eq!([0, 1, 2, 3].map(|holder| fill(ledger, holder)), [96, 16, 8, 4]);
         assert_eq!([4, 5, 6, 7].map(|holder| fill(ledger, holder)), [2, 1, 1, 0]);
+    }
+
+    #[test]
+    fn what_a_user_forces_holds_back_only_that_user() {
+        let ledger = &mut Ledger::new(96, 32);
+        ledger.force(&user(0), 1000);
+        assert_eq!([0, 1].map(|holder| fill(ledger, holder)), [0, 16]);
+        ledger.give_back(&user(0), Grant::Room(1000 - 96));
+        assert_eq!((ledger.used(), ledger.excess, fill(ledger, 0)), (96 + 16, 0, 0));
+    }
+
+    #[test]
+    fn addresses_leave_a_part_of_the_reserve_to_users() {
+        let ledger = &mut Ledger::new(96, 32);
+        for address in (0..=255).map(|last| Some(Owner::at([10, 0, 0, last].into()))) {
+            while ledger.try_take(&address, 1) {}
+        }
+        assert_eq!(fill(ledger, 0), 4);
     }
 
     #[test]

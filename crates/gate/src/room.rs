@@ -44,14 +44,21 @@ impl Default for DoorLimits {
 #[derive(Debug)]
 pub(crate) struct Pools {
     pub(crate) requests: Pool,
+    /// Streamed answers fill whatever they get. In the pool of requests, slow readers would stop their user's writers.
+    pub(crate) deliveries: Pool,
     pub(crate) strangers: Pool,
     pub(crate) lanes: Lanes,
 }
 
 impl Pools {
     pub(crate) fn new(limits: DoorLimits) -> Self {
-        let requests = Pool::of_bytes(REQUESTS, limits.request_bytes);
-        Self { requests, strangers: Pool::of_bytes(STRANGERS, limits.stranger_bytes), lanes: Lanes::default() }
+        let delivery_bytes = limits.request_bytes / 4;
+        Self {
+            requests: Pool::of_bytes(REQUESTS, limits.request_bytes - delivery_bytes),
+            deliveries: Pool::of_bytes(REQUESTS, delivery_bytes),
+            strangers: Pool::of_bytes(STRANGERS, limits.stranger_bytes),
+            lanes: Lanes::default(),
+        }
     }
 }
 

@@ -80,8 +80,16 @@ impl Visitor {
     /// A claim on memory for a request whose client is not known yet, or for an answer. It belongs to the connection's
     /// latest user.
     pub fn claim(&self) -> Claim {
-        let pools = &self.gate().pools;
-        let pool = if self.place().is_some_and(Place::is_stranger) { &pools.strangers } else { &pools.requests };
+        self.claim_once_admitted(&self.gate().pools.requests)
+    }
+
+    /// The same for the pieces of an answer that goes on for as long as its client reads.
+    pub fn claim_for_deliveries(&self) -> Claim {
+        self.claim_once_admitted(&self.gate().pools.deliveries)
+    }
+
+    fn claim_once_admitted(&self, pool: &Pool) -> Claim {
+        let pool = if self.place().is_some_and(Place::is_stranger) { &self.gate().pools.strangers } else { pool };
         self.claim_in(pool, &self.room().owner.lock())
     }
 

@@ -6,7 +6,7 @@ use bytes::Buf;
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-use super::read::{Decode, decode};
+use super::read::{Decode, Malformed, decode};
 use super::write::{Encode, encode};
 
 /// Sends `E` and receives `D`. A malformed message ends the call with `INVALID_ARGUMENT`.
@@ -49,7 +49,12 @@ impl<E, D: Decode> Decoder for FlatCodec<E, D> {
     type Error = Status;
 
     fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<D>, Status> {
-        let message = decode(&bytes.copy_to_bytes(bytes.remaining()));
-        message.map(Some).map_err(|error| Status::invalid_argument(format!("malformed FlatBuffers message: {error}")))
+        Ok(Some(decode(&bytes.copy_to_bytes(bytes.remaining()))?))
+    }
+}
+
+impl From<Malformed> for Status {
+    fn from(error: Malformed) -> Self {
+        Self::invalid_argument(format!("malformed FlatBuffers message: {error}"))
     }
 }

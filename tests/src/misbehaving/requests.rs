@@ -57,9 +57,14 @@ impl Sender {
 
     /// A complete gRPC call.
     pub(super) fn call_with(&self, method: &str, message: &impl Message) -> Request {
-        let length = u32::try_from(message.encoded_len()).expect("a request is below 4 GiB").to_be_bytes();
-        let body = [&[0][..], &length, &message.encode_to_vec()].concat().into();
-        Request { body, ends: true, ..self.call(method) }
+        self.call_at(&format!("/proto.API/{method}"), &message.encode_to_vec())
+    }
+
+    /// The same for any service.
+    pub(super) fn call_at(&self, path: &str, message: &[u8]) -> Request {
+        let length = u32::try_from(message.len()).expect("a request is below 4 GiB").to_be_bytes();
+        let head = self.head("POST", path, &[("content-type", "application/grpc")]);
+        Request { head, body: [&[0][..], &length, message].concat().into(), ends: true }
     }
 
     pub(super) fn metadata(&self, streams: Vec<String>) -> Request {

@@ -53,6 +53,7 @@ pub const ROWS: &[Row] = &[
     Row::new("stalled compressed bodies", &[Http1, Http2], stalled_compressed),
     Row::new("slow senders", Door::ALL, slow),
     Row::new("repeated names", &[Grpc, Kafka], repeated_names),
+    Row::new("many empty fields", &[Grpc], empty_fields),
     Row::new("unread large answers", &[Grpc, Kafka], large_answers),
     Row::new("unread small answers", Door::ALL, small_answers),
     Row::new("unread messages", Door::ALL, unread_messages).subscribing(),
@@ -124,6 +125,13 @@ fn repeated_names(sender: &Sender) -> Script {
         }
     };
     Script::new(requests.len(), requests)
+}
+
+/// Each field has two bytes, and a hundred once it is decoded.
+fn empty_fields(sender: &Sender) -> Script {
+    let rules = sender.call_at("/liftbridge.v1.Access/AddPolicy", &b"\x0a\0".repeat(2_000_000));
+    let messages = sender.call_at("/liftbridge.v1.Producers/PublishBatch", &b"\x32\0".repeat(700_000));
+    Script::new(FEW, [rules, messages])
 }
 
 /// Some connections ask for all streams, again and again. The others name many streams that do not exist.

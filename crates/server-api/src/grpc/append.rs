@@ -20,9 +20,10 @@ use liftbridge_types::{Offset, Stamp};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 use super::admission::Call;
+use super::request_messages::RequestMessages;
 use super::{ApiService, convert, status};
 use crate::metrics::{Counted, StoredLatency, request_finished};
 
@@ -37,7 +38,7 @@ const UNDER_WAY_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub(super) type Appended = Pin<Box<dyn Stream<Item = Result<AppendResponse, Status>> + Send>>;
 
 impl ApiService {
-    pub(super) fn on_append(&self, Call { caller, request }: Call<Streaming<AppendRequest>>) -> Appended {
+    pub(super) fn on_append(&self, Call { caller, request }: Call<RequestMessages<AppendRequest>>) -> Appended {
         let mut pass = caller.pass();
         let (answers, receiver) = mpsc::channel(UNDER_WAY_MAX);
         let appending = Appending {
@@ -116,7 +117,7 @@ struct Appending {
     delay: Option<Delay>,
     /// The stream that the first request has named.
     stream: String,
-    requests: Streaming<AppendRequest>,
+    requests: RequestMessages<AppendRequest>,
     /// Closed when the client is gone.
     answers: mpsc::Sender<AppendResponse>,
     /// Set once the first request has named the partition.
@@ -175,10 +176,10 @@ impl Appending {
                 () = taken(&mut self.delay), if self.delay.is_some() => self.end_delay(),
                 // The stop reaches the call through its requests.
                 () = self.service.lifetime.stopping.cancelled(), if self.delay.is_some() => self.end_delay(),
-                request = self.requests.message(), if takes_more => match request {
-                    Ok(Some(request)) => self.take_in(request).await,
-                    Ok(None) => self.end = Some(Ok(())),
-                    Err(error) => self.end = Some(Err(not_received(&error))),
+                request = self.requests.next(), if takes_more => match request {
+                    Some(Ok(request)) => self.take_in(request).await,
+                    None => self.end = Some(Ok(())),
+                    Some(Err(error)) => self.end = Some(Err(not_received(&error))),
                 },
             }
         }
@@ -335,10 +336,10 @@ fn not_received(error: &Status) -> Status {
 #[cfg(test)]
 mod tests {
     use liftbridge_proto::{NOT_STORED, NOT_STORED_REFUSED, NOT_STORED_YET};
-    use tonic::codec::Codec;
-    use tonic_prost::ProstCodec;
+    use tonic::body::Body;
 
     use super::*;
+    use crate::grpc::publishing_route::decode_append;
 
     /// The end of a call whose queue of answers is full when its task ends. `None` = the task reports nothing.
     async fn end_after_a_full_queue(reported: Option<Result<(), Status>>) -> Option<Status> {
@@ -361,9 +362,8 @@ mod tests {
         let advice = |error: &Status| not_received(error).metadata().get(NOT_STORED).cloned().unwrap();
         let (no_protobuf, bad_flag) = (&b"\0\0\0\0\x03\xff\xff\xff"[..], &b"\x07\0\0\0\0"[..]);
         for bytes in [no_protobuf, bad_flag] {
-            let decoder = ProstCodec::<AppendResponse, AppendRequest>::default().decoder();
-            let mut requests = Streaming::new_request(decoder, axum::body::Body::from(bytes), None, None);
-            assert_eq!(advice(&requests.message().await.unwrap_err()), NOT_STORED_REFUSED);
+            let mut requests = RequestMessages::new(Body::new(axum::body::Body::from(bytes)), 100, decode_append);
+            assert_eq!(advice(&requests.next().await.unwrap().unwrap_err()), NOT_STORED_REFUSED);
         }
         let mut reset = Status::internal("h2 protocol error");
         reset.set_source(Arc::new(std::io::Error::from(std::io::ErrorKind::ConnectionReset)));

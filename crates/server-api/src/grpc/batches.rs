@@ -4,7 +4,6 @@ use liftbridge_proto::v1::batches_server::Batches;
 use liftbridge_proto::{api, v1};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::admission::Call;
 use super::{ApiService, append, read};
 
 #[tonic::async_trait]
@@ -12,11 +11,9 @@ impl Batches for ApiService {
     type AppendStream = append::Appended;
     type ReadStream = read::Batches;
 
-    async fn append(
-        &self,
-        request: Request<Streaming<v1::AppendRequest>>,
-    ) -> Result<Response<append::Appended>, Status> {
-        Ok(Response::new(self.on_append(Call::of(request)?)))
+    /// Never called: [`serve_publishing`](super::publishing_route::serve_publishing) handles these requests.
+    async fn append(&self, _: Request<Streaming<v1::AppendRequest>>) -> Result<Response<append::Appended>, Status> {
+        Err(Status::internal("Append was not routed to where it is served"))
     }
 
     async fn read(&self, request: Request<api::SubscribeRequest>) -> Result<Response<read::Batches>, Status> {

@@ -8,6 +8,9 @@ use liftbridge_pool::{Claim, Full};
 use parking_lot::Mutex;
 use tonic::body::Body;
 
+use super::field_count::Fields;
+use super::publishing_route::{APPEND_PATH, PUBLISH_ASYNC_PATH};
+use super::read::READ_PATH;
 use super::request_body::{Count, CountedBody, Keeps};
 use super::status;
 use crate::counted_answer::{CountedAnswer, Turn, WhenFull, call_bytes};
@@ -26,8 +29,8 @@ enum Shape {
 impl Shape {
     fn of(path: &str) -> Self {
         match path {
-            "/proto.API/PublishAsync" | "/liftbridge.v1.Batches/Append" => Self::Publishing,
-            "/proto.API/Subscribe" | "/liftbridge.v1.Batches/Read" => Self::Subscription,
+            PUBLISH_ASYNC_PATH | APPEND_PATH => Self::Publishing,
+            "/proto.API/Subscribe" | READ_PATH => Self::Subscription,
             _ => Self::Short,
         }
     }
@@ -62,10 +65,9 @@ impl ConnectionMemory {
             return Err(claim.refuse().into());
         }
         let keeps = match shape {
-            Shape::Short | Shape::Subscription => Keeps::All,
-            // The Go client has one such call, and does not recover from its end. So that buffer is not counted.
-            Shape::Publishing if Arc::strong_count(&self.publishers) == 1 => Keeps::Unfinished,
-            Shape::Publishing => Keeps::Largest,
+            Shape::Short | Shape::Subscription => Keeps::All(Fields::of(&request)),
+            // The Go client has one such call, and does not recover from its end.
+            Shape::Publishing => Keeps::Unfinished { may_wait: Arc::strong_count(&self.publishers) == 1 },
         };
         let memory = CallMemory {
             claim: Arc::new(Mutex::new(claim)),
@@ -85,8 +87,12 @@ impl CallMemory {
     }
 
     /// Makes the answer count.
-    pub(super) fn answer(self, response: Response<Body>) -> Response<Body> {
-        let (claim, when_full) = (self.claim.lock().another(), self.when_full.clone());
+    pub(super) fn answer(self, visitor: &Visitor, response: Response<Body>) -> Response<Body> {
+        let claim = match self.shape {
+            Shape::Short => self.claim.lock().another(),
+            Shape::Publishing | Shape::Subscription => visitor.claim_for_deliveries(),
+        };
+        let when_full = self.when_full.clone();
         let held = (self.shape != Shape::Subscription).then_some(self);
         response.map(|body| Body::new(CountedAnswer::new(body, claim, when_full, held)))
     }

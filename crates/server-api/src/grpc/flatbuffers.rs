@@ -3,8 +3,6 @@
 
 mod messages;
 
-use std::future::ready;
-
 use futures_util::FutureExt;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Request, Response};
@@ -18,6 +16,7 @@ use tonic::service::Routes;
 use tower::service_fn;
 
 use super::ApiService;
+use super::publishing_route::{APPEND_PATH, PUBLISH_ASYNC_PATH, serve_publishing};
 
 /// Whether a request asks for FlatBuffers. A content type has no case, and may have parameters.
 pub(super) fn is_asked_for(headers: &HeaderMap) -> bool {
@@ -38,17 +37,10 @@ async fn serve(api: ApiService, request_bytes_max: usize, request: Request<axum:
             let call = service_fn(|request| api.publish(request));
             transport().max_decoding_message_size(request_bytes_max).unary(call, request).await
         }
-        "/proto.API/PublishAsync" => {
-            let call = service_fn(|request| ready(api.on_publish_async(request).map(tonic::Response::new)));
-            transport().max_decoding_message_size(request_bytes_max).streaming(call, request).await
-        }
+        PUBLISH_ASYNC_PATH | APPEND_PATH => serve_publishing(api, request.map(Body::new), request_bytes_max),
         "/proto.API/Subscribe" => {
             let call = service_fn(|request| api.begin_subscription(request));
             transport().server_streaming(call, request).await
-        }
-        "/liftbridge.v1.Batches/Append" => {
-            let call = service_fn(|request| api.append(request));
-            transport().max_decoding_message_size(request_bytes_max).streaming(call, request).await
         }
         "/liftbridge.v1.Batches/Read" => {
             let call = service_fn(|request| api.read(request));

@@ -6,10 +6,9 @@
 //! it is idle.
 
 mod answer;
-mod codec;
+mod encoder;
 mod intake;
 mod message;
-mod route;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -24,17 +23,16 @@ use liftbridge_types::AckPolicy;
 use slab::Slab;
 use tokio::time::{Instant, Sleep};
 use tokio_util::task::task_tracker::TaskTrackerToken;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 
 use super::admission::Call;
+use super::request_messages::RequestMessages;
 use super::{ApiService, convert, status};
 use crate::metrics::{Counted, PUBLISH_ASYNC, StoredLatency, request_finished};
 pub(super) use answer::Answer;
+pub(super) use encoder::AnswerEncoder;
 use intake::{Intake, IntakeEnd, PendingReply};
-#[cfg(test)]
-pub(super) use message::PublishReader;
-pub(super) use message::{CorrelationId, PublishMessage, by_name};
-pub(crate) use route::PublishAsyncRoute;
+pub(super) use message::{CorrelationId, PublishMessage, PublishReader, by_name};
 
 /// How many messages of one call may be accepted without their answers having left. At this limit the server reads no
 /// more messages.
@@ -45,7 +43,10 @@ const KEPT_MESSAGES: usize = 64;
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl ApiService {
-    pub(super) fn on_publish_async(&self, request: Request<Streaming<PublishMessage>>) -> Result<Answers, Status> {
+    pub(super) fn on_publish_async(
+        &self,
+        request: Request<RequestMessages<PublishMessage>>,
+    ) -> Result<Answers, Status> {
         let Call { caller, request } = Call::of(request)?;
         let mut pass = caller.pass();
         let compression = convert::wanted_compression(request.metadata()).map_err(|error| status::invalid(&error))?;
@@ -86,7 +87,7 @@ impl ApiService {
 
 enum Phase {
     /// More messages may come.
-    TakingIn(Box<Intake<Streaming<PublishMessage>>>),
+    TakingIn(Box<Intake<RequestMessages<PublishMessage>>>),
     /// No more messages come. The call ends after the outstanding answers.
     Draining { until: Pin<Box<Sleep>>, end: Result<(), Status> },
     /// The call has ended.

@@ -1,36 +1,36 @@
 //! Counts the bytes of a request body against its user's memory as they arrive, and gives an unfinished request a
-//! deadline. It reads only the length of each message.
+//! deadline.
 //!
-//! A call without room is refused. If it waited, its bytes would fill the window that all calls of a connection share.
+//! A call without room is refused. If many waited, their bytes would fill the window that all calls of a connection
+//! share. So only one call of a connection may wait.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use liftbridge_pool::{Claim, Pace, TooSlow};
 use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep_until};
 use tonic::Status;
 
+use super::field_count::{FIELD_BYTES, Fields};
+use super::request_messages::PREFIX_BYTES;
 use super::status;
 use super::watched_body::{Polled, Watch, WatchedBody};
-
-/// Each message starts with a flag and its length.
-const PREFIX_BYTES: usize = 5;
 
 /// A body that ends with an error when its user has no room for it, or when it is too slow.
 pub(super) type CountedBody<B> = WatchedBody<B, Count>;
 
 /// Which of its bytes a call counts for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Keeps {
-    /// All of them: the request is in memory until it is answered.
-    All,
+    /// All of them, and its decoded fields: the request is in memory until it is answered.
+    All(Fields),
     /// Those of the message that is arriving. A complete message counts in the admission.
-    Unfinished,
-    /// The most that [`Self::Unfinished`] has ever been, because the decoder keeps its buffer.
-    Largest,
+    Unfinished { may_wait: bool },
 }
 
 /// The count of the bytes of one body.
@@ -44,37 +44,47 @@ pub(super) struct Count {
     /// Set once the server has had to wait for the rest of the request, or of the present message.
     pace: Option<Pace>,
     timer: Option<Pin<Box<Sleep>>>,
+    /// Has the claim while the call waits for room for its latest frame.
+    waiting: Option<BoxFuture<'static, Claim>>,
 }
 
 impl Count {
     pub(super) fn new(claim: Arc<Mutex<Claim>>, keeps: Keeps, timeout: Duration) -> Self {
         let call_bytes = claim.lock().size();
-        Self { claim, call_bytes, keeps, unfinished: Unfinished::default(), timeout, pace: None, timer: None }
+        let unfinished = Unfinished::default();
+        Self { claim, call_bytes, keeps, unfinished, timeout, pace: None, timer: None, waiting: None }
     }
 
     fn take(&mut self, data: &[u8]) -> Result<(), Status> {
         let (mut claim, at_hand) = (self.claim.lock(), self.unfinished.bytes() + data.len());
-        let size = match self.keeps {
-            Keeps::All => claim.size() + data.len(),
-            Keeps::Unfinished => self.call_bytes + at_hand,
-            Keeps::Largest => claim.size().max(self.call_bytes + at_hand),
+        let size = match &mut self.keeps {
+            Keeps::All(fields) => claim.size() + data.len() + fields.count(data) * FIELD_BYTES,
+            Keeps::Unfinished { .. } => self.call_bytes + at_hand,
         };
         if !claim.try_resize(size) {
-            return Err(status::refused(claim.refuse().into()));
+            let Keeps::Unfinished { may_wait: true } = self.keeps else {
+                return Err(status::refused(claim.refuse().into()));
+            };
+            let mut taken = claim.another();
+            std::mem::swap(&mut *claim, &mut taken);
+            self.waiting = Some(Box::pin(async move {
+                taken.grow_until_complete(size).await;
+                taken
+            }));
         }
         self.unfinished.advance(data);
-        self.pace.take_if(|_| self.keeps != Keeps::All && self.unfinished.bytes() < at_hand);
+        self.pace.take_if(|_| matches!(self.keeps, Keeps::Unfinished { .. }) && self.unfinished.bytes() < at_hand);
         self.pace.iter_mut().for_each(|pace| pace.on_bytes(data.len()));
         Ok(())
     }
 
     fn poll_deadline(&mut self, context: &mut Context<'_>) -> Poll<Status> {
-        if self.keeps == Keeps::Unfinished {
-            // The decoder asks for more only when it has no complete message left.
+        if let Keeps::Unfinished { .. } = self.keeps {
+            // The reader asks for more only when it has no complete message left.
             self.claim.lock().force(self.call_bytes + self.unfinished.bytes());
-        }
-        if self.keeps != Keeps::All && self.unfinished.bytes() == 0 {
-            return Poll::Pending;
+            if self.unfinished.bytes() == 0 {
+                return Poll::Pending;
+            }
         }
         let deadline = self.pace.get_or_insert_with(|| Pace::new(self.timeout)).deadline();
         // The deadline only moves on. So the timer is set again when it rings, and not for each frame.
@@ -90,6 +100,16 @@ impl Count {
 }
 
 impl Watch for Count {
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if let Some(waiting) = &mut self.waiting {
+            let claim = ready!(waiting.poll_unpin(context));
+            *self.claim.lock() = claim;
+            // The wait was not the client's fault.
+            (self.waiting, self.pace) = (None, None);
+        }
+        Poll::Ready(())
+    }
+
     fn on_polled(&mut self, polled: Polled, context: &mut Context<'_>) -> Polled {
         match &polled {
             Poll::Pending => return self.poll_deadline(context).map(|status| Some(Err(status))),
@@ -179,6 +199,18 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 
+    const REFUSED: Keeps = Keeps::Unfinished { may_wait: false };
+    const WAITS: Keeps = Keeps::Unfinished { may_wait: true };
+
+    fn request(content_type: &str) -> Keeps {
+        Keeps::All(Fields::of(&http::Request::post("/").header("content-type", content_type).body(()).unwrap()))
+    }
+
+    /// A request whose fields do not count.
+    fn all() -> Keeps {
+        request(liftbridge_proto::flatbuffers::CONTENT_TYPE)
+    }
+
     /// A body with these frames, which then stalls.
     fn body(pool: &Pool, keeps: Keeps, frames: &[&[u8]]) -> CountedBody<axum::body::Body> {
         let frames = Vec::from_iter(frames.iter().map(|frame| Ok::<_, Infallible>(frame.to_vec())));
@@ -200,7 +232,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_call_holds_what_has_arrived_and_never_what_was_announced() {
         let (pool, whole, huge) = (pool(1000), message(295), message(1 << 20));
-        for (keeps, held) in [(Keeps::All, 610), (Keeps::Unfinished, 10), (Keeps::Largest, 300)] {
+        for (keeps, held) in [(all(), 610), (REFUSED, 10), (WAITS, 10)] {
             let mut body = body(&pool, keeps, &[&whole, &whole, &huge[..10]]);
             let began = tokio::time::Instant::now();
             assert_eq!(end_of(&mut body).await, Some(Code::DeadlineExceeded));
@@ -212,8 +244,26 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_publishing_call_may_be_idle_and_send_any_number_of_messages_that_fit() {
         let (pool, whole) = (pool(1000), message(995));
-        assert_eq!(end_of(&mut body(&pool, Keeps::Largest, &[&whole[..]; 100])).await, None);
-        assert_eq!(end_of(&mut body(&pool, Keeps::Largest, &[&message(996)])).await, Some(Code::Unavailable));
-        assert_eq!(end_of(&mut body(&pool, Keeps::All, &[])).await, Some(Code::DeadlineExceeded));
+        assert_eq!(end_of(&mut body(&pool, REFUSED, &[&whole[..]; 100])).await, None);
+        assert_eq!(end_of(&mut body(&pool, REFUSED, &[&message(996)])).await, Some(Code::Unavailable));
+        assert_eq!(end_of(&mut body(&pool, all(), &[])).await, Some(Code::DeadlineExceeded));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_small_request_with_more_fields_than_there_is_room_for_is_refused() {
+        let fields = [&[0, 0, 0, 0, 20][..], &b"\x0a\0".repeat(10)].concat();
+        let end = end_of(&mut body(&pool(1000), request("application/grpc"), &[&fields])).await;
+        assert_eq!(end, Some(Code::Unavailable));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_publishing_call_of_a_connection_waits_for_room() {
+        let (pool, whole) = (pool(1000), message(1995));
+        let mut overdrawn = pool.claim(None);
+        overdrawn.grow_until_complete(5000).await;
+        let mut body = body(&pool, WAITS, &[&whole[..1500], &whole[1500..1600]]);
+        assert_eq!(end_of(&mut body).await, None, "no deadline runs while it waits");
+        drop(overdrawn);
+        assert_eq!(end_of(&mut body).await, Some(Code::DeadlineExceeded), "it has read on");
     }
 }

@@ -36,7 +36,7 @@ use super::arriving_body::ArrivingBody;
 use super::auth::SASL_BYTES_MAX;
 use super::call_memory::{CallMemory, ConnectionMemory};
 use super::producers::PRODUCERS_REQUEST_BYTES_MAX;
-use super::publish_async::PublishAsyncRoute;
+use super::publishing_route::{APPEND_PATH, PUBLISH_ASYNC_PATH, serve_publishing};
 use super::read::{READ_PATH, serve_read};
 use super::socket::Socket;
 use super::subscribe::SubscribeRoute;
@@ -65,6 +65,9 @@ const BOUNDS: Http2Bounds = Http2Bounds {
 /// a message exceeds its own limit by less than this, the broker refuses it. A larger message is not even read.
 const MESSAGE_SLACK_BYTES: usize = 4 * 1024 * 1024;
 
+/// Load balancers keep this call open, and have no login.
+const HEALTH_WATCH_PATH: &str = "/grpc.health.v1.Health/Watch";
+
 /// Serves the API and its health service.
 #[derive(Clone)]
 pub(crate) struct GrpcServer {
@@ -73,8 +76,6 @@ pub(crate) struct GrpcServer {
     /// The routes of calls whose messages are FlatBuffers.
     flatbuffers: Routes,
     health: Health,
-    /// The path of `PublishAsync`. The messages of this call arrive for as long as its client wants.
-    publish_async: Arc<str>,
     /// How many connections there have been so far.
     connections: Arc<AtomicU64>,
 }
@@ -84,7 +85,10 @@ impl GrpcServer {
     /// that the server is not ready yet.
     pub(crate) async fn new(service: ApiService, message_bytes_max: usize) -> Self {
         let request_bytes_max = message_bytes_max.saturating_add(MESSAGE_SLACK_BYTES);
-        let publish_async = PublishAsyncRoute::new(service.clone(), request_bytes_max);
+        let publishing = service.clone();
+        let publish = tower::service_fn(move |request: Request<_>| {
+            std::future::ready(Ok(serve_publishing(&publishing, request.map(Body::new), request_bytes_max)))
+        });
         let subscribe = SubscribeRoute::new(service.clone());
         let reading = service.clone();
         let read = tower::service_fn(move |request: Request<_>| serve_read(reading.clone(), request.map(Body::new)));
@@ -92,7 +96,7 @@ impl GrpcServer {
         let (admin, operations) = (AdminServer::new(service.clone()), OperationsServer::new(service.clone()));
         let (access, gate) = (AccessServer::new(service.clone()), service.gate.clone());
         let auth = AuthServer::new(service.clone()).max_decoding_message_size(SASL_BYTES_MAX);
-        let batches = BatchesServer::new(service.clone()).max_decoding_message_size(request_bytes_max);
+        let batches = BatchesServer::new(service.clone());
         let producers = ProducersServer::new(service.clone()).max_decoding_message_size(PRODUCERS_REQUEST_BYTES_MAX);
         let archive = ArchiveServer::new(service.clone()).max_decoding_message_size(request_bytes_max);
         let api = ApiServer::new(service).max_decoding_message_size(request_bytes_max);
@@ -102,10 +106,10 @@ impl GrpcServer {
         let services = Routes::new(api).add_service(admin).add_service(batches).add_service(health_service);
         let services = services.add_service(access).add_service(auth).add_service(producers);
         let router = services.add_service(operations).add_service(archive).into_axum_router();
-        let path = PublishAsyncRoute::path();
-        let router = router.route_service(&path, publish_async).route_service(&SubscribeRoute::path(), subscribe);
+        let router = router.route_service(PUBLISH_ASYNC_PATH, publish.clone()).route_service(APPEND_PATH, publish);
+        let router = router.route_service(&SubscribeRoute::path(), subscribe);
         let routes = Routes::from(router.route_service(READ_PATH, read)).prepare();
-        Self { gate, routes, flatbuffers, health, publish_async: path.into(), connections: Arc::default() }
+        Self { gate, routes, flatbuffers, health, connections: Arc::default() }
     }
 
     /// Sets whether the health service reports the server as ready.
@@ -141,7 +145,7 @@ impl Serve for GrpcServer {
             let hold = valve.on_call();
             let call = memory.begin(request).map(|(memory, request)| {
                 // The messages of `PublishAsync` never arrive completely. That call handles the server's stop itself.
-                let arrives = *request.uri().path() != *self.publish_async;
+                let arrives = request.uri().path() != PUBLISH_ASYNC_PATH;
                 let request = request.map(|body| match arrives {
                     true => Body::new(ArrivingBody::until(stopping.clone(), body)),
                     false => Body::new(body),
@@ -184,14 +188,17 @@ impl Call {
         let hold = visitor.place().is_some_and(Place::is_stranger).then_some(hold);
         let caller = log_in(&visitor, head.uri.path(), &head.headers).await;
         drop(hold);
+        if head.uri.path() == HEALTH_WATCH_PATH {
+            visitor.place().inspect(|place| place.lift_deadline());
+        }
         let handed_over = |caller: Caller| memory.hand_over(&visitor, &caller).map(|()| caller);
         match caller.and_then(|caller| caller.map(handed_over).transpose()) {
             Ok(Some(caller)) => drop(head.extensions.insert(caller)),
-            Ok(None) => drop(head.extensions.insert(visitor)),
+            Ok(None) => drop(head.extensions.insert(visitor.clone())),
             Err(refusal) => return Ok(status::refused(refusal).into_http()),
         }
         let response = routes.oneshot(Request::from_parts(head, body)).await?;
-        Ok(memory.answer(blame_the_client_for_oversize(response)))
+        Ok(memory.answer(&visitor, blame_the_client_for_oversize(response)))
     }
 }
 

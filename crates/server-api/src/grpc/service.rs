@@ -121,7 +121,7 @@ impl Api for ApiService {
         unary!(self.on_publish(request) as "Publish").map(with_delay)
     }
 
-    /// Never called: [`PublishAsyncRoute`](super::publish_async::PublishAsyncRoute) handles these requests.
+    /// Never called: [`serve_publishing`](super::publishing_route::serve_publishing) handles these requests.
     async fn publish_async(
         &self,
         _: Request<Streaming<api::PublishRequest>>,

@@ -50,7 +50,7 @@ impl UnderWay {
     /// Makes the answer count. The client has logged in by now, so the answer is its user's.
     pub(super) fn answer(self, answer: Response) -> Response {
         let (Self { visitor, claim, turn, is_read, request }, size) = (self, answer.size_hint().exact());
-        let mut pieces = visitor.claim();
+        let mut pieces = if size.is_some() { visitor.claim() } else { visitor.claim_for_deliveries() };
         // A stream counts in the limit of subscriptions.
         let (when_full, claim) =
             if size.is_some() { (WhenFull::Send, Some(claim)) } else { (WhenFull::Wait(turn), None) };

@@ -65,7 +65,7 @@ pub(super) const KEYS: &[Key] = &[
         Kind::Size(16 * MIB, i64::MAX),
         "512MiB",
         "Most memory for requests that arrive or wait, and for answers that clients have not read, at all listeners. \
-         One user gets three quarters at most. Beyond that, its requests wait or are refused.",
+         A quarter is for the messages of subscriptions. Beyond its part, a user's requests wait or are refused.",
     ),
     works(
         "limits.strangers.bytes",

@@ -1,0 +1,115 @@
+//! Counts the fields of a protobuf request while it arrives. A field can take two bytes there, and a hundred times as
+//! much once it is decoded. So its memory has to be there before the decoder begins.
+
+use http::Request;
+
+use super::flatbuffers;
+use super::request_messages::PREFIX_BYTES;
+
+/// About the most memory of one decoded field, besides its bytes.
+pub(super) const FIELD_BYTES: usize = 192;
+/// The only call that may wait long, and has a list in each element of a list.
+const BATCH_PATH: &str = "/liftbridge.v1.Producers/PublishBatch";
+/// The number of that list, `PublishBatchRequest.messages`.
+const BATCH_MESSAGES: u64 = 6;
+
+/// The place in one request. It accepts any bytes: the decoder refuses those that are no message.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Fields {
+    /// The field whose own fields count, too.
+    list: Option<u64>,
+    /// How many bytes are left of the present element of that field.
+    left_in_element: u64,
+    /// How many bytes to pass over before the next number.
+    to_skip: u64,
+    next: Next,
+    /// The part of the next number that has arrived, and its length in bits.
+    number: u64,
+    bits: u32,
+}
+
+/// What the next number is.
+#[derive(Clone, Copy, Debug, Default)]
+enum Next {
+    #[default]
+    Tag,
+    Value,
+    Length,
+    ElementLength,
+}
+
+impl Fields {
+    /// The start of this request. The decoder of FlatBuffers has its own limit, so nothing counts in such a request.
+    pub(super) fn of<B>(request: &Request<B>) -> Self {
+        let to_skip = if flatbuffers::is_asked_for(request.headers()) { u64::MAX } else { PREFIX_BYTES as u64 };
+        Self { list: (request.uri().path() == BATCH_PATH).then_some(BATCH_MESSAGES), to_skip, ..Self::default() }
+    }
+
+    /// How many fields begin in the next bytes of the request.
+    pub(super) fn count(&mut self, mut data: &[u8]) -> usize {
+        let mut count = 0;
+        loop {
+            let skipped = usize::try_from(self.to_skip).unwrap_or(usize::MAX).min(data.len());
+            self.to_skip -= skipped as u64;
+            self.left_in_element = self.left_in_element.saturating_sub(skipped as u64);
+            let Some((byte, rest)) = data.get(skipped..).and_then(<[u8]>::split_first) else { return count };
+            data = rest;
+            self.left_in_element = self.left_in_element.saturating_sub(1);
+            self.number |= u64::from(byte & 0x7f).unbounded_shl(self.bits);
+            self.bits = self.bits.saturating_add(7);
+            if *byte < 0x80 {
+                count += usize::from(matches!(self.next, Next::Tag));
+                self.on_number();
+            }
+        }
+    }
+
+    fn on_number(&mut self) {
+        let number = std::mem::take(&mut self.number);
+        self.bits = 0;
+        match (std::mem::take(&mut self.next), number & 7) {
+            (Next::Tag, 0) => self.next = Next::Value,
+            (Next::Tag, 1) => self.to_skip = 8,
+            (Next::Tag, 2) if self.left_in_element == 0 && self.list == Some(number >> 3) => {
+                self.next = Next::ElementLength;
+            }
+            (Next::Tag, 2) => self.next = Next::Length,
+            (Next::Tag, 5) => self.to_skip = 4,
+            (Next::Length, _) => self.to_skip = number,
+            (Next::ElementLength, _) => self.left_in_element = number,
+            (Next::Tag | Next::Value, _) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_proto::v1::{BatchedMessage, Policy, PublishBatchRequest};
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn the_count_does_not_depend_on_the_values_or_on_where_frames_are_cut() {
+        let headers = [("a", "1"), ("b", "2")].map(|(name, value)| (name.to_owned(), value.into())).into();
+        let message = BatchedMessage { value: b"\x32\0".repeat(100).into(), headers, ..Default::default() };
+        let batch = PublishBatchRequest {
+            stream: "s".into(),
+            partition: 300,
+            messages: vec![message; 3],
+            ..Default::default()
+        };
+        let body = [&[0; PREFIX_BYTES][..], &batch.encode_to_vec()].concat();
+        for (path, expected) in [(BATCH_PATH, 2 + 3 * 4), ("/other", 2 + 3)] {
+            for size in 1..body.len() {
+                let mut fields = Fields::of(&Request::post(path).body(()).unwrap());
+                assert_eq!(body.chunks(size).map(|frame| fields.count(frame)).sum::<usize>(), expected, "{size}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_largest_elements_of_requests_are_covered() {
+        assert!(size_of::<BatchedMessage>().max(size_of::<Policy>()) <= FIELD_BYTES);
+    }
+}

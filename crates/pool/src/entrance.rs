@@ -130,9 +130,11 @@ impl Entrance {
         let mut strangers = strangers.lock();
         if strangers.count >= config.spare + config.connections_max.saturating_sub(admitted.used()) {
             let own_count = strangers.by_address.get(address).map_or(0, BTreeMap::len);
-            // Refused clients that pushed each other out would connect again without a pause.
+            // Refused clients that pushed each other out would connect again without a pause. But each address gets
+            // one place, because its client may log in as a user that has room.
+            let may_push_out = |count: usize| !is_refused || own_count == 0 || count > own_count + 1;
             let busiest = strangers.by_address.iter().max_by_key(|(_, seats)| seats.len());
-            let busiest = busiest.filter(|(_, seats)| !is_refused || seats.len() > own_count + 1);
+            let busiest = busiest.filter(|(_, seats)| may_push_out(seats.len()));
             let oldest = busiest.and_then(|(address, seats)| Some((address.clone(), *seats.first_key_value()?.0)));
             admitted.refuse(Some(oldest.as_ref().map_or(address, |(address, _)| address)));
             let (busiest, oldest) = oldest?;
@@ -291,6 +293,20 @@ mod tests {
         let flood = Vec::from_iter((0..12).map(|_| arrive(&entrance, 2).unwrap()));
         assert_eq!(flood.iter().take_while(|place| is_pushed_out(place)).count(), 3);
         assert!(!flood[3..].iter().chain([&modest]).any(is_pushed_out));
+    }
+
+    #[test]
+    fn many_addresses_without_a_login_do_not_keep_a_user_out() {
+        let entrance = entrance(true);
+        let _held = Vec::from_iter((2..40).filter_map(|host| arrive(&entrance, host)));
+        assert!(arrive(&entrance, 1).unwrap().admit(&Owner::user("bob")).is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stranger_without_a_deadline_stays() {
+        let place = arrive(&entrance(false), 1).unwrap();
+        place.lift_deadline();
+        assert!(tokio::time::timeout(LOGIN_TIME * 100, place.until_over()).await.is_err());
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub struct DoorLimits {
 impl Default for DoorLimits {
     fn default() -> Self {
         Self {
-            request_bytes: 512 * 1024 * 1024,
+            request_bytes: 768 * 1024 * 1024,
             stranger_bytes: 32 * 1024 * 1024,
             login_time: Duration::from_secs(10),
             request_time: Duration::from_secs(60),
@@ -52,7 +52,7 @@ pub(crate) struct Pools {
 
 impl Pools {
     pub(crate) fn new(limits: DoorLimits) -> Self {
-        let delivery_bytes = limits.request_bytes / 4;
+        let delivery_bytes = limits.request_bytes / 2;
         Self {
             requests: Pool::of_bytes(REQUESTS, limits.request_bytes - delivery_bytes),
             deliveries: Pool::of_bytes(REQUESTS, delivery_bytes),

@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -18,6 +19,9 @@ pub(crate) const CALL_BYTES: usize = 16 * 1024;
 const SMALL_BYTES: usize = 1024;
 /// The usual size of a piece of a stream.
 const PIECE_BYTES: usize = 64 * 1024;
+
+/// A stream that waits this long for room counts as refused, so that the log and a metric name the limit.
+const QUIET_WAIT: Duration = Duration::from_secs(5);
 
 /// The memory of a call with these headers.
 pub(crate) fn call_bytes<B>(request: &http::Request<B>) -> usize {
@@ -95,10 +99,17 @@ impl<B, H> CountedAnswer<B, H> {
 }
 
 async fn wait_for_room(mut claim: Claim, turn: Arc<Semaphore>) -> Room {
+    let reporter = claim.another();
+    let report = async {
+        tokio::time::sleep(QUIET_WAIT).await;
+        reporter.refuse();
+        std::future::pending().await
+    };
     let turn = tokio::select! {
         biased;
         turn = turn.acquire_owned() => turn.ok(),
         () = claim.resize(PIECE_BYTES) => None,
+        never = report => never,
     };
     Room { claim, _turn: turn }
 }
@@ -162,8 +173,8 @@ mod tests {
         frame.map(Result::unwrap)
     }
 
-    #[test]
-    fn unread_pieces_stop_their_stream_and_not_that_of_a_client_that_reads() {
+    #[tokio::test]
+    async fn unread_pieces_stop_their_stream_and_not_that_of_a_client_that_reads() {
         let pool = pool(10);
         let mut stalled = endless(&pool, WhenFull::Wait(Turn::default()));
         let mut unread = Vec::from_iter(std::iter::from_fn(|| next(&mut stalled)));

@@ -28,7 +28,7 @@ const SIZES: &[usize] = &[SMALL_BYTES, LARGER_BYTES];
 
 /// The settings in the bound on memory.
 const SIZE_SETTINGS: [SizeSetting; 8] = [
-    SizeSetting { name: "limits.requests.bytes", factor: 1, default_mib: 512, small_mib: 32 },
+    SizeSetting { name: "limits.requests.bytes", factor: 1, default_mib: 768, small_mib: 48 },
     SizeSetting { name: "limits.strangers.bytes", factor: 1, default_mib: 32, small_mib: 8 },
     SizeSetting { name: "limits.http.bytes", factor: 1, default_mib: 128, small_mib: 32 },
     SizeSetting { name: "limits.read.bytes", factor: 1, default_mib: 128, small_mib: 4 },

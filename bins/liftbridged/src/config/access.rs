@@ -102,7 +102,7 @@ impl Access {
             quota_burst: time("quotas.burst", BURSTS)?,
             limits: DoorLimits {
                 // One user must be able to send the largest message.
-                request_bytes: size("limits.requests.bytes").max(3 * size("clustering.replication.max.bytes")),
+                request_bytes: size("limits.requests.bytes").max(4 * size("clustering.replication.max.bytes")),
                 stranger_bytes: size("limits.strangers.bytes"),
                 login_time: time("auth.login.timeout", TIMEOUTS)?,
                 request_time: time("limits.request.timeout", TIMEOUTS)?,

@@ -69,10 +69,16 @@ impl ConnectionMemory {
             // The Go client has one such call, and does not recover from its end.
             Shape::Publishing => Keeps::Unfinished { may_wait: Arc::strong_count(&self.publishers) == 1 },
         };
+        let when_full = match shape {
+            Shape::Short => WhenFull::End(trailers),
+            // With a turn of its own, its acks never wait for a subscription that is not read.
+            Shape::Publishing => WhenFull::Wait(Turn::default()),
+            Shape::Subscription => WhenFull::Wait(self.turn.clone()),
+        };
         let memory = CallMemory {
             claim: Arc::new(Mutex::new(claim)),
             shape,
-            when_full: if shape == Shape::Short { WhenFull::End(trailers) } else { WhenFull::Wait(self.turn.clone()) },
+            when_full,
             _publisher: (shape == Shape::Publishing).then(|| Arc::clone(&self.publishers)),
         };
         let count = Count::new(Arc::clone(&memory.claim), keeps, self.visitor.request_time());
@@ -89,8 +95,8 @@ impl CallMemory {
     /// Makes the answer count.
     pub(super) fn answer(self, visitor: &Visitor, response: Response<Body>) -> Response<Body> {
         let claim = match self.shape {
-            Shape::Short => self.claim.lock().another(),
-            Shape::Publishing | Shape::Subscription => visitor.claim_for_deliveries(),
+            Shape::Short | Shape::Publishing => self.claim.lock().another(),
+            Shape::Subscription => visitor.claim_for_deliveries(),
         };
         let when_full = self.when_full.clone();
         let held = (self.shape != Shape::Subscription).then_some(self);

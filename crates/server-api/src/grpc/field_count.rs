@@ -8,10 +8,17 @@ use super::request_messages::PREFIX_BYTES;
 
 /// About the most memory of one decoded field, besides its bytes.
 pub(super) const FIELD_BYTES: usize = 192;
-/// The only call that may wait long, and has a list in each element of a list.
-const BATCH_PATH: &str = "/liftbridge.v1.Producers/PublishBatch";
-/// The number of that list, `PublishBatchRequest.messages`.
-const BATCH_MESSAGES: u64 = 6;
+/// The fewest bytes of a field.
+const LEAST_BYTES: usize = 2;
+
+/// The number of the field whose elements have lists of their own, in the request of this call.
+fn field_with_lists(path: &str) -> Option<u64> {
+    match path.strip_prefix("/liftbridge.v1.")? {
+        "Producers/PublishBatch" => Some(6),
+        "Access/AddPolicy" | "Access/RevokePolicy" | "Access/ExplainAccess" | "Access/ExplainQuota" => Some(1),
+        _ => None,
+    }
+}
 
 /// The place in one request. It accepts any bytes: the decoder refuses those that are no message.
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,19 +43,21 @@ enum Next {
     Value,
     Length,
     ElementLength,
+    /// The request has a group, which no client sends. From there on it counts for as many fields as it can have.
+    Unknown,
 }
 
 impl Fields {
     /// The start of this request. The decoder of FlatBuffers has its own limit, so nothing counts in such a request.
     pub(super) fn of<B>(request: &Request<B>) -> Self {
         let to_skip = if flatbuffers::is_asked_for(request.headers()) { u64::MAX } else { PREFIX_BYTES as u64 };
-        Self { list: (request.uri().path() == BATCH_PATH).then_some(BATCH_MESSAGES), to_skip, ..Self::default() }
+        Self { list: field_with_lists(request.uri().path()), to_skip, ..Self::default() }
     }
 
     /// How many fields begin in the next bytes of the request.
     pub(super) fn count(&mut self, mut data: &[u8]) -> usize {
         let mut count = 0;
-        loop {
+        while !matches!(self.next, Next::Unknown) {
             let skipped = usize::try_from(self.to_skip).unwrap_or(usize::MAX).min(data.len());
             self.to_skip -= skipped as u64;
             self.left_in_element = self.left_in_element.saturating_sub(skipped as u64);
@@ -62,6 +71,7 @@ impl Fields {
                 self.on_number();
             }
         }
+        count + data.len().div_ceil(LEAST_BYTES)
     }
 
     fn on_number(&mut self) {
@@ -77,7 +87,8 @@ impl Fields {
             (Next::Tag, 5) => self.to_skip = 4,
             (Next::Length, _) => self.to_skip = number,
             (Next::ElementLength, _) => self.left_in_element = number,
-            (Next::Tag | Next::Value, _) => {}
+            (Next::Tag | Next::Unknown, _) => self.next = Next::Unknown,
+            (Next::Value, _) => {}
         }
     }
 }
@@ -88,6 +99,17 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
+
+    const BATCH_PATH: &str = "/liftbridge.v1.Producers/PublishBatch";
+
+    #[test]
+    fn neither_a_group_nor_an_inner_list_hides_fields() {
+        let group = b"\x7b\x32\x06\x0a\xff\xff\xff\xff\x0f\x7c";
+        for (path, start) in [(BATCH_PATH, &group[..]), ("/liftbridge.v1.Access/AddPolicy", b"\x0a\x64")] {
+            let body = [&[0; PREFIX_BYTES][..], start, &b"\x32\0".repeat(50)].concat();
+            assert!(Fields::of(&Request::post(path).body(()).unwrap()).count(&body) >= 50, "{path}");
+        }
+    }
 
     #[test]
     fn the_count_does_not_depend_on_the_values_or_on_where_frames_are_cut() {

@@ -63,9 +63,9 @@ pub(super) const KEYS: &[Key] = &[
     works(
         "limits.requests.bytes",
         Kind::Size(16 * MIB, i64::MAX),
-        "512MiB",
+        "768MiB",
         "Most memory for requests that arrive or wait, and for answers that clients have not read, at all listeners. \
-         A quarter is for the messages of subscriptions. Beyond its part, a user's requests wait or are refused.",
+         Half is for the messages of subscriptions. Beyond its part, a user's requests wait or are refused.",
     ),
     works(
         "limits.strangers.bytes",

@@ -20,9 +20,20 @@ fn field_with_lists(path: &str) -> Option<u64> {
     }
 }
 
-/// The place in one request. It accepts any bytes: the decoder refuses those that are no message.
-#[derive(Clone, Copy, Debug, Default)]
+/// The place in the body of one call. It accepts any bytes: the decoder refuses those that are no message.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Fields {
+    /// How each message begins. The library decodes all messages of a call, even if the call takes only one.
+    start: Place,
+    place: Place,
+    /// How many bytes of the present message's prefix have arrived.
+    prefix_bytes: usize,
+    left_in_message: u32,
+}
+
+/// The place in one message.
+#[derive(Clone, Copy, Debug, Default)]
+struct Place {
     /// The field whose own fields count, too.
     list: Option<u64>,
     /// How many bytes are left of the present element of that field.
@@ -50,12 +61,35 @@ enum Next {
 impl Fields {
     /// The start of this request. The decoder of FlatBuffers has its own limit, so nothing counts in such a request.
     pub(super) fn of<B>(request: &Request<B>) -> Self {
-        let to_skip = if flatbuffers::is_asked_for(request.headers()) { u64::MAX } else { PREFIX_BYTES as u64 };
-        Self { list: field_with_lists(request.uri().path()), to_skip, ..Self::default() }
+        let to_skip = if flatbuffers::is_asked_for(request.headers()) { u64::MAX } else { 0 };
+        let start = Place { list: field_with_lists(request.uri().path()), to_skip, ..Place::default() };
+        Self { start, place: start, prefix_bytes: 0, left_in_message: 0 }
     }
 
-    /// How many fields begin in the next bytes of the request.
+    /// How many fields begin in the next bytes of the body.
     pub(super) fn count(&mut self, mut data: &[u8]) -> usize {
+        let mut count = 0;
+        while let Some((byte, rest)) = data.split_first() {
+            if self.prefix_bytes < PREFIX_BYTES {
+                // The four bytes of the length push the flag out.
+                self.left_in_message = self.left_in_message << 8 | u32::from(*byte);
+                self.prefix_bytes += 1;
+                data = rest;
+                continue;
+            }
+            let taken = u32::try_from(data.len()).unwrap_or(u32::MAX).min(self.left_in_message);
+            count += self.place.count(data.split_off(..taken as usize).unwrap_or_default());
+            self.left_in_message -= taken;
+            if self.left_in_message == 0 {
+                (self.place, self.prefix_bytes) = (self.start, 0);
+            }
+        }
+        count
+    }
+}
+
+impl Place {
+    fn count(&mut self, mut data: &[u8]) -> usize {
         let mut count = 0;
         while !matches!(self.next, Next::Unknown) {
             let skipped = usize::try_from(self.to_skip).unwrap_or(usize::MAX).min(data.len());
@@ -102,17 +136,21 @@ mod tests {
 
     const BATCH_PATH: &str = "/liftbridge.v1.Producers/PublishBatch";
 
+    fn framed(message: &[u8]) -> Vec<u8> {
+        [&[0][..], &u32::try_from(message.len()).unwrap().to_be_bytes(), message].concat()
+    }
+
     #[test]
     fn neither_a_group_nor_an_inner_list_hides_fields() {
         let group = b"\x7b\x32\x06\x0a\xff\xff\xff\xff\x0f\x7c";
         for (path, start) in [(BATCH_PATH, &group[..]), ("/liftbridge.v1.Access/AddPolicy", b"\x0a\x64")] {
-            let body = [&[0; PREFIX_BYTES][..], start, &b"\x32\0".repeat(50)].concat();
+            let body = framed(&[start, &b"\x32\0".repeat(50)].concat());
             assert!(Fields::of(&Request::post(path).body(()).unwrap()).count(&body) >= 50, "{path}");
         }
     }
 
     #[test]
-    fn the_count_does_not_depend_on_the_values_or_on_where_frames_are_cut() {
+    fn the_count_does_not_depend_on_earlier_messages_or_on_where_frames_are_cut() {
         let headers = [("a", "1"), ("b", "2")].map(|(name, value)| (name.to_owned(), value.into())).into();
         let message = BatchedMessage { value: b"\x32\0".repeat(100).into(), headers, ..Default::default() };
         let batch = PublishBatchRequest {
@@ -121,8 +159,8 @@ mod tests {
             messages: vec![message; 3],
             ..Default::default()
         };
-        let body = [&[0; PREFIX_BYTES][..], &batch.encode_to_vec()].concat();
-        for (path, expected) in [(BATCH_PATH, 2 + 3 * 4), ("/other", 2 + 3)] {
+        let body = [framed(b""), framed(b"\x0a\xff\xff\x3a"), framed(&batch.encode_to_vec())].concat();
+        for (path, expected) in [(BATCH_PATH, 1 + 2 + 3 * 4), ("/other", 1 + 2 + 3)] {
             for size in 1..body.len() {
                 let mut fields = Fields::of(&Request::post(path).body(()).unwrap());
                 assert_eq!(body.chunks(size).map(|frame| fields.count(frame)).sum::<usize>(), expected, "{size}");

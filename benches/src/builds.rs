@@ -26,7 +26,7 @@ use crate::{Failure, Scale, directory};
 
 const BOUND: Bound = Bound::AtLeast(0.97);
 /// A round here is short, so there are this many for each round of other measurements.
-const ROUNDS_FACTOR: usize = 3;
+const ROUNDS_FACTOR: usize = 7;
 /// The unary calls that wait for their acks at the same time.
 const UNARY_CALLS: u64 = 32;
 /// The messages of a body of lines, and of a Kafka batch of 16 KiB.
@@ -78,11 +78,12 @@ pub fn measure(scale: &Scale, other: Option<&Path>) -> Result<Vec<Row>, Failure>
                 rounds[side].extend((number > 0).then_some(round));
             }
         }
-        let medians = |figure: fn(&Round) -> f64| rounds.each_ref().map(|all| median(all.iter().map(figure).collect()));
-        let ([rate, other_rate], [busy, other_busy]) = (medians(|it| it.rate), medians(|it| it.busy_micros));
+        let (rate, busy) = (Paired::of(&rounds, |it| it.rate), Paired::of(&rounds, |it| it.busy_micros));
         let name = format!("builds: {name}");
-        rows.push(Row::new(&name, rate, Unit::MessagesPerSecond).beside(other_rate).bound(BOUND));
-        rows.push(Row::new(format!("{name}, server's processor time"), busy, Unit::Microseconds).beside(other_busy));
+        rows.push(Row::new(&name, rate.ours, Unit::MessagesPerSecond).beside(rate.other).bound(BOUND));
+        rows.push(
+            Row::new(format!("{name}, server's processor time"), busy.ours, Unit::Microseconds).beside(busy.other),
+        );
     }
     Ok(rows)
 }
@@ -105,6 +106,21 @@ struct Round {
     rate: f64,
     /// The processor time of the server for each message.
     busy_micros: f64,
+}
+
+/// One figure of both servers. The speed of a shared machine drifts by more than the bound allows. So `ours` is the
+/// other server's median times the median ratio of two rounds that followed each other.
+struct Paired {
+    ours: f64,
+    other: f64,
+}
+
+impl Paired {
+    fn of([ours, others]: &[Vec<Round>; 2], figure: fn(&Round) -> f64) -> Self {
+        let other = median(others.iter().map(figure).collect());
+        let ratios = ours.iter().zip(others).map(|(ours, other)| figure(ours) / figure(other));
+        Self { ours: other * median(ratios.collect()), other }
+    }
 }
 
 impl Build {

@@ -67,8 +67,8 @@ impl Ledger {
 
     /// The pool as a holder sees it. The excess of others is their own problem, so it cannot take the reserve. Addresses
     /// cost a client little, so together they leave a quarter of the reserve to users with a name.
-    fn share_of(&self, holder: &Holder) -> Share {
-        let (held, own_excess) = self.accounts.get(holder).map_or((0, 0), |account| (account.held, account.excess));
+    fn share_of(&self, holder: &Holder, account: Option<&Account>) -> Share {
+        let (held, own_excess) = account.map_or((0, 0), |account| (account.held, account.excess));
         let is_address = holder.as_ref().is_some_and(|owner| owner.user_name().is_none());
         let size = if is_address { self.size - (self.size - self.common) / 4 } else { self.size };
         Share { size: size as u64, used: (self.used - self.excess + own_excess) as u64, held: held as u64 }
@@ -83,8 +83,11 @@ impl Ledger {
 
     /// Takes an amount if it fits, and no earlier request of the holder waits.
     pub(crate) fn try_take(&mut self, holder: &Holder, amount: usize) -> bool {
-        let is_next = self.accounts.get(holder).is_none_or(|account| account.line.is_empty());
-        let fits = is_next && self.fits(self.share_of(holder), amount);
+        // The usual case needs no look at the account.
+        let fits = (self.waiting.is_empty() && self.used.saturating_add(amount) <= self.common) || {
+            let account = self.accounts.get(holder);
+            account.is_none_or(|it| it.line.is_empty()) && self.fits(self.share_of(holder, account), amount)
+        };
         if fits {
             self.take(holder, amount);
         }
@@ -190,7 +193,8 @@ impl Ledger {
     }
 
     fn grant_for(&self, holder: &Holder) -> Option<Grant> {
-        let (account, share) = (self.accounts.get(holder)?, self.share_of(holder));
+        let account = self.accounts.get(holder)?;
+        let share = self.share_of(holder, Some(account));
         let (_, Waiter { amount, may_overdraw, .. }) = account.line.first_key_value()?;
         // An amount that can never fit gets through alone, and other users' small ones cannot starve it.
         let goes_alone = !may_overdraw && share.held == 0 && share.used < share.size;

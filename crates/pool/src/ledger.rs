@@ -65,8 +65,8 @@ impl Ledger {
         self.used
     }
 
-    /// The pool as a holder sees it. The excess of others is their own problem, so it cannot take the reserve. Addresses
-    /// cost a client little, so together they leave a quarter of the reserve to users with a name.
+    /// The pool as a holder sees it. The excess of others is their own problem, so it cannot take the reserve.
+    /// Addresses cost a client little, so together they leave a quarter of the reserve to users with a name.
     fn share_of(&self, holder: &Holder, account: Option<&Account>) -> Share {
         let (held, own_excess) = account.map_or((0, 0), |account| (account.held, account.excess));
         let is_address = holder.as_ref().is_some_and(|owner| owner.user_name().is_none());

@@ -10,6 +10,8 @@ use tempfile::TempDir;
 
 /// How many readings each stream got.
 const READINGS: usize = 40;
+/// The folder that the fixture's metadata names as its archive.
+const OLD_ARCHIVE: &str = "/tmp/fx/archive";
 
 /// A copy of the fixture.
 fn release() -> TempDir {
@@ -56,13 +58,35 @@ fn lose_journaled_files(data: &Path) -> usize {
     journaled.map(|log| fs::write(log, []).unwrap()).count()
 }
 
+/// Copies the archive into a new folder, and names that folder in the metadata. A server reads its archive where the
+/// metadata says, whatever its settings are. The new path is as long as the old one, so only a checksum changes too.
+fn move_archive(release: &Path) -> TempDir {
+    let archive = tempfile::Builder::new().prefix("lb").rand_bytes(8).tempdir_in("/tmp").unwrap();
+    damage::copy_tree(&release.join("archive"), archive.path());
+    let file = &damage::files(&release.join("data/raft"), "log")[0];
+    let at = usize::try_from(damage::find(file, OLD_ARCHIVE.as_bytes()).unwrap()).unwrap();
+    let mut log = fs::read(file).unwrap();
+    log[at..at + OLD_ARCHIVE.len()].copy_from_slice(archive.path().to_str().unwrap().as_bytes());
+    // `docs/log-format.md` has the places of a batch's length and checksum.
+    let mut batch = 0..0;
+    while batch.end <= at {
+        let length = u32::from_le_bytes(log[batch.end + 32..][..4].try_into().unwrap());
+        batch = batch.end..batch.end + length as usize;
+    }
+    let checksum = crc_fast::crc32_iscsi(&log[batch.start + 48..batch.end]);
+    log[batch.start + 44..][..4].copy_from_slice(&checksum.to_le_bytes());
+    fs::write(file, log).unwrap();
+    archive
+}
+
 #[tokio::test]
 async fn the_data_directory_opens_with_its_journal_and_its_archive() {
     let release = release();
-    let (data, archive) = (release.path().join("data"), release.path().join("archive"));
+    let (data, archive) = (release.path().join("data"), move_archive(release.path()));
     assert_eq!(lose_journaled_files(&data), 19);
     admin_offline(&["audit", "verify", data.join("audit").to_str().unwrap()]).await.succeeded();
-    let store = format!("storage.tiered: {{enabled: true, remote: {{type: local, path: {}}}}}", archive.display());
+    let path = archive.path().display();
+    let store = format!("storage.tiered: {{enabled: true, remote: {{type: local, path: {path}}}}}");
     let server = Server::start_with(&data, &options().with_config(store)).await;
     check_streams_positions_and_rights(&server).await;
 

@@ -7,7 +7,7 @@ import pytest
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions
 
-from brokers import background
+from brokers import Cluster, background
 from clients import Admin, SteadyProducer, code_of, commit, committed, config, numbered, produce, read, result, values
 from server import DEADLINE, wait_until
 
@@ -118,7 +118,10 @@ def test_finish_leaves_no_record_behind_an_open_transaction(kafka, server, bridg
     assert "that the copy lacks" in fail(finish)
 
 
-def test_offsets_of_groups_are_copied_while_a_broker_of_the_source_is_dead(cluster, server, bridge, topic, cleanup, tmp_path):
+def test_offsets_of_groups_are_copied_while_a_broker_of_the_source_is_dead(new_server, server, bridge, topic, cleanup, tmp_path):
+    # The bridge gives its notice after 1.5 s, and only if the cluster still lists the dead broker.
+    cluster = Cluster([new_server({"clustering.session.timeout": "5s"}) for _ in range(3)])
+    cluster.wait_until_whole()
     admin = Admin(cluster)
     admin.create(topic)
     produce(cluster, topic, numbered(range(9)))

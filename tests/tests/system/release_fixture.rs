@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use liftbridge_commitlog::BatchHeader;
 use liftbridge_tests::admin::{admin, admin_offline};
 use liftbridge_tests::damage;
 use liftbridge_tests::server::{Options, Server};
@@ -67,12 +68,11 @@ fn move_archive(release: &Path) -> TempDir {
     let at = usize::try_from(damage::find(file, OLD_ARCHIVE.as_bytes()).unwrap()).unwrap();
     let mut log = fs::read(file).unwrap();
     log[at..at + OLD_ARCHIVE.len()].copy_from_slice(archive.path().to_str().unwrap().as_bytes());
-    // `docs/log-format.md` has the places of a batch's length and checksum.
     let mut batch = 0..0;
     while batch.end <= at {
-        let length = u32::from_le_bytes(log[batch.end + 32..][..4].try_into().unwrap());
-        batch = batch.end..batch.end + length as usize;
+        batch = batch.end..batch.end + BatchHeader::peek(&log[batch.end..]).unwrap().bytes as usize;
     }
+    // `docs/log-format.md` has the place of this checksum.
     let checksum = crc_fast::crc32_iscsi(&log[batch.start + 48..batch.end]);
     log[batch.start + 44..][..4].copy_from_slice(&checksum.to_le_bytes());
     fs::write(file, log).unwrap();

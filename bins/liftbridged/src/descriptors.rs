@@ -19,6 +19,16 @@ pub(crate) fn raise_limit() -> Option<u64> {
     }
 }
 
+/// Makes the system's table of file descriptors large enough for many connections. Linux doubles the table when it is
+/// full. In a process with threads, each doubling stops the thread that accepts a connection for many milliseconds.
+pub(crate) fn grow_table(limit: Option<u64>) {
+    let last = limit.unwrap_or(u64::MAX).min(TABLE_ENTRIES).saturating_sub(1);
+    // If this fails, the table grows later.
+    let _ = rustix::io::fcntl_dupfd_cloexec(io::stderr(), last.try_into().unwrap_or_default());
+}
+
+/// A table of this size takes half a MiB.
+const TABLE_ENTRIES: u64 = 65_536;
 /// The most HTTP connections without the HTTP API. That is plenty for health checks and metrics.
 const HTTP_CONNECTIONS_MAX: usize = 1024;
 /// The most connections of other servers. No cluster needs so many.

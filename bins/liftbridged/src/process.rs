@@ -72,8 +72,9 @@ pub(crate) fn run(config: Config, listed: Listed, arguments: Arguments) -> Resul
     }
     // The server does not handle signals yet, so they end the process, even if the command for the keys hangs.
     let keys = master_keys(&config)?;
-    let runtime = runtime().map_err(StartError::Runtime)?;
     let limit = descriptors::raise_limit();
+    descriptors::grow_table(limit);
+    let runtime = runtime().map_err(StartError::Runtime)?;
     let shares =
         ConnectionShares::new(config.connections_max, config.http_api.is_some() || config.console.is_some(), limit);
     let shares = if config.kafka.is_some() { shares.with_kafka(limit) } else { shares };

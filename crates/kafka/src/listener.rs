@@ -25,8 +25,6 @@ use crate::metrics::Metrics;
 use crate::session::{Closing, Session};
 use crate::topics::TopicIds;
 
-/// The pause after an error of the system, for example when there are no free file descriptors.
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// The pause before the cluster is told of the listeners again.
 const ADVERTISE_RETRY: Duration = Duration::from_millis(200);
 /// How long the start of the server waits until the cluster knows the listeners.
@@ -142,33 +140,27 @@ struct Reception {
 
 impl Reception {
     async fn accept(self: Arc<Self>, listener: usize, socket: TcpListener) {
-        while let Some(accepted) = self.context.stopping.run_until_cancelled(socket.accept()).await {
-            let (stream, peer) = match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    warn!(%error, "cannot accept a Kafka connection");
-                    sleep(ACCEPT_RETRY).await;
-                    continue;
-                }
-            };
-            // A client without a place may stay for its login, which can show that it is another user.
-            let may_stay = |place: &Place| !place.is_refused() || self.context.gate.heeds_credentials();
-            let Some(place) = self.entrance.arrive(peer.ip()).filter(may_stay) else {
-                Closing::new("limit", "`limits.connections` is reached").report(&self.context, peer, "");
-                continue;
-            };
-            let reception = Arc::clone(&self);
-            self.tasks.spawn(place.turns().clone().take(async move {
-                reception.context.metrics.connections.increment(1.0);
-                tokio::select! {
-                    biased;
-                    () = reception.receive(stream, place.clone(), listener, peer) => {}
-                    () = place.until_over() => {}
-                    () = reception.cut.cancelled() => {}
-                }
-                reception.context.metrics.connections.decrement(1.0);
-            }));
-        }
+        let admit = |stream, peer| self.admit(stream, listener, peer);
+        self.context.stopping.run_until_cancelled(self.entrance.accept_each(&socket, admit)).await;
+    }
+
+    fn admit(self: &Arc<Self>, stream: TcpStream, listener: usize, peer: SocketAddr) {
+        // A client without a place may stay for its login, which can show that it is another user.
+        let may_stay = |place: &Place| !place.is_refused() || self.context.gate.heeds_credentials();
+        let Some(place) = self.entrance.arrive(peer.ip()).filter(may_stay) else {
+            return Closing::new("limit", "`limits.connections` is reached").report(&self.context, peer, "");
+        };
+        let reception = Arc::clone(self);
+        self.tasks.spawn(place.turns().clone().take(async move {
+            reception.context.metrics.connections.increment(1.0);
+            tokio::select! {
+                biased;
+                () = reception.receive(stream, place.clone(), listener, peer) => {}
+                () = place.until_over() => {}
+                () = reception.cut.cancelled() => {}
+            }
+            reception.context.metrics.connections.decrement(1.0);
+        }));
     }
 
     async fn receive(&self, mut stream: TcpStream, place: Place, listener: usize, peer: SocketAddr) {

@@ -6,19 +6,25 @@
 //! connections.
 
 use std::collections::{BTreeMap, HashMap};
-use std::net::IpAddr;
+use std::future::poll_fn;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep_until};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::claim::Claim;
 use crate::pool::{Full, Pool, Purpose, Refusals};
 use crate::turns::{Lanes, Turns};
+
+/// The pause after the system could not accept a connection, for example because no file descriptor is free.
+pub const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 static LATE_LOGINS: Refusals = Refusals::new(Purpose {
     label: "login_timeout",
@@ -105,6 +111,28 @@ impl Entrance {
         })
     }
 
+    /// Hands each new connection of a socket to `receive`, until the future is dropped.
+    ///
+    /// All listeners together take turns like one user. So a burst of connections does not hold up the clients that
+    /// are connected already.
+    pub async fn accept_each(&self, socket: &TcpListener, mut receive: impl FnMut(TcpStream, SocketAddr)) {
+        let accepting = async {
+            loop {
+                match socket.accept().await {
+                    Ok((stream, peer)) => receive(stream, peer),
+                    Err(error) => {
+                        let listener = socket.local_addr().ok().map(tracing::field::display);
+                        tracing::warn!(listener, %error, "cannot accept a connection");
+                        sleep(ACCEPT_RETRY).await;
+                    }
+                }
+                end_turn().await;
+            }
+        };
+        // No client has this address.
+        self.0.config.lanes.of(&Owner::at(Ipv4Addr::UNSPECIFIED.into())).take(accepting).await;
+    }
+
     /// The place of a new connection. `None` = it has to be closed at once.
     pub fn arrive(&self, from: IpAddr) -> Option<Place> {
         let Shared { config, admitted, .. } = &*self.0;
@@ -146,6 +174,19 @@ impl Entrance {
         strangers.by_address.entry(address.clone()).or_default().insert(number, pushed_out.clone());
         Some(number)
     }
+}
+
+/// Lets the lane decide who runs next. `yield_now` would wait until the runtime has nothing else to do.
+async fn end_turn() {
+    let mut has_waited = false;
+    poll_fn(|context| match std::mem::replace(&mut has_waited, true) {
+        true => Poll::Ready(()),
+        false => {
+            context.waker().wake_by_ref();
+            Poll::Pending
+        }
+    })
+    .await;
 }
 
 impl Strangers {

@@ -20,7 +20,7 @@ mod pool;
 mod turns;
 
 pub use claim::{ALLOWANCE_BYTES, Allowance, Claim};
-pub use entrance::{Entrance, EntranceConfig, Place};
+pub use entrance::{ACCEPT_RETRY, Entrance, EntranceConfig, Place};
 pub use pace::{Pace, TooSlow};
 pub use pool::{Full, Pool, Purpose, describe_metrics};
 pub use turns::{InTurns, Lanes, Turns};

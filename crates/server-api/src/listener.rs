@@ -14,7 +14,7 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::server::TlsStream;
-use tracing::{debug, warn};
+use tracing::debug;
 
 use crate::connection::Connection;
 use crate::http::TLS_WANTED;
@@ -24,10 +24,6 @@ use crate::tls::{Protocol, Tls};
 
 /// How long a TLS handshake may take.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
-/// How long to pause after the system could not accept a connection, for example because there are no file
-/// descriptors left.
-pub(crate) const ACCEPT_RETRY: Duration = Duration::from_millis(100);
-
 /// How many bytes are read of a request that came without TLS where the server uses TLS.
 const PLAIN_REQUEST_BYTES: usize = 4096;
 
@@ -90,19 +86,8 @@ impl Listener {
 
     /// Accepts connections until the server stops.
     pub(crate) async fn run(self, lifetime: Lifetime, server: impl Serve) {
-        loop {
-            let accepted = tokio::select! {
-                () = lifetime.stopping.cancelled() => return,
-                accepted = self.tcp.accept() => accepted,
-            };
-            match accepted {
-                Ok((stream, peer)) => self.admit(stream, peer, &lifetime, &server),
-                Err(error) => {
-                    warn!(listener = self.config.name, %error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_RETRY).await;
-                }
-            }
-        }
+        let admit = |stream, peer| self.admit(stream, peer, &lifetime, &server);
+        lifetime.stopping.run_until_cancelled(self.config.entrance.accept_each(&self.tcp, admit)).await;
     }
 
     fn admit(&self, stream: TcpStream, peer: SocketAddr, lifetime: &Lifetime, server: &impl Serve) {

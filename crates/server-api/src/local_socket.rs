@@ -11,7 +11,7 @@ use tracing::warn;
 
 use crate::connection::Connection;
 use crate::lifetime::Lifetime;
-use crate::listener::{ACCEPT_RETRY, Serve};
+use crate::listener::Serve;
 
 /// Further clients wait. These do not count for `limits.connections`, because a full server may need a repair.
 const CONNECTIONS_MAX: usize = 8;
@@ -51,7 +51,7 @@ impl LocalSocket {
                 Ok(_) => warn!("a process of another user has connected to the local socket, and was turned away"),
                 Err(error) => {
                     warn!(%error, "cannot accept a connection at the local socket");
-                    tokio::time::sleep(ACCEPT_RETRY).await;
+                    tokio::time::sleep(liftbridge_pool::ACCEPT_RETRY).await;
                 }
             }
         }

@@ -4,10 +4,8 @@
 
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use liftbridge_gate::{Arrival, Door, Transport, Visitor};
 use liftbridge_pool::{Entrance, Place, Pool};
@@ -30,10 +28,6 @@ use crate::endpoint::session::{Session, SessionConfig};
 use crate::endpoint::subscription::Client;
 use crate::endpoint::terms::{CurrentTerms, KnownTerms};
 use crate::log_throttle::LogThrottle;
-
-/// How long to wait before accepting again after an error of the system, for example when there are no free file
-/// descriptors.
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// Makes the intake for one client.
 pub type IntakeOfClient = Arc<dyn Fn() -> Box<dyn Intake> + Send + Sync>;
@@ -73,19 +67,10 @@ impl Reception {
     /// Accepts clients until the server stops.
     pub(crate) async fn run(self: Arc<Self>, listener: TcpListener, tasks: TaskTracker) {
         let terms = self.terms.subscribe();
-        let mut stopping = pin!(terms.until_stopping());
-        loop {
-            let accepted = tokio::select! {
-                () = stopping.as_mut() => return,
-                accepted = listener.accept() => accepted,
-            };
-            match accepted {
-                Ok((stream, address)) => self.receive(stream, address, &tasks),
-                Err(error) => {
-                    warn!(%error, "cannot accept a NATS connection");
-                    tokio::time::sleep(ACCEPT_RETRY).await;
-                }
-            }
+        tokio::select! {
+            biased;
+            () = terms.until_stopping() => {}
+            () = self.entrance.accept_each(&listener, |stream, address| self.receive(stream, address, &tasks)) => {}
         }
     }
 

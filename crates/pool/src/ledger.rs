@@ -46,7 +46,8 @@ pub(crate) struct Ledger {
     /// The sum of the accounts' excesses. It is a part of `used`.
     excess: usize,
     overdrafts: usize,
-    accounts: HashMap<Holder, Account>,
+    /// Mostly there are few, and then comparing names is cheaper than hashing one.
+    accounts: BTreeMap<Holder, Account>,
     /// The holders with a line. They are served in turns.
     waiting: VecDeque<Holder>,
     /// What waiters have got and not collected yet.

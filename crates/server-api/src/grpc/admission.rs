@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use http::HeaderMap;
 use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderName};
 use liftbridge_auth::{Authorized, Limit};
 use liftbridge_gate::{Caller, Credentials, Governed, Need, Refusal, Visitor};
 use liftbridge_proto::CLIENT_ID;
@@ -16,6 +16,9 @@ use crate::metrics;
 /// How long the quota of requests may delay a call before it refuses it.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
+/// A name as text would be parsed again for each call.
+static CLIENT_ID_HEADER: HeaderName = HeaderName::from_static(CLIENT_ID);
+
 /// The client of a call with these headers. `None` for the calls that need none: health, and the logins themselves.
 pub(super) async fn log_in(visitor: &Visitor, path: &str, headers: &HeaderMap) -> Result<Option<Caller>, Refusal> {
     let is_login = matches!(path, "/liftbridge.v1.Auth/Authenticate" | "/liftbridge.v1.Auth/ChangePassword");
@@ -23,7 +26,7 @@ pub(super) async fn log_in(visitor: &Visitor, path: &str, headers: &HeaderMap) -
         return Ok(None);
     }
     let credentials = headers.get(AUTHORIZATION).and_then(|value| Credentials::of_header(value.as_bytes()));
-    let client_id = headers.get(CLIENT_ID).and_then(|value| std::str::from_utf8(value.as_bytes()).ok());
+    let client_id = headers.get(&CLIENT_ID_HEADER).and_then(|value| std::str::from_utf8(value.as_bytes()).ok());
     visitor.caller(credentials.as_ref(), client_id).await.map(Some)
 }
 

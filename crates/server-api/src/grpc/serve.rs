@@ -22,10 +22,10 @@ use liftbridge_proto::v1::batches_server::BatchesServer;
 use liftbridge_proto::v1::operations_server::OperationsServer;
 use liftbridge_proto::v1::producers_server::ProducersServer;
 use tokio_util::task::TaskTracker;
-use tonic::Code;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tonic::service::Routes;
+use tonic::{Code, Status};
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tower::ServiceExt;
@@ -154,13 +154,14 @@ impl Serve for GrpcServer {
                 let routes = if is_flat { &self.flatbuffers } else { &self.routes };
                 (Call { visitor: visitor.clone(), routes: routes.clone(), memory }, request)
             });
-            async move {
+            // The future is large, and is moved several times on its way into a task.
+            Box::pin(async move {
                 let (call, request) = match call {
                     Ok(call) => call,
                     Err(refusal) => return Ok(status::refused(refusal).into_http()),
                 };
                 call.answer(request, hold).await
-            }
+            })
         });
         let calls = TaskTracker::new();
         let (socket, flusher) = Socket::new(connection, valve.clone());
@@ -216,11 +217,12 @@ pub(super) fn connection_id<T>(request: &tonic::Request<T>) -> Option<Connection
 /// Changes the status of requests that are too large. The transport refuses them with `OUT_OF_RANGE`, but the API
 /// uses `INVALID_ARGUMENT`. No other answer here uses `OUT_OF_RANGE`.
 fn blame_the_client_for_oversize(mut response: Response<Body>) -> Response<Body> {
-    const STATUS: &str = "grpc-status";
-    let is_oversize =
-        response.headers().get(STATUS).is_some_and(|code| Code::from_bytes(code.as_bytes()) == Code::OutOfRange);
+    let is_oversize = response
+        .headers()
+        .get(Status::GRPC_STATUS)
+        .is_some_and(|code| Code::from_bytes(code.as_bytes()) == Code::OutOfRange);
     if is_oversize {
-        response.headers_mut().insert(STATUS, HeaderValue::from(Code::InvalidArgument as i32));
+        response.headers_mut().insert(Status::GRPC_STATUS, HeaderValue::from(Code::InvalidArgument as i32));
     }
     response
 }

@@ -164,7 +164,7 @@ impl Broker {
             let read = group.assignment.stream_names().filter_map(|name| local.get(name.as_str()));
             streams.extend(read.map(|stream| GroupStream { group: group.id.to_string(), stream: stream.id }));
         }
-        let Some(cursors) = local.get(CURSORS) else { return true };
+        let Some(cursors) = local.get(CURSORS.name) else { return true };
         let others =
             BTreeSet::from_iter(cursors.partitions.iter().filter_map(|it| it.leader()).filter(|it| *it != member.id));
         let ask =

@@ -5,21 +5,16 @@ use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::Record;
-use liftbridge_metadata_raft::{CreateStream, ReplicaCount, Stream};
+use liftbridge_metadata_raft::Stream;
 use liftbridge_partition::{GoOn, Publish, PublishOutcome, PublishReply, StartPosition, StopPosition, SubscriptionEnd};
-use liftbridge_types::{AckPolicy, KAFKA_GROUPS, Message, StreamName, Subject};
+use liftbridge_types::{AckPolicy, KAFKA_GROUPS, Message};
 use thiserror::Error;
 use tokio::sync::oneshot;
 
 use super::led_partition::{LedPartition, NotLed};
 use crate::broker::KafkaCalls;
 use crate::publish::Burst;
-use crate::streams::{make_own_stream, table_settings};
-
-/// The number of partitions. It decides which server coordinates a group, so it is fixed when the stream is created.
-const PARTITIONS: u32 = 8;
-/// In a smaller cluster, every server has a replica.
-const REPLICAS: u32 = 3;
+use crate::streams::{GROUPS_OF_KAFKA, make_own_stream};
 
 /// Why groups have no log.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -47,15 +42,7 @@ impl KafkaCalls<'_> {
     /// # Errors
     /// See [`GroupLogError`].
     pub async fn make_groups_stream(self) -> Result<Arc<Stream>, GroupLogError> {
-        let stream = CreateStream {
-            name: StreamName::new(KAFKA_GROUPS).expect("it is a legal name"),
-            subject: Subject::new(KAFKA_GROUPS).expect("it is a legal subject"),
-            group: None,
-            partitions: PARTITIONS,
-            replicas: ReplicaCount::UpTo(REPLICAS),
-            overrides: table_settings(),
-            at: self.now(),
-        };
+        let stream = GROUPS_OF_KAFKA.definition(self.now());
         make_own_stream(self.node, stream).await.map_err(|error| GroupLogError::Unavailable(error.to_string()))?;
         self.groups_stream().ok_or(GroupLogError::Taken)
     }

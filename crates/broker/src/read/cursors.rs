@@ -175,13 +175,13 @@ impl CursorCalls<'_> {
         if !self.node.member.lifecycle.is_running() {
             return Err(CursorError::ShuttingDown);
         }
-        self.node.replicas.hear_of_stream(CURSORS).await;
+        self.node.replicas.hear_of_stream(CURSORS.name).await;
         if !self.node.member.has_opened() {
-            let partition_count = self.broker.agreed(CURSORS).map_or(0, |stream| stream.partitions.len());
+            let partition_count = self.broker.agreed(CURSORS.name).map_or(0, |stream| stream.partitions.len());
             let partition = u32::try_from(choose(partition_count.max(1))).ok().and_then(PartitionId::new);
             return Err(CursorError::NotLeader { partition: partition.unwrap_or_default() });
         }
-        let stream = self.node.replicas.streams.get(CURSORS).ok_or(CursorError::NoStream)?;
+        let stream = self.node.replicas.streams.get(CURSORS.name).ok_or(CursorError::NoStream)?;
         let local = stream.partitions.get(choose(stream.partitions.len())).ok_or(CursorError::NoStream)?;
         let partition = local.route().partition;
         let elsewhere = CursorError::NotLeader { partition };

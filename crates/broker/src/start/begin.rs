@@ -185,7 +185,7 @@ impl Start {
         let opened_at = open_streams(&node, config.log_workers).await?;
         follower.begin_after(&node, opened_at).await;
         node.tell_of_producers();
-        if let Some(stream) = node.replicas.streams.get(CURSORS) {
+        if let Some(stream) = node.replicas.streams.get(CURSORS.name) {
             stream.partitions.iter().for_each(|partition| read_ahead(&node, &stream, partition));
         }
         node.follow_groups(None);
@@ -346,13 +346,13 @@ async fn keep_own_streams(node: &Arc<Node>, config: &BrokerConfig) {
         tokio::spawn(publish_activity(Arc::downgrade(node), config.activity, subject));
         if config.activity.is_some() {
             let is_recorded = |node: &Node| node.member.metadata.state().activity().is_some();
-            let is_there = |node: &Node| is_recorded(node) && node.replicas.streams.get(ACTIVITY).is_some();
+            let is_there = |node: &Node| is_recorded(node) && node.replicas.streams.get(ACTIVITY.name).is_some();
             wait_for_own_stream(node, is_there, patience).await;
         }
     }
     if let Some(subject) = own_subject(namespace, "cursors").filter(|_| config.cursors.partitions > 0) {
         tokio::spawn(make_cursors_stream(Arc::downgrade(node), config.cursors, subject));
-        wait_for_own_stream(node, |node| node.replicas.streams.get(CURSORS).is_some(), patience).await;
+        wait_for_own_stream(node, |node| node.replicas.streams.get(CURSORS.name).is_some(), patience).await;
     }
 }
 

@@ -11,20 +11,18 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use liftbridge_metadata_raft::{
-    ActivityBacklog, ActivityEvent, Command, CreateStream, LogIndex, Part, ProposeError, Rejection, ReplicaCount,
+    ActivityBacklog, ActivityEvent, Command, CreateStream, LogIndex, Part, ProposeError, Rejection,
 };
 use liftbridge_partition::PublishError;
-use liftbridge_types::{Message, PartitionId, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{Message, PartitionId, Subject};
 use thiserror::Error;
 
 use crate::broker::Broker;
 use crate::config::ActivityConfig;
 use crate::node::Node;
+use crate::streams::internal::ACTIVITY;
 use crate::streams::own_streams::make_own_stream;
-use crate::streams::reserved::ACTIVITY;
 
-/// How many replicas the stream has. In a smaller cluster, every broker has one.
-const REPLICAS: u32 = 3;
 /// How many events are published at most before the cluster commits that they are.
 const BURST_MAX: usize = 100;
 /// The longest pause after a failure.
@@ -87,7 +85,8 @@ async fn publish_what_waits(broker: &Broker, config: &ActivityConfig, subject: &
     let node = &broker.node;
     // Recording starts first, so that the creation of the stream is its first event.
     record(node, true).await?;
-    make_own_stream(node, stream(node, subject.clone())).await?;
+    make_own_stream(node, CreateStream { subject: subject.clone(), ..ACTIVITY.definition(node.replicas.clock.now()) })
+        .await?;
     loop {
         let (published, outcome) = publish_in_order(broker, config, &first_waiting(node)).await;
         let Some(published) = published else { return outcome };
@@ -124,7 +123,7 @@ async fn publish_in_order(
 async fn publish(broker: &Broker, config: &ActivityConfig, event: &ActivityEvent) -> Result<(), ActivityError> {
     let message = Message { value: (config.encode)(event), ..Message::default() };
     let patience = config.publish_timeout;
-    let publishing = broker.publish_own(ACTIVITY, PartitionId::default(), message, config.ack_policy);
+    let publishing = broker.publish_own(ACTIVITY.name, PartitionId::default(), message, config.ack_policy);
     match tokio::time::timeout(patience, publishing).await {
         Ok(Ok(_acked)) => Ok(()),
         // This event can never be published and would block all later ones, so skip it.
@@ -145,24 +144,6 @@ async fn record(node: &Node, is_recorded: bool) -> Result<(), ProposeError> {
     match node.member.agreement.reach(Command::RecordActivity(is_recorded)).await {
         Ok(()) | Err(ProposeError::Rejected(Rejection::Stale)) => Ok(()),
         Err(error) => Err(error),
-    }
-}
-
-fn stream(node: &Node, subject: Subject) -> CreateStream {
-    CreateStream {
-        name: StreamName::new(ACTIVITY).expect("it is a legal name"),
-        subject,
-        group: None,
-        partitions: 1,
-        replicas: ReplicaCount::UpTo(REPLICAS),
-        overrides: SettingOverrides {
-            compact_enabled: Some(false),
-            // Pausing this stream would be an event, and publishing that event would resume it.
-            auto_pause_time: Some(Duration::ZERO),
-            optimistic_concurrency_control: Some(false),
-            ..SettingOverrides::default()
-        },
-        at: node.replicas.clock.now(),
     }
 }
 

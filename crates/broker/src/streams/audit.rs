@@ -8,22 +8,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_auth::Authorized;
-use liftbridge_metadata_raft::{CreateStream, ReplicaCount};
+use liftbridge_metadata_raft::ReplicaCount;
 use liftbridge_partition::{Publish, PublishError, PublishReply};
-use liftbridge_types::{AckPolicy, Message, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{AckPolicy, Message};
 use thiserror::Error;
 
 use crate::broker::Broker;
 use crate::cluster::ClusterMember;
 use crate::publish::Publisher;
+use crate::streams::internal::{AUDIT, is_reserved, was_free};
 use crate::streams::own_streams::make_own_stream;
-use crate::streams::reserved::{AUDIT, is_reserved, was_free};
 
-/// How many replicas the stream has. In a smaller cluster, every broker has one.
-const REPLICAS: u32 = 3;
-const RETENTION: Duration = Duration::from_hours(30 * 24);
-/// Clients without a login can cause records. They must not be able to fill the disks.
-const RETENTION_BYTES: u64 = 4 << 30;
 /// How long the stream's creation and the acknowledgements may take together.
 const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -59,7 +54,7 @@ impl ClusterMember {
 impl Broker {
     /// Whether the servers' own `__audit` exists. A user's stream of that name does not count.
     pub fn has_audit_stream(&self) -> bool {
-        self.node.member.is_stream_own(AUDIT) == Some(true)
+        self.node.member.is_stream_own(AUDIT.name) == Some(true)
     }
 
     /// Whether a stream belongs to the servers, or will when they create it.
@@ -73,9 +68,9 @@ impl Broker {
     /// See [`AuditStreamError`]. Some of the lines may be stored even so.
     pub async fn publish_audit(&self, lines: &[Vec<u8>]) -> Result<(), AuditStreamError> {
         let publishing = async {
-            let made = make_own_stream(&self.node, self.audit_stream()).await;
+            let made = make_own_stream(&self.node, AUDIT.definition(self.node.replicas.clock.now())).await;
             made.map_err(|error| AuditStreamError::NotCreated(error.to_string()))?;
-            match self.node.member.is_stream_own(AUDIT) {
+            match self.node.member.is_stream_own(AUDIT.name) {
                 Some(true) => Ok(self.publish_lines(lines).await?),
                 Some(false) => Err(AuditStreamError::Taken),
                 None => Err(AuditStreamError::NotCreated("this server has not heard of it".to_owned())),
@@ -85,7 +80,8 @@ impl Broker {
     }
 
     async fn publish_lines(&self, lines: &[Vec<u8>]) -> Result<(), PublishError> {
-        let (mut publisher, mut outcomes, stream) = (Publisher::new(self.clone()), Vec::new(), Arc::<str>::from(AUDIT));
+        let (mut publisher, mut outcomes, stream) =
+            (Publisher::new(self.clone()), Vec::new(), Arc::<str>::from(AUDIT.name));
         for line in lines {
             let (reply, outcome) = PublishReply::one();
             outcomes.push(outcome);
@@ -107,33 +103,13 @@ impl Broker {
         }
         Ok(())
     }
-
-    fn audit_stream(&self) -> CreateStream {
-        CreateStream {
-            name: StreamName::new(AUDIT).expect("it is a legal name"),
-            // The servers' streams do not listen on their subjects.
-            subject: Subject::new(AUDIT).expect("it is a legal subject"),
-            group: None,
-            partitions: 1,
-            replicas: ReplicaCount::UpTo(REPLICAS),
-            overrides: SettingOverrides {
-                retention_max_age: Some(RETENTION),
-                retention_max_bytes: Some(RETENTION_BYTES),
-                retention_max_messages: Some(0),
-                compact_enabled: Some(false),
-                auto_pause_time: Some(Duration::ZERO),
-                optimistic_concurrency_control: Some(false),
-                ..SettingOverrides::default()
-            },
-            at: self.node.replicas.clock.now(),
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use liftbridge_commitlog::MemoryVolume;
-    use liftbridge_types::{BrokerId, PartitionId};
+    use liftbridge_metadata_raft::CreateStream;
+    use liftbridge_types::{BrokerId, PartitionId, Timestamp};
 
     use super::*;
     use crate::config::BrokerConfig;
@@ -145,18 +121,18 @@ mod tests {
     }
 
     async fn next_offset(broker: &Broker) -> u64 {
-        let publishing = broker.publish_own(AUDIT, PartitionId::default(), Message::default(), AckPolicy::All);
+        let publishing = broker.publish_own(AUDIT.name, PartitionId::default(), Message::default(), AckPolicy::All);
         publishing.await.unwrap().offset.get()
     }
 
     async fn delete(broker: &Broker) -> Result<(), ChangeStreamError> {
-        broker.delete_stream(Authorized::internal(DeleteStream { name: AUDIT.to_owned() })).await
+        broker.delete_stream(Authorized::internal(DeleteStream { name: AUDIT.name.to_owned() })).await
     }
 
     #[tokio::test]
     async fn the_first_lines_create_the_stream_and_no_client_deletes_it() {
         let broker = start().await;
-        assert!(!broker.has_audit_stream() && broker.is_servers_stream(AUDIT));
+        assert!(!broker.has_audit_stream() && broker.is_servers_stream(AUDIT.name));
         broker.publish_audit(&[b"one".to_vec(), b"two".to_vec()]).await.unwrap();
         assert!(broker.has_audit_stream());
         assert_eq!(next_offset(&broker).await, 2);
@@ -167,10 +143,10 @@ mod tests {
     #[tokio::test]
     async fn a_users_stream_of_an_earlier_version_is_not_taken_over() {
         let broker = start().await;
-        let users = CreateStream { replicas: ReplicaCount::Exactly(1), ..broker.audit_stream() };
+        let users = CreateStream { replicas: ReplicaCount::Exactly(1), ..AUDIT.definition(Timestamp::EPOCH) };
         make_own_stream(&broker.node, users).await.unwrap();
         assert!(matches!(broker.publish_audit(&[b"one".to_vec()]).await, Err(AuditStreamError::Taken)));
-        assert!(!broker.has_audit_stream() && !broker.is_servers_stream(AUDIT));
+        assert!(!broker.has_audit_stream() && !broker.is_servers_stream(AUDIT.name));
         assert_eq!(next_offset(&broker).await, 0);
         delete(&broker).await.unwrap();
         broker.publish_audit(&[b"one".to_vec()]).await.unwrap();

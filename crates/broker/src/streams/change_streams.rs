@@ -13,8 +13,8 @@ use liftbridge_types::{PartitionId, SettingOverrides, StreamName};
 use crate::broker::Broker;
 use crate::errors::{ChangeStreamError, CreateStreamError, MinimumAboveReplicas, NotAgreed};
 use crate::requests::{AlterStream, CreateStream, DeleteStream, PauseStream, ReplicationFactor, SetStreamReadonly};
+use crate::streams::internal::{is_reserved, was_free};
 use crate::streams::local_streams::LocalStream;
-use crate::streams::reserved::{is_reserved, was_free};
 
 impl Broker {
     /// Creates a stream. Returns when its partitions take publishes, including those that come through an attached

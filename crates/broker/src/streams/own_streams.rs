@@ -6,31 +6,13 @@ use std::time::Duration;
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::{Command, CreateStream, Part, ProposeError, Rejection};
 use liftbridge_partition::{Publish, PublishError, PublishOutcome, PublishReply};
-use liftbridge_types::{AckPolicy, LeaderEpoch, Message, PartitionId, SettingOverrides, Subject};
+use liftbridge_types::{AckPolicy, LeaderEpoch, Message, PartitionId, Subject};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::node::Node;
 use crate::publish::Burst;
 use crate::streams::local_streams::LocalPartition;
-
-/// Segments of a table are small, because a new leader reads the whole partition, and only sealed segments are
-/// compacted.
-const TABLE_SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
-
-/// The settings of a stream that keeps the newest value of each key for ever, whatever the server's defaults are.
-pub(crate) fn table_settings() -> SettingOverrides {
-    SettingOverrides {
-        retention_max_bytes: Some(0),
-        retention_max_messages: Some(0),
-        retention_max_age: Some(Duration::ZERO),
-        segment_max_bytes: Some(TABLE_SEGMENT_BYTES),
-        compact_enabled: Some(true),
-        auto_pause_time: Some(Duration::ZERO),
-        optimistic_concurrency_control: Some(false),
-        ..SettingOverrides::default()
-    }
-}
 
 /// The subject of a stream that belongs to the servers, `NAMESPACE.KIND`. `None` if the namespace cannot be part of
 /// a subject.

@@ -47,7 +47,7 @@ struct RestoredPartition {
 }
 
 pub(super) async fn read(plan: &Plan) -> Result<Positions, ArchiveCallError> {
-    let stored = read_table(plan, CURSORS).await?.into_iter().filter_map(|(key, value)| {
+    let stored = read_table(plan, CURSORS.name).await?.into_iter().filter_map(|(key, value)| {
         let (CursorName { cursor, stream, partition }, position, id) = stored_cursor::decode(&key, &value)?;
         Some((CataloguedCursor { cursor, stream, partition, position }, id))
     });
@@ -99,11 +99,11 @@ impl Positions {
             Some((CursorName { cursor: old.cursor, stream, partition: old.partition }, position, stream_id))
         });
         let restored: Vec<_> = restored.collect();
-        match broker.agreed(CURSORS).map(|stream| stream.partitions.len()) {
+        match broker.agreed(CURSORS.name).map(|stream| stream.partitions.len()) {
             Some(count) => {
                 let records =
                     restored.iter().map(|(name, position, id)| stored_cursor::encode(name, *position, *id, count));
-                publish(&broker, CURSORS, records.collect()).await?;
+                publish(&broker, CURSORS.name, records.collect()).await?;
             }
             None if restored.is_empty() => {}
             None => notes

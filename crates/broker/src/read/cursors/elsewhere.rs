@@ -95,7 +95,7 @@ impl CursorCalls<'_> {
 
     /// The leader of the partition that keeps a cursor, and the partition, as far as this server knows.
     pub(super) fn keeper_of(self, name: &CursorName) -> Option<(BrokerId, PartitionId)> {
-        let cursors = self.node.replicas.streams.get(CURSORS)?;
+        let cursors = self.node.replicas.streams.get(CURSORS.name)?;
         let partition = cursors.partitions.get(name.kept_in(cursors.partitions.len()))?;
         Some((partition.leader()?, partition.route().partition))
     }
@@ -105,7 +105,7 @@ impl CursorCalls<'_> {
         if !self.node.member.lifecycle.is_running() {
             return None;
         }
-        self.node.replicas.hear_of_stream(CURSORS).await;
+        self.node.replicas.hear_of_stream(CURSORS.name).await;
         self.keeper_of(name).filter(|(keeper, _)| *keeper != self.node.member.id)
     }
 

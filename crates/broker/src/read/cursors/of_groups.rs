@@ -104,7 +104,7 @@ impl CursorCalls<'_> {
     /// The positions of groups in existing streams that this broker keeps, `count_max` at most.
     pub(crate) async fn positions_of_groups(self, count_max: usize) -> KeptPositions {
         let (streams, mut kept) = (&self.node.replicas.streams, KeptPositions::default());
-        let Some(cursors) = streams.get(CURSORS) else { return kept };
+        let Some(cursors) = streams.get(CURSORS.name) else { return kept };
         kept.is_read = vec![false; cursors.partitions.len()];
         for (led, is_read) in cursors.partitions.iter().zip(&mut kept.is_read) {
             if led.leading_replica().is_none() {
@@ -129,7 +129,7 @@ impl CursorCalls<'_> {
     /// Finds and stores the position at which a group begins to read a partition that this broker leads.
     pub(crate) async fn correct_position(self, correction: PositionCorrection) -> StoredPosition {
         // No `__cursors`, no positions.
-        if self.node.replicas.streams.get(CURSORS).is_none() {
+        if self.node.replicas.streams.get(CURSORS.name).is_none() {
             return StoredPosition::Nowhere;
         }
         let Some(name) = self.name_of(&correction) else { return StoredPosition::Unknown };

@@ -23,7 +23,6 @@ use tokio::time::Instant;
 use super::errors::CursorError;
 use super::keeper::{CursorKeeper, LedLog};
 use crate::shared_tables::{SharedTable, TableUse};
-use crate::streams::CURSORS;
 
 pub(crate) const CURSOR_MEMORY: SharedTable = SharedTable {
     label: "cursors",
@@ -178,7 +177,7 @@ impl CursorPartition {
                         self.keeper().pass_damage(next);
                     } else {
                         // The records are lost for good, and requests for cursors have to go on.
-                        tracing::error!(%partition, first = %start, %last, "cursors that were set at these offsets of `{CURSORS}` are lost: a reader without a newer \
+                        tracing::error!(%partition, first = %start, %last, "cursors that were set at these offsets of `__cursors` are lost: a reader without a newer \
                              cursor returns to its previous one, or starts over");
                         self.keeper().reach(next);
                     }

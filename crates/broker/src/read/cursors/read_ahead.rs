@@ -9,7 +9,7 @@ use crate::streams::{CURSORS, LocalPartition, LocalStream};
 /// request for a cursor does not have to wait for that.
 pub(crate) fn read_ahead(node: &Arc<Node>, stream: &LocalStream, partition: &LocalPartition) {
     let replica = partition.leading_replica().filter(|replica| !replica.is_paused());
-    let Some(replica) = replica.filter(|_| stream.name.as_str() == CURSORS).cloned() else { return };
+    let Some(replica) = replica.filter(|_| stream.name.as_str() == CURSORS.name).cloned() else { return };
     let cursors = node.cursors.partition((stream.id, partition.route().partition));
     tokio::spawn(async move {
         if let Err(error) = cursors.catch_up(&replica).await {

@@ -16,7 +16,7 @@ from observing.clients import call
 from server import DEADLINE, run, wait_until
 
 PLANTED = "<img src=x onerror=alert(1)>"
-PAGES = Path(__file__).parents[2] / "crates/server-api/src/http/console/pages"
+PAGES = Path(__file__).parents[2] / "crates/http/src/console/pages"
 LOGINS = {"auth.required": "true", "auth.superusers": "user:root", "auth.bootstrap.user": "root:root-secret"}
 ROOT = {"LIFTBRIDGE_USER": "root", "LIFTBRIDGE_PASSWORD": "root-secret"}
 CLIENT = httpx.Client(timeout=DEADLINE, headers={"Connection": "close"})

@@ -10,34 +10,16 @@
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
+use std::process::ExitCode;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
-use clap::Parser as _;
 use libfuzzer_sys::fuzz_target;
 use liftbridge_auth::{Password, Rule, UserWrite, Verifiers};
 use liftbridge_client::{Client, NewStream};
 use socket2::{Domain, Socket, Type};
 use tokio::signal::unix::{SignalKind, signal};
-
-use server::{arguments, config, descriptors, diagnostics, flags, logging, master_keys, process, signals, systemd};
-
-/// The server is a program and no library, so its source is compiled in.
-#[path = "../../bins/liftbridged/src"]
-#[allow(dead_code, unused_imports, reason = "its `main` is left out")]
-mod server {
-    pub(crate) mod arguments;
-    pub(crate) mod config;
-    pub(crate) mod descriptors;
-    pub(crate) mod diagnostics;
-    pub(crate) mod flags;
-    pub(crate) mod logging;
-    pub(crate) mod master_keys;
-    pub(crate) mod process;
-    pub(crate) mod signals;
-    pub(crate) mod systemd;
-}
 
 /// A listener, and how an input becomes the bytes for it.
 struct Door {
@@ -153,10 +135,9 @@ fn start_server() -> [SocketAddr; 5] {
     let file = data.with_extension("yaml");
     std::fs::write(&file, lines + SETTINGS).unwrap();
     let words = ["liftbridged", "--data-dir", data.to_str().unwrap(), "--config", file.to_str().unwrap()];
-    let arguments = arguments::Arguments::parse_from(words);
+    let words = words.map(str::to_owned);
     std::thread::spawn(move || {
-        let (config, listed) = arguments.configure().unwrap_or_else(|mistakes| panic!("{}", mistakes[0]));
-        process::run(config, listed, arguments).unwrap_or_else(|error| panic!("{error}"));
+        assert_eq!(liftbridge_server::run(words), ExitCode::SUCCESS);
         // A signal has stopped the server, and the fuzzer did not get it.
         std::process::exit(0);
     });

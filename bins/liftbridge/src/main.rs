@@ -7,7 +7,7 @@ mod manuals;
 mod reference;
 mod server;
 // `liftbridged` parses its flags itself. This program only needs them for completion scripts.
-#[path = "../../liftbridged/src/flags.rs"]
+#[path = "../../../crates/server/src/flags.rs"]
 mod server_flags;
 
 use std::process::ExitCode;

@@ -92,8 +92,9 @@ pub use publish::{
 pub use read::{
     Circumstances, ConnectionId, Coordinator, CursorError, CursorKeeper, CursorName, Fetch, FetchAssignments,
     FetchAssignmentsError, FetchCursor, FetchError, FetchGoal, Fetched, FoundCursor, GroupAssignment, GroupDescription,
-    GroupMemberDescription, GroupPlace, GroupReaders, JoinGroup, JoinGroupError, LeaveGroup, LeaveGroupError, LedLog,
-    ReaderPlace, ReportCoordinator, ReportCoordinatorError, SetCursor, StreamOutline, Subscription,
+    GroupMemberDescription, GroupPlace, GroupReaders, InvalidCursorName, JoinGroup, JoinGroupError, LeaveGroup,
+    LeaveGroupError, LedLog, ReaderPlace, ReportCoordinator, ReportCoordinatorError, SetCursor, StreamOutline,
+    Subscription,
 };
 pub use reports::{
     CommittedRanges, GroupLag, GroupStream, KafkaGroupSize, RATE_INTERVAL, RELEASE, ServerReport, StreamUse,

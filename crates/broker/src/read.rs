@@ -9,8 +9,8 @@ mod subscription;
 
 pub(crate) use cursors::CURSOR_MEMORY;
 pub use cursors::{
-    Circumstances, ConnectionId, CursorError, CursorKeeper, CursorName, FetchCursor, FoundCursor, GroupPlace, LedLog,
-    SetCursor,
+    Circumstances, ConnectionId, CursorError, CursorKeeper, CursorName, FetchCursor, FoundCursor, GroupPlace,
+    InvalidCursorName, LedLog, SetCursor,
 };
 pub(crate) use cursors::{Cursors, KeptPositions, make_cursors_stream, read_ahead, stored_cursor};
 pub use fetching::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};

@@ -141,7 +141,7 @@ struct Reception {
 impl Reception {
     async fn accept(self: Arc<Self>, listener: usize, socket: TcpListener) {
         let admit = |stream, peer| self.admit(stream, listener, peer);
-        self.context.stopping.run_until_cancelled(self.entrance.accept_each(&socket, admit)).await;
+        self.context.stopping.run_until_cancelled(self.entrance.accept_each("kafka", &socket, admit)).await;
     }
 
     fn admit(self: &Arc<Self>, stream: TcpStream, listener: usize, peer: SocketAddr) {

@@ -113,15 +113,19 @@ impl Entrance {
 
     /// Hands each new connection of a socket to `receive`, until the future is dropped.
     ///
-    /// All listeners together take turns like one user. So a burst of connections does not hold up the clients that
-    /// are connected already.
-    pub async fn accept_each(&self, socket: &TcpListener, mut receive: impl FnMut(TcpStream, SocketAddr)) {
+    /// All listeners with the same lanes take turns like one user. So a burst of connections does not hold up the
+    /// clients that are connected already. `listener` is the name for the log.
+    pub async fn accept_each(
+        &self,
+        listener: &str,
+        socket: &TcpListener,
+        mut receive: impl FnMut(TcpStream, SocketAddr),
+    ) {
         let accepting = async {
             loop {
                 match socket.accept().await {
                     Ok((stream, peer)) => receive(stream, peer),
                     Err(error) => {
-                        let listener = socket.local_addr().ok().map(tracing::field::display);
                         tracing::warn!(listener, %error, "cannot accept a connection");
                         sleep(ACCEPT_RETRY).await;
                     }
@@ -325,6 +329,29 @@ mod tests {
 
     fn is_pushed_out(place: &Place) -> bool {
         place.until_pushed_out().now_or_never().is_some()
+    }
+
+    #[tokio::test]
+    async fn other_tasks_run_between_the_connections_of_a_burst() {
+        let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let burst =
+            Vec::from_iter((0..32).map(|_| std::net::TcpStream::connect(socket.local_addr().unwrap()).unwrap()));
+        let (turns, (tell, mut told)) = (Arc::new(Mutex::new(0_u64)), tokio::sync::mpsc::unbounded_channel());
+        let seen = Arc::clone(&turns);
+        tokio::spawn(async move {
+            entrance(true).accept_each("test", &socket, |_, _| tell.send(*seen.lock()).unwrap()).await;
+        });
+        tokio::spawn(async move {
+            loop {
+                *turns.lock() += 1;
+                end_turn().await;
+            }
+        });
+        let mut counts = Vec::new();
+        while counts.len() < burst.len() {
+            counts.push(told.recv().await.unwrap());
+        }
+        assert!(counts.is_sorted_by(|before, after| before < after), "{counts:?}");
     }
 
     #[test]

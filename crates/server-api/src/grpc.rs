@@ -15,7 +15,6 @@ mod call_memory;
 mod client_metadata;
 pub(crate) mod convert;
 mod cursors;
-mod deadline;
 mod delivery_guard;
 mod field_count;
 mod flatbuffers;
@@ -42,6 +41,5 @@ mod watched_body;
 mod wire_fields;
 
 pub use convert::activity_event;
-pub(crate) use deadline::deadline;
 pub(crate) use serve::GrpcServer;
 pub(crate) use service::ApiService;

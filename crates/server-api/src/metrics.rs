@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use metrics::{Histogram, Unit, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use liftbridge_listener::Counted;
+use metrics::{Histogram, Unit, describe_gauge, describe_histogram, gauge, histogram};
 use tonic::Code;
 
 /// The time from a request to its answer. For a subscription, the time until it has started. For `PublishAsync`, the
@@ -12,48 +13,17 @@ use tonic::Code;
 pub(crate) const REQUEST_LATENCY_SECONDS: &str = "liftbridge_request_latency_seconds";
 /// The same in milliseconds.
 pub(crate) const REQUEST_LATENCY_MS: &str = "liftbridge_request_latency_ms";
-/// Connections that are open. Label: `listener`, `grpc`, `http` or `peer`.
-pub(crate) const CONNECTIONS: &str = "liftbridge_connections";
-/// Connections that were turned away. Labels: `listener`; `reason`, `limit`, `handshake_failed` or `handshake_timeout`.
-pub(crate) const CONNECTIONS_REFUSED: &str = "liftbridge_connections_refused_total";
 /// Open `PublishAsync` and `Append` calls.
 pub(crate) const PUBLISH_STREAMS: &str = "liftbridge_publish_streams";
-
-/// Rows of HTTP requests. Labels: `format`; `outcome`, which is `published`, `bad`, or `failed` for a good row that was
-/// not acknowledged.
-pub(crate) const HTTP_ROWS: &str = "liftbridge_http_rows_total";
-/// Bytes of the bodies of HTTP requests. Label: `stage`, `received` or `decompressed`.
-pub(crate) const HTTP_BODY_BYTES: &str = "liftbridge_http_body_bytes_total";
-pub(crate) const HTTP_EXPANDED: &str = "liftbridge_http_expansion_refused_total";
-/// Open event streams and WebSockets. Label: `kind`, `events` or `websocket`.
-pub(crate) const HTTP_READERS: &str = "liftbridge_http_readers";
-
-/// Messages to other servers that were dropped. Label: `reason`, which is `down` when there is no connection and
-/// `full` when too much is waiting already.
-pub(crate) const PEER_MESSAGES_DROPPED: &str = "liftbridge_peer_messages_dropped_total";
-/// Invalid messages from other servers.
-pub(crate) const PEER_MESSAGES_MALFORMED: &str = "liftbridge_peer_messages_malformed_total";
-/// Failed authentications between servers, on either side. The other server had a wrong secret, a certificate for
-/// another name, or a certificate that no authority of the cluster has signed.
-pub(crate) const PEER_GREETINGS_REFUSED: &str = "liftbridge_peer_greetings_refused_total";
 
 /// The label `rpc` for messages of `PublishAsync`.
 pub(crate) const PUBLISH_ASYNC: &str = "PublishAsync";
 
 /// Registers a description of each metric.
-pub(crate) fn describe() {
+pub fn describe_metrics() {
     describe_histogram!(REQUEST_LATENCY_SECONDS, Unit::Seconds, "Time from a request to its answer.");
     describe_histogram!(REQUEST_LATENCY_MS, Unit::Milliseconds, "Time from a request to its answer, in milliseconds.");
-    describe_gauge!(CONNECTIONS, "Open connections, by listener.");
-    describe_counter!(CONNECTIONS_REFUSED, "Connections turned away, by listener and reason.");
     describe_gauge!(PUBLISH_STREAMS, "Open PublishAsync and Append calls.");
-    describe_counter!(HTTP_ROWS, "Rows of HTTP requests, by format and outcome.");
-    describe_counter!(HTTP_EXPANDED, "HTTP bodies that were refused because they expand too far.");
-    describe_counter!(HTTP_BODY_BYTES, Unit::Bytes, "Bytes of HTTP request bodies, before and after decompression.");
-    describe_gauge!(HTTP_READERS, "Open event streams and WebSockets.");
-    describe_counter!(PEER_MESSAGES_DROPPED, "Messages to other servers that were dropped, by reason.");
-    describe_counter!(PEER_MESSAGES_MALFORMED, "Messages of other servers that make no sense.");
-    describe_counter!(PEER_GREETINGS_REFUSED, "Other servers that were not believed.");
 }
 
 /// Records the duration of a request.
@@ -111,36 +81,9 @@ impl Drop for StoredLatency {
     }
 }
 
-/// Increases a gauge by one until it is dropped.
-#[derive(Debug)]
-pub(crate) struct Counted(metrics::Gauge);
-
-impl Counted {
-    /// Counts an open connection of this listener.
-    pub(crate) fn connection(listener: &'static str) -> Self {
-        Self::new(gauge!(CONNECTIONS, "listener" => listener))
-    }
-
-    /// Counts an open `PublishAsync` or `Append` call.
-    pub(crate) fn publish_stream() -> Self {
-        Self::new(gauge!(PUBLISH_STREAMS))
-    }
-
-    /// Counts an open event stream or WebSocket.
-    pub(crate) fn http_reader(kind: &'static str) -> Self {
-        Self::new(gauge!(HTTP_READERS, "kind" => kind))
-    }
-
-    fn new(gauge: metrics::Gauge) -> Self {
-        gauge.increment(1.0);
-        Self(gauge)
-    }
-}
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        self.0.decrement(1.0);
-    }
+/// Counts an open `PublishAsync` or `Append` call.
+pub(crate) fn count_publish_stream() -> Counted {
+    Counted::new(gauge!(PUBLISH_STREAMS))
 }
 
 /// The name of a status code, in lower case.
@@ -163,5 +106,29 @@ pub(crate) fn code_name(code: Code) -> &'static str {
         Code::Unavailable => "unavailable",
         Code::DataLoss => "data_loss",
         Code::Unauthenticated => "unauthenticated",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_diagnostics::MetricsPage;
+
+    use super::*;
+
+    #[test]
+    fn latency_is_counted_in_seconds_and_in_milliseconds_by_call_and_code() {
+        let (recorder, page) = MetricsPage::with_recorder();
+        metrics::with_local_recorder(&recorder, || {
+            request_finished("Publish", Code::Ok, Duration::from_millis(3));
+        });
+        let page = page.render();
+        for line in [
+            "liftbridge_request_latency_seconds_bucket{rpc=\"Publish\",code=\"ok\",le=\"0.005\"} 1",
+            "liftbridge_request_latency_seconds_bucket{rpc=\"Publish\",code=\"ok\",le=\"0.0025\"} 0",
+            "liftbridge_request_latency_ms_bucket{rpc=\"Publish\",code=\"ok\",le=\"5\"} 1",
+            "liftbridge_request_latency_ms_count{rpc=\"Publish\",code=\"ok\"} 1",
+        ] {
+            assert!(page.lines().any(|found| found == line), "{line} in\n{page}");
+        }
     }
 }

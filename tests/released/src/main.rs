@@ -10,7 +10,7 @@ mod metrics;
 mod protobuf;
 mod routes;
 mod rust_api;
-#[path = "../../../bins/liftbridged/src/flags.rs"]
+#[path = "../../../crates/server/src/flags.rs"]
 mod server_flags;
 mod settings;
 mod source_files;
@@ -87,7 +87,7 @@ fn interfaces(root: &Path, arguments: &Arguments) -> Result<Vec<Interface>, Fail
     };
     let mut flags = command_lines::facts(&[server_flags::Arguments::command(), liftbridge_admin::Arguments::command()]);
     command_lines::add_listed_commands(&mut flags, "liftbridge", &printed("liftbridge", "--help")?);
-    let openapi = source_files::read(&root.join("crates/server-api/src/http/openapi.json"))?;
+    let openapi = source_files::read(&root.join("crates/http/src/openapi.json"))?;
     let mut interfaces = vec![
         Interface { name: "protobuf", facts: protobuf::facts(&root.join("proto"))? },
         Interface { name: "flags", facts: flags },

@@ -93,6 +93,6 @@ mod tests {
     #[test]
     fn only_source_outside_of_the_tests_gets_a_type_check() {
         assert!(is_test(Path::new("conformance/kafka/brokers.py")));
-        assert!(!is_test(Path::new("crates/server-api/src/http/console/pages/latest.js")));
+        assert!(!is_test(Path::new("crates/http/src/console/pages/latest.js")));
     }
 }

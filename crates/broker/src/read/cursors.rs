@@ -46,7 +46,7 @@ pub(crate) use of_groups::KeptPositions;
 pub(crate) use partition::{CURSOR_MEMORY, Cursors};
 pub(crate) use read_ahead::read_ahead;
 pub use replaying::ConnectionId;
-pub use requests::{CursorName, FetchCursor, FoundCursor, SetCursor};
+pub use requests::{CursorName, FetchCursor, FoundCursor, InvalidCursorName, SetCursor};
 pub(crate) use stream::make_cursors_stream;
 
 /// How often a waiting request looks whether a restore has ended.

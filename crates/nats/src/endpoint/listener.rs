@@ -70,7 +70,7 @@ impl Reception {
         tokio::select! {
             biased;
             () = terms.until_stopping() => {}
-            () = self.entrance.accept_each(&listener, |stream, address| self.receive(stream, address, &tasks)) => {}
+            () = self.entrance.accept_each("nats", &listener, |stream, address| self.receive(stream, address, &tasks)) => {}
         }
     }
 

@@ -15,6 +15,7 @@ use liftbridge_broker::{
     Acked, AppendBatches, BatchPublisher, Duplicate, EncodedBatch, PublishError, PublishOutcome, PublishedBatch,
 };
 use liftbridge_gate::{Delay, Need, Pass, Refusal, RefusalKind};
+use liftbridge_listener::Counted;
 use liftbridge_proto::v1::{AppendRequest, AppendResponse};
 use liftbridge_types::{Offset, Stamp};
 use tokio::sync::{mpsc, oneshot};
@@ -25,7 +26,7 @@ use tonic::{Code, Status};
 use super::admission::Call;
 use super::request_messages::RequestMessages;
 use super::{ApiService, convert, status};
-use crate::metrics::{Counted, StoredLatency, request_finished};
+use crate::metrics::{StoredLatency, count_publish_stream, request_finished};
 
 /// The name of the call in metrics.
 const APPEND: &str = "Append";
@@ -54,7 +55,7 @@ impl ApiService {
             under_way_bytes: 0,
             end: None,
             stored: StoredLatency::of(APPEND),
-            _counted: Counted::publish_stream(),
+            _counted: count_publish_stream(),
             service: self.clone(),
         };
         // A task, because other streams on the subject must get each stored batch, even if the client is gone.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::{HeaderMap, Request, Response};
 use liftbridge_gate::{Caller, Refusal, Visitor};
+use liftbridge_listener::{CountedAnswer, Turn, WhenFull, call_bytes};
 use liftbridge_pool::{Claim, Full};
 use parking_lot::Mutex;
 use tonic::body::Body;
@@ -13,7 +14,6 @@ use super::publishing_route::{APPEND_PATH, PUBLISH_ASYNC_PATH};
 use super::read::READ_PATH;
 use super::request_body::{Count, CountedBody, Keeps};
 use super::status;
-use crate::counted_answer::{CountedAnswer, Turn, WhenFull, call_bytes};
 
 /// How the messages of a call come and go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

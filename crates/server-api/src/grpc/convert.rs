@@ -14,6 +14,7 @@ mod producers;
 mod publish;
 mod subscribe;
 
+use liftbridge_broker::InvalidCursorName;
 use liftbridge_types::{
     ATOMIC_MESSAGES_MAX, InvalidCompression, InvalidName, InvalidSetting, InvalidStamp, InvalidStreamCompression,
     InvalidSubject, InvalidSyncPolicy, NAME_BYTES_MAX, UnknownSetting,
@@ -61,6 +62,8 @@ pub(crate) enum InvalidRequest {
     UnknownSetting(#[from] UnknownSetting),
     #[error(transparent)]
     Stamp(#[from] InvalidStamp),
+    #[error(transparent)]
+    CursorName(#[from] InvalidCursorName),
     #[error("a batch has 1 to {ATOMIC_MESSAGES_MAX} messages, and this one has {count}")]
     BatchCount { count: usize },
     #[error("Group is {bytes} bytes long, the limit is {NAME_BYTES_MAX}")]
@@ -83,8 +86,6 @@ pub(crate) enum InvalidRequest {
     ConsumerId,
     #[error("No {field} provided")]
     Missing { field: &'static str },
-    #[error("{field} is {bytes} bytes long, the limit is {limit}")]
-    TooLong { field: &'static str, bytes: usize, limit: usize },
 }
 
 /// Refuses a required text that is empty.

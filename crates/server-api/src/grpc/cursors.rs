@@ -1,13 +1,14 @@
 //! The calls that set and fetch cursors.
 
 use liftbridge_auth::Limit;
+use liftbridge_listener::deadline;
 use liftbridge_proto::api;
 use liftbridge_types::group_of_cursor;
 use tonic::Status;
 
 use super::admission::{Call, admit, patience_of_call};
 use super::serve::connection_id;
-use super::{ApiService, convert, deadline, status};
+use super::{ApiService, convert, status};
 
 impl ApiService {
     pub(super) async fn on_set_cursor(

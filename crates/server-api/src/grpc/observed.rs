@@ -1,13 +1,13 @@
 //! The span of a call, and its line in the log if it is slow.
 
 use liftbridge_gate::Caller;
+use liftbridge_listener::carried;
 use liftbridge_trace::{Kind, Span, slow};
 use liftbridge_types::span_attributes as names;
 use tokio::time::Instant;
 use tonic::{Code, Request, Status};
 
 use crate::metrics::code_name;
-use crate::trace_headers::carried;
 
 /// The calls that get a span. A subscription's span ends when it has begun.
 const TRACED: [&str; 3] = ["Publish", "PublishToSubject", "Subscribe"];

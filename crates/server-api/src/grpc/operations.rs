@@ -7,6 +7,7 @@ use liftbridge_broker::{
     DescribedServer, DescribedServers, FinalizeUpgrade, NamedProducer, OperationError, ReleaseNames, SetMaintenance,
     UpgradeState,
 };
+use liftbridge_diagnostics::ShownSetting;
 use liftbridge_gate::Need;
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::operations_server::Operations;
@@ -16,7 +17,6 @@ use tonic::{Request, Response, Status};
 use super::admission::{Call, ask};
 use super::service::unary;
 use super::{ApiService, status};
-use crate::diagnostics::ShownSetting;
 
 const DIAGNOSE: Need<'static> = Need::on_cluster(Action::Diagnose);
 /// The most bytes of the metrics page in an answer.

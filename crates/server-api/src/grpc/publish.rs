@@ -5,6 +5,7 @@ use std::time::Duration;
 use liftbridge_auth::Limit;
 use liftbridge_broker::{AckInbox, Acked, Publish, PublishError, PublishOutcome, PublishReply};
 use liftbridge_gate::{Caller, Governed};
+use liftbridge_listener::{StoredContext, deadline};
 use liftbridge_proto::api;
 use liftbridge_types::{AckPolicy, duration_text};
 use tokio::sync::oneshot;
@@ -13,9 +14,7 @@ use tonic::Status;
 
 use super::admission::{Call, admit, patience_of_publish};
 use super::convert::{InvalidRequest, ReplyTo};
-use super::deadline::deadline;
 use super::{ApiService, convert, status};
-use crate::trace_headers::StoredContext;
 
 /// How long a publish waits for its outcome if the caller has set no deadline. Some client libraries set none and
 /// would wait forever. This is longer than it takes to replace a lost leader (2 s), and as long as the Go and Rust

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use liftbridge_broker::{Publisher, QueuedOutcome, ReplyQueue};
+use liftbridge_listener::Counted;
 use liftbridge_proto::{ANSWER_WITHIN, MESSAGES_TAKEN};
 use liftbridge_types::AckPolicy;
 use slab::Slab;
@@ -28,7 +29,7 @@ use tonic::{Request, Status};
 use super::admission::Call;
 use super::request_messages::RequestMessages;
 use super::{ApiService, convert, status};
-use crate::metrics::{Counted, PUBLISH_ASYNC, StoredLatency, request_finished};
+use crate::metrics::{PUBLISH_ASYNC, StoredLatency, count_publish_stream, request_finished};
 pub(super) use answer::Answer;
 pub(super) use encoder::AnswerEncoder;
 use intake::{Intake, IntakeEnd, PendingReply};
@@ -80,7 +81,7 @@ impl ApiService {
             refused: VecDeque::new(),
             has_stood_back: false,
             waits: Some(self.lifetime.publishes.token()),
-            _counted: Counted::publish_stream(),
+            _counted: count_publish_stream(),
         })
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use liftbridge_broker::{PublishError, SubjectOutcome, SubjectRefusal, SubjectReply};
+use liftbridge_listener::{StoredContext, deadline};
 use liftbridge_proto::api;
 use liftbridge_types::AckPolicy;
 use tokio::sync::oneshot;
@@ -10,10 +11,8 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::admission::{Call, admit};
-use super::deadline::deadline;
 use super::publish::{ack_inbox, in_time};
 use super::{ApiService, convert, status};
-use crate::trace_headers::StoredContext;
 
 /// The broker waits this much longer for an outcome than the caller does. So if no stream is on the subject, the call
 /// ends at the caller's deadline and not with an error of the broker.

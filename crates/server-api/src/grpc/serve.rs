@@ -12,6 +12,7 @@ use hyper_util::rt::TokioIo;
 use liftbridge_auth::TOKEN_ROOM_BYTES;
 use liftbridge_broker::ConnectionId;
 use liftbridge_gate::{Caller, Door, Gate, Visitor};
+use liftbridge_listener::{CallExecutor, Connection, Hold, Http2Bounds, Lifetime, PING_INTERVAL, PING_TIME_MAX, Serve};
 use liftbridge_pool::Place;
 use liftbridge_proto::api::api_server::ApiServer;
 use liftbridge_proto::v1::access_server::AccessServer;
@@ -41,12 +42,6 @@ use super::read::{READ_PATH, serve_read};
 use super::socket::Socket;
 use super::subscribe::SubscribeRoute;
 use super::{ApiService, flatbuffers, status};
-use crate::connection::Connection;
-use crate::http2::{CallExecutor, Http2Bounds};
-use crate::lifetime::Lifetime;
-use crate::listener::Serve;
-use crate::ping_watch::{PING_INTERVAL, PING_TIME_MAX};
-use crate::valve::Hold;
 
 /// How many calls one connection may have at the same time. A Go client has one connection to a server, and calls
 /// above this limit silently wait. So the limit allows all subscriptions that a server accepts by default, and other

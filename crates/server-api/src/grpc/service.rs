@@ -5,14 +5,13 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use liftbridge_broker::Broker;
+use liftbridge_diagnostics::Inspector;
 use liftbridge_gate::Gate;
+use liftbridge_listener::Lifetime;
 use liftbridge_proto::api::api_server::Api;
 use liftbridge_proto::{THROTTLED_MS, api};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
-
-use crate::diagnostics::Inspector;
-use crate::lifetime::Lifetime;
 
 /// The answer type of a call that another service handles.
 type Never<T> = futures_util::stream::Pending<Result<T, Status>>;
@@ -44,7 +43,7 @@ impl ApiService {
 /// Runs `handler` on the request within the caller's deadline, and records its duration under the name of the call.
 macro_rules! unary {
     ($self:ident.$handler:ident($request:ident) as $rpc:literal) => {{
-        let deadline = $crate::grpc::deadline(&$request)?;
+        let deadline = liftbridge_listener::deadline(&$request)?;
         let service = $self.answering_by(deadline);
         let observed = $crate::grpc::observed::Observed::begin($rpc, &$request);
         let call =

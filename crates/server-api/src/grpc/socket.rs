@@ -10,13 +10,12 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use liftbridge_listener::ValveHandle;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use gathered_writes::GatheredWrites;
 use joined_frames::FrameJoiner;
-
-use crate::valve::ValveHandle;
 
 /// The connection as the HTTP/2 library sees it. Its flushes take effect through the [`Flusher`].
 pub(super) struct Socket<C> {

@@ -8,8 +8,6 @@ use liftbridge_commitlog::MemoryVolume;
 use liftbridge_proto::api::api_client::ApiClient;
 use liftbridge_proto::api::{AckPolicy, CreateStreamRequest, Message, PublishRequest, SubscribeRequest};
 use liftbridge_types::BrokerId;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
@@ -22,7 +20,7 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// Lets a server answer for a broker, behind an open gate.
 pub(crate) async fn serve_broker(server: &mut Server, broker: &Broker) {
     server.config.gate.attach(broker, liftbridge_audit::AuditLog::off());
-    server.serve(broker.clone()).await;
+    server.serve(broker).await;
 }
 
 pub(crate) struct Fixture {
@@ -94,51 +92,13 @@ pub(crate) async fn bind() -> Server {
     bind_with(None).await
 }
 
-#[derive(Debug)]
-struct NoProcess;
-
-impl crate::Diagnostics for NoProcess {
-    fn settings(&self) -> Vec<crate::ShownSetting> {
-        Vec::new()
-    }
-
-    fn set_log_levels(&self, _: &[String], _: Duration) -> Result<(), String> {
-        Err("there is no log".to_owned())
-    }
-
-    fn log(&self, _: Duration) -> String {
-        String::new()
-    }
-
-    fn process(&self) -> String {
-        String::new()
-    }
-
-    fn files(&self) -> String {
-        String::new()
-    }
-
-    fn processor_time(&self) -> Option<Duration> {
-        None
-    }
-
-    fn show_metrics(&self) {}
-}
-
 pub(crate) async fn bind_with(tls: Option<Arc<Tls>>) -> Server {
     let config = ServerConfig {
         grpc_address: "127.0.0.1:0".to_owned(),
-        http_address: Some("127.0.0.1:0".to_owned()),
-        http_connections_max: 16,
-        http_api: Some(HttpApiConfig { origins: Vec::new(), body_bytes_max: 64 << 20 }),
-        http_tls: if tls.is_some() { HttpTls::Mutual } else { HttpTls::None },
         tls,
         connections_max: 16,
         message_bytes_max: MESSAGE_BYTES_MAX,
-        metrics: MetricsPage::detached(),
-        diagnostics: Arc::new(NoProcess),
-        console: None,
-        are_metrics_open: false,
+        inspector: Inspector::detached(),
         gate: Gate::new(liftbridge_gate::GateConfig::default()),
         local_socket: None,
     };
@@ -169,14 +129,4 @@ pub(crate) fn patient<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.set_timeout(PATIENCE);
     request
-}
-
-/// The answer to a GET request, with its head.
-pub(crate) async fn get(address: SocketAddr, path: &str) -> String {
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    answer
 }

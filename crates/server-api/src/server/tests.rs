@@ -1,5 +1,6 @@
 use std::collections::HashMap;
 
+use liftbridge_listener::REFUSED_TIME;
 use liftbridge_proto::MESSAGES_TAKEN;
 use liftbridge_proto::api::ack::Error as AckError;
 use liftbridge_proto::api::api_client::ApiClient;
@@ -21,9 +22,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::lifetime::REFUSED_TIME;
-
-use super::testing::{Fixture, MESSAGE_BYTES_MAX, PATIENCE, bind, get, message, patient, stream};
+use super::testing::{Fixture, MESSAGE_BYTES_MAX, PATIENCE, message, patient, stream};
 use super::*;
 
 mod stopping;
@@ -393,24 +392,6 @@ async fn a_client_that_vanishes_leaves_nothing_behind() {
         tokio::task::yield_now().await;
     }
     drop(connected);
-}
-
-#[tokio::test]
-async fn http_says_whether_the_process_lives_and_whether_it_is_ready() {
-    let server = bind().await;
-    let address = server.http_address().unwrap();
-    assert!(get(address, "/health").await.starts_with("HTTP/1.1 200"));
-    let starting = get(address, "/ready").await;
-    assert!(starting.starts_with("HTTP/1.1 503") && starting.contains("the broker is starting"), "{starting}");
-    server.stop(PATIENCE).await;
-
-    let fixture = Fixture::start().await;
-    let address = fixture.server.http_address().unwrap();
-    let ready = get(address, "/ready").await;
-    assert!(ready.starts_with("HTTP/1.1 200") && ready.ends_with("{\"ready\":true}\n"), "{ready}");
-    assert!(get(address, "/metrics").await.starts_with("HTTP/1.1 200"));
-    assert!(get(address, "/nowhere").await.starts_with("HTTP/1.1 404"));
-    fixture.stop().await;
 }
 
 /// Opens connections until only the place of the fixture's own client is left.

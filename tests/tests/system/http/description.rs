@@ -8,9 +8,8 @@ use serde_json::Value;
 use super::client::{Answer, get};
 use super::{Site, list, text};
 
-static DESCRIPTION: LazyLock<Value> = LazyLock::new(|| {
-    serde_json::from_str(include_str!("../../../../crates/server-api/src/http/openapi.json")).unwrap()
-});
+static DESCRIPTION: LazyLock<Value> =
+    LazyLock::new(|| serde_json::from_str(include_str!("../../../../crates/http/src/openapi.json")).unwrap());
 
 /// Asserts that the description has the status, the type and the body of an answer, if it has the operation.
 pub(super) fn check_answer(method: &Method, path: &str, answer: &Answer) {

@@ -2,11 +2,34 @@
 
 use bytes::Bytes;
 use liftbridge_auth::Owner;
-use liftbridge_types::StreamId;
+use liftbridge_types::{StreamId, group_of_cursor};
 
 use super::record::{clients_key, key, partition_of};
 use super::replaying::ConnectionId;
 use crate::requests::GroupReader;
+
+/// The longest name of a cursor, and of the stream in which it is a position. A group's cursor includes the name of
+/// the group.
+const NAME_BYTES_MAX: usize = 256;
+
+/// Why no cursor can have a name. `field` is the field of the API that is wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidCursorName {
+    /// A part of the name is empty.
+    #[error("No {field} provided")]
+    Missing {
+        /// The field.
+        field: &'static str,
+    },
+    /// A part of the name is too long.
+    #[error("{field} is {bytes} bytes long, the limit is {NAME_BYTES_MAX}")]
+    TooLong {
+        /// The field.
+        field: &'static str,
+        /// Its length.
+        bytes: usize,
+    },
+}
 
 /// The name of a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +44,24 @@ pub struct CursorName {
 }
 
 impl CursorName {
+    /// The same name, if a cursor can have it.
+    ///
+    /// # Errors
+    /// When a part of it is empty or too long.
+    pub fn checked(self) -> Result<Self, InvalidCursorName> {
+        for (field, text) in [("stream", &self.stream), ("cursorId", &self.cursor)] {
+            match text.len() {
+                0 => return Err(InvalidCursorName::Missing { field }),
+                1..=NAME_BYTES_MAX => {}
+                bytes => return Err(InvalidCursorName::TooLong { field, bytes }),
+            }
+        }
+        match group_of_cursor(&self.cursor) {
+            Some("") => Err(InvalidCursorName::Missing { field: "groupId" }),
+            _ => Ok(self),
+        }
+    }
+
     /// The key of its records. No two cursors have the same key.
     pub fn key(&self) -> Bytes {
         key(&self.cursor, &self.stream, self.partition)

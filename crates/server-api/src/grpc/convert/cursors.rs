@@ -2,14 +2,10 @@
 
 use liftbridge_broker::{ConnectionId, CursorName, FetchCursor, FoundCursor, SetCursor};
 use liftbridge_proto::api;
-use liftbridge_types::{StreamId, group_of_cursor};
+use liftbridge_types::StreamId;
 
+use super::InvalidRequest;
 use super::subscribe::group_reader;
-use super::{InvalidRequest, required};
-
-/// The longest name of a cursor, and of the stream in which it is a position. A group's cursor includes the name of
-/// the group.
-const CURSOR_BYTES_MAX: usize = 256;
 
 /// Reads a request to set a cursor.
 pub(crate) fn set_cursor(
@@ -38,16 +34,7 @@ pub(crate) fn found_cursor(found: FoundCursor) -> api::FetchCursorResponse {
 }
 
 fn name(stream: String, partition: i32, cursor: String) -> Result<CursorName, InvalidRequest> {
-    for (field, text) in [("stream", &stream), ("cursorId", &cursor)] {
-        required(field, text)?;
-        if text.len() > CURSOR_BYTES_MAX {
-            return Err(InvalidRequest::TooLong { field, bytes: text.len(), limit: CURSOR_BYTES_MAX });
-        }
-    }
-    if let Some(group) = group_of_cursor(&cursor) {
-        required("groupId", group)?;
-    }
-    Ok(CursorName { cursor, stream, partition })
+    Ok(CursorName { cursor, stream, partition }.checked()?)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use futures_util::stream;
 use liftbridge_broker::PublishError;
+use liftbridge_diagnostics::MetricsPage;
 use liftbridge_proto::api::api_client::ApiClient;
 use liftbridge_proto::api::{AckPolicy, PublishRequest};
 use liftbridge_proto::{MAY_BE_STORED, MESSAGES_TAKEN};
@@ -9,7 +10,6 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::grpc::status;
-use crate::metrics_page::MetricsPage;
 use crate::server::testing::{Fixture, PATIENCE};
 
 fn message(ack_policy: AckPolicy) -> PublishRequest {

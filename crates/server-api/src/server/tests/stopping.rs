@@ -1,14 +1,15 @@
 use liftbridge_broker::BrokerConfig;
 use liftbridge_commitlog::MemoryVolume;
+use liftbridge_http::{HttpConfig, HttpListener, HttpTls};
+use liftbridge_listener::FAREWELL_TIME_MAX;
 use liftbridge_types::BrokerId;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 use tonic::body::Body;
 use tower::ServiceExt;
 
-use crate::lifetime::FAREWELL_TIME_MAX;
 use crate::server::testing::bind_with;
-use crate::testing::Authority;
+use liftbridge_listener::testing::Authority;
 
 use super::*;
 
@@ -62,10 +63,27 @@ async fn serve(tls: Option<Arc<Tls>>) -> Server {
     server
 }
 
+/// An HTTP listener that stops with the server.
+async fn bind_http(Server { config, lifetime, .. }: &Server) -> HttpListener {
+    let config = HttpConfig {
+        address: "127.0.0.1:0".to_owned(),
+        connections_max: 16,
+        api: None,
+        console: None,
+        certificates: config.tls.clone(),
+        tls: if config.tls.is_some() { HttpTls::Mutual } else { HttpTls::None },
+        message_bytes_max: config.message_bytes_max,
+        inspector: Arc::clone(&config.inspector),
+        are_metrics_open: false,
+        gate: config.gate.clone(),
+    };
+    HttpListener::bind(config, lifetime).await.unwrap()
+}
+
 async fn connect(server: &Server, to: To) -> TcpStream {
     let address = match to {
         To::Grpc => server.grpc_address(),
-        To::Http => server.http_address().unwrap(),
+        To::Http => bind_http(server).await.address(),
     };
     TcpStream::connect(address).await.unwrap()
 }
@@ -73,8 +91,9 @@ async fn connect(server: &Server, to: To) -> TcpStream {
 /// Sends some bytes, and stays connected while the server stops.
 async fn check_stop(server: Server, to: To, mut client: impl AsyncWrite + Unpin, sent: &[u8], time_max: Duration) {
     client.write_all(sent).await.unwrap();
-    // The tasks of two listeners and of this connection. The connection's task reads as soon as all other tasks wait.
-    while server.lifetime.tasks.len() < 3 {
+    // The tasks of the listeners and of this connection. The connection's task reads as soon as all other tasks wait.
+    let listener_count = if matches!(to, To::Http) { 2 } else { 1 };
+    while server.lifetime.tasks.len() <= listener_count {
         tokio::task::yield_now().await;
     }
     for _ in 0..100 {
@@ -135,8 +154,8 @@ async fn a_call_that_has_not_arrived_is_told_that_the_server_stops() {
     });
     let calling =
         tokio::spawn(async move { ApiClient::new(publish).publish_async(tokio_stream::pending()).await.map(drop) });
-    // The tasks of two listeners, of the connection and of the call.
-    while fixture.server.lifetime.tasks.len() < 4 {
+    // The tasks of the listener, of the connection and of the call.
+    while fixture.server.lifetime.tasks.len() < 3 {
         tokio::task::yield_now().await;
     }
     fixture.server.begin_stop().await;

@@ -1,0 +1,148 @@
+//! What a page can change. Each change needs the same rights as in the API, and gets the same audit record.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use liftbridge_auth::{Action, Limit};
+use liftbridge_broker::{
+    CreateStream, CreateStreamError, DeleteStream, PauseStream, Publish, PublishError, PublishReply, ReplicationFactor,
+    SetMaintenance, SetStreamReadonly,
+};
+use liftbridge_gate::Need;
+use liftbridge_types::{AckPolicy, Header, Message, SettingOverrides, StreamName, Subject};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout};
+
+use super::call::{Call, failed, read, unknown};
+use super::groups;
+use crate::publish::partition_of_key;
+use crate::refusal::Refusal;
+
+/// The most bytes of a request, besides its message.
+const REQUEST_BYTES_MAX: usize = 64 * 1024;
+const ACK_PATIENCE: Duration = Duration::from_secs(10);
+/// With three replicas, a stream works on and loses nothing when one server fails.
+const REPLICAS_DEFAULT: u32 = 3;
+
+#[derive(Deserialize)]
+struct NewStream {
+    name: String,
+    partitions: u32,
+    /// `None` = three, or every server of a smaller cluster.
+    replicas: Option<u32>,
+}
+
+/// A stream or a server, and the state that it should get.
+#[derive(Deserialize)]
+struct Switch {
+    name: String,
+    #[serde(default)]
+    on: bool,
+}
+
+/// A message. All its bytes are in base64.
+#[derive(Deserialize)]
+struct Written {
+    partition: Option<u32>,
+    key: Option<String>,
+    headers: Vec<(String, String)>,
+    value: String,
+    waits_for_all: bool,
+}
+
+pub(super) async fn change(call: &Call<'_>, name: &str, body: Body) -> Result<Value, Refusal> {
+    match name {
+        "publish" => return publish(call, body).await,
+        "move" => return groups::move_group(call, read(body, REQUEST_BYTES_MAX).await?).await,
+        "create" => create(call, read(body, REQUEST_BYTES_MAX).await?).await?,
+        _ => switch(call, name, read(body, REQUEST_BYTES_MAX).await?).await?,
+    }
+    Ok(json!({}))
+}
+
+async fn create(call: &Call<'_>, NewStream { name, partitions, replicas }: NewStream) -> Result<(), Refusal> {
+    let Call { broker, caller, .. } = call;
+    // Only servers that are up are listed, so two of them may be a cluster of three. One server has a majority only if
+    // it is the whole cluster.
+    let is_alone =
+        || call.ask(Action::FetchMetadata).is_ok_and(|question| broker.describe_brokers(&question).len() == 1);
+    let mut count = replicas.unwrap_or_else(|| if is_alone() { 1 } else { REPLICAS_DEFAULT });
+    loop {
+        let create = CreateStream {
+            name: StreamName::new(&name).map_err(failed)?,
+            subject: Subject::new(&name).map_err(failed)?,
+            group: None,
+            partitions,
+            replication_factor: ReplicationFactor::Count(count),
+            overrides: SettingOverrides::default(),
+        };
+        match caller.change(create, |it| broker.create_stream(it)).await? {
+            Err(CreateStreamError::TooManyReplicas { .. }) if replicas.is_none() && count > 1 => count -= 1,
+            created => return created.map(drop).map_err(failed),
+        }
+    }
+}
+
+async fn switch(
+    Call { broker, caller, .. }: &Call<'_>,
+    what: &str,
+    Switch { name, on }: Switch,
+) -> Result<(), Refusal> {
+    let partitions = Vec::new();
+    match what {
+        "delete" => caller.change(DeleteStream { name }, |it| broker.delete_stream(it)).await?.map_err(failed),
+        "pause" => {
+            let pause = PauseStream { name, partitions, resume_all: false };
+            caller.change(pause, |it| broker.pause_stream(it)).await?.map_err(failed)
+        }
+        "readonly" => {
+            let set = SetStreamReadonly { name, partitions, readonly: on };
+            caller.change(set, |it| broker.set_stream_readonly(it)).await?.map_err(failed)
+        }
+        "maintenance" => {
+            let set = SetMaintenance { server: name, is_on: on };
+            caller.change(set, |it| broker.admin().set_maintenance(it)).await?.map_err(failed)
+        }
+        _ => Err(unknown()),
+    }
+}
+
+async fn publish(call: &Call<'_>, body: Body) -> Result<Value, Refusal> {
+    let (Call { console, broker, caller, .. }, name) = (call, call.text("stream"));
+    // The right comes first, so that only a client that may publish makes the server hold a large body.
+    let question = caller.ask(Need::on(Action::Publish, name))?;
+    let stream = broker.outline(&question, name).await.map_err(|error| Refusal::of_stream(name, &error))?;
+    let written: Written = read(body, 2 * console.api.message_bytes_max + REQUEST_BYTES_MAX).await?;
+    let bytes = |text: &String| STANDARD.decode(text).map(Bytes::from).map_err(failed);
+    let header = |(name, value): &(String, String)| Ok(Header { name: name.clone().into(), value: bytes(value)? });
+    let message = Message {
+        key: written.key.as_ref().map(bytes).transpose()?,
+        value: bytes(&written.value)?,
+        headers: written.headers.iter().map(header).collect::<Result<_, Refusal>>()?,
+    };
+    let partition = written.partition.or_else(|| partition_of_key(&message, &stream)).unwrap_or_default();
+    let policy = if written.waits_for_all { AckPolicy::All } else { AckPolicy::Leader };
+    caller.wait_for_turn(Limit::Produce, message.payload_bytes() as u64, Some(ACK_PATIENCE)).await?;
+    let publish = caller.admit(Publish::new(name.into(), partition.cast_signed(), message, policy))?;
+    let (_waits, began, (reply, outcome)) =
+        (console.api.lifetime.publishes.token(), Instant::now(), PublishReply::one());
+    let stored = timeout(ACK_PATIENCE, async {
+        broker.publish(publish, reply).await;
+        outcome.await.unwrap_or(Err(PublishError::Closed))
+    });
+    let acked = stored
+        .await
+        .map_err(|_| Refusal::unacknowledged("no ack has come in time"))?
+        .map_err(|it| Refusal::from(&it))?;
+    let milliseconds = began.elapsed().as_secs_f64() * 1000.0;
+    Ok(json!({
+        "partition": partition,
+        "offset": acked.offset.to_string(),
+        "duplicate": acked.duplicate.is_some(),
+        "milliseconds": milliseconds,
+    }))
+}

@@ -1,0 +1,136 @@
+//! The overview, the servers and the log.
+
+use std::time::Duration;
+
+use liftbridge_auth::{Action, Resource};
+use liftbridge_broker::{
+    ClusterDescription, MemberDescription, MemberState, RATE_INTERVAL, Reported, ServerReport, TrafficRates,
+    TroubledPage, TroubledPartition, WARNING_PREFIX,
+};
+use liftbridge_types::BrokerId;
+use serde_json::{Value, json};
+
+use super::call::Call;
+use crate::refusal::Refusal;
+
+/// How many partitions in trouble the overview names.
+const WORST_COUNT: usize = 5;
+/// How many lines of the log the page shows.
+const LOG_LINES: usize = 500;
+
+async fn survey(call: &Call<'_>) -> Result<(ClusterDescription, Vec<(BrokerId, Reported)>), Refusal> {
+    let (question, page) = (call.ask(Action::ClusterStatus)?, TroubledPage { skipped: 0, count_max: WORST_COUNT });
+    let reports = call.broker.admin().survey(&question, false).await;
+    Ok((
+        call.broker.admin().describe_cluster(&question, page, |name| call.caller.sees(Resource::stream(name))),
+        reports,
+    ))
+}
+
+pub(super) async fn overview(call: &Call<'_>) -> Result<Value, Refusal> {
+    let (cluster, reports) = survey(call).await?;
+    let (counts, count) =
+        (cluster.counts, |count: usize, what| (count > 0).then(|| format!("Partitions {what}: {count}.")));
+    let outages = [
+        (cluster.controller.is_none() || cluster.is_cut_off)
+            .then(|| "This server hears from no controller.".to_owned()),
+        count(counts.leaderless, "without a leader"),
+    ];
+    let mut reasons: Vec<String> = outages.into_iter().flatten().collect();
+    let is_unavailable = !reasons.is_empty();
+    reasons.extend(count(counts.at_minimum, "at or below their minimum of in-sync replicas"));
+    reasons.extend(count(counts.under_replicated, "that lack in-sync replicas"));
+    let mut warnings = Vec::new();
+    for (id, reported) in &reports {
+        reasons.extend(reported.is_err().then(|| format!("Server {id} does not answer.")));
+        for trouble in reported.iter().flatten().flat_map(|report| &report.troubles) {
+            match trouble.strip_prefix(WARNING_PREFIX) {
+                Some(warning) => warnings.push(format!("Server {id}: {warning}.")),
+                None => reasons.push(format!("Server {id}: {trouble}.")),
+            }
+        }
+    }
+    let health = if is_unavailable {
+        "unavailable"
+    } else if reasons.is_empty() {
+        "healthy"
+    } else {
+        "degraded"
+    };
+    let rates = summed(reports.iter().filter_map(|(_, reported)| reported.as_ref().ok()?.as_ref()));
+    let series = |of: fn(&TrafficRates) -> f64| Vec::from_iter(rates.iter().map(of));
+    let worst = |it: &TroubledPartition| {
+        let trouble = if it.trouble.is_leaderless {
+            "no leader".to_owned()
+        } else {
+            format!("{} of {} replicas in sync", it.in_sync.len(), it.replicas.len())
+        };
+        json!({ "stream": it.stream.as_str(), "partition": it.partition.get(), "trouble": trouble })
+    };
+    Ok(json!({
+        "health": health,
+        "reasons": reasons,
+        "warnings": warnings,
+        "servers": cluster.members.len(),
+        "streams": counts.streams,
+        "partitions": counts.partitions,
+        "worst": Vec::from_iter(cluster.troubled.iter().map(worst)),
+        "interval": RATE_INTERVAL.as_secs(),
+        "messages_in": series(|it| it.messages_in),
+        "bytes_in": series(|it| it.bytes_in),
+        "messages_out": series(|it| it.messages_out),
+        "bytes_out": series(|it| it.bytes_out),
+    }))
+}
+
+/// The rates of all servers together, newest first.
+fn summed<'a>(reports: impl Iterator<Item = &'a ServerReport>) -> Vec<TrafficRates> {
+    let mut sums = Vec::new();
+    for report in reports {
+        sums.resize(sums.len().max(report.rates.len()), TrafficRates::default());
+        for (sum, rates) in sums.iter_mut().zip(report.rates.iter().rev()) {
+            sum.messages_in += rates.messages_in;
+            sum.bytes_in += rates.bytes_in;
+            sum.messages_out += rates.messages_out;
+            sum.bytes_out += rates.bytes_out;
+        }
+    }
+    sums
+}
+
+pub(super) async fn servers(call: &Call<'_>) -> Result<Value, Refusal> {
+    let (cluster, reports) = survey(call).await?;
+    let server = |MemberDescription { id, state, is_voter, registration, .. }: &MemberDescription| {
+        let report = reports.iter().find(|(of, _)| of == id).and_then(|(_, reported)| reported.as_ref().ok()?.as_ref());
+        let (known, state) = (
+            registration.as_ref(),
+            match state {
+                MemberState::Live => "live",
+                MemberState::Fenced => "not heard of",
+                MemberState::Joining => "joining",
+                MemberState::Leaving => "leaving",
+            },
+        );
+        json!({
+            "id": id.as_str(),
+            "state": state,
+            "votes": is_voter,
+            "controller": cluster.controller.as_ref() == Some(id),
+            "address": known.map(|it| format!("{}:{}", it.host, it.port)),
+            "maintenance": known.is_some_and(|it| it.is_in_maintenance),
+            "keeps": known.map(|it| it.hosted_count),
+            "leads": known.map(|it| it.led_count),
+            "release": report.map(|it| &it.release),
+            "disk_free": report.and_then(|it| it.disk_free_bytes),
+            "disk_size": report.and_then(|it| it.disk_size_bytes),
+        })
+    };
+    Ok(json!({ "level": cluster.feature_level, "servers": Vec::from_iter(cluster.members.iter().map(server)) }))
+}
+
+/// The newest lines of this server's log.
+pub(super) fn log(call: &Call<'_>) -> Result<Value, Refusal> {
+    call.ask(Action::Diagnose)?;
+    let log = call.console.inspector.process.log(Duration::MAX);
+    Ok(json!({ "lines": Vec::from_iter(log.lines().rev().take(LOG_LINES)) }))
+}

@@ -1,0 +1,222 @@
+//! Messages: a page of a search, the live view, and one whole value.
+
+use std::convert::Infallible;
+use std::mem::take;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::{StreamExt as _, stream};
+use liftbridge_broker::{Record, record_bytes};
+use liftbridge_types::TimeText;
+use memchr::memmem;
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
+
+use super::call::Call;
+use crate::parameters::header_text;
+use crate::read::{Item, Position, ReadRequest, Reader};
+use crate::refusal::{Code, Refusal};
+
+/// A page is full at this many messages, or bytes.
+const PAGE_MESSAGES_MAX: usize = 100;
+const PAGE_BYTES_TARGET: usize = 512 * 1024;
+/// A search stops after reading this many bytes, or after this time. The page can go on from there.
+const SEARCH_BYTES_MAX: usize = 64 * 1024 * 1024;
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
+/// How much of a message is shown.
+const VALUE_BYTES_MAX: usize = 64 * 1024;
+const NAME_BYTES_MAX: usize = 1024;
+const HEADERS_MAX: usize = 64;
+/// The live view sends this many messages a second, and counts the others.
+const LIVE_MESSAGES_PER_SECOND: usize = 50;
+/// The least time between two events of the live view.
+const EVENT_INTERVAL: Duration = Duration::from_millis(200);
+/// After this time without a message, the live view sends its position. That keeps proxies from closing it.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The conditions of a search. An empty one is always met.
+struct Filter {
+    key: String,
+    text: String,
+    header: String,
+}
+
+impl Filter {
+    fn of(call: &Call<'_>) -> Self {
+        let [key, text, header] = ["key", "text", "header"].map(|name| call.text(name).to_owned());
+        Self { key, text, header }
+    }
+
+    fn passes(&self, record: &Record) -> bool {
+        let (name, value) =
+            self.header.split_once('=').map_or((&*self.header, None), |(name, value)| (name, Some(value)));
+        let mut headers = record.headers.iter();
+        (self.key.is_empty() || record.key.as_deref() == Some(self.key.as_bytes()))
+            && (name.is_empty() || headers.any(|it| it.name == name && value.is_none_or(|value| it.value == value)))
+            && memmem::find(&record.value, self.text.as_bytes()).is_some()
+    }
+}
+
+async fn open(call: &Call<'_>, from: &str) -> Result<Reader, Refusal> {
+    Reader::open(&call.console.api, &ReadRequest::new(call.head, call.text("stream"), call.number("partition")?, from)?)
+        .await
+}
+
+/// The next messages that pass the filter, and the offsets that were searched. `from=end` shows the newest ones.
+pub(super) async fn search(call: &Call<'_>) -> Result<Value, Refusal> {
+    let (from, filter) = (call.text("from"), Filter::of(call));
+    let mut reader = open(call, if from == "end" { "new" } else { from }).await?;
+    if from == "end" {
+        reader.step_back(PAGE_MESSAGES_MAX as u64 / 2);
+    }
+    reader.stop_at_present_end();
+    let (start, deadline) = (reader.position().clone(), Instant::now() + SEARCH_TIME_MAX);
+    let (mut found, mut found_bytes, mut read_bytes, mut is_at_end) = (Vec::new(), 0, 0, false);
+    while found.len() < PAGE_MESSAGES_MAX && found_bytes < PAGE_BYTES_TARGET && read_bytes < SEARCH_BYTES_MAX {
+        match reader.take_item() {
+            Some((partition, Item::Message(record))) => {
+                read_bytes += record_bytes(&record);
+                if filter.passes(&record) {
+                    found_bytes += record_bytes(&record).min(VALUE_BYTES_MAX * 3);
+                    found.push((record.time, view(partition, &record)));
+                }
+            }
+            Some((_, Item::Gap(_))) => {}
+            None if Instant::now() >= deadline => break,
+            None => match timeout_at(deadline, reader.fill()).await.unwrap_or(Ok(true))? {
+                true => {}
+                false => {
+                    is_at_end = reader.trouble().is_none();
+                    break;
+                }
+            },
+        }
+    }
+    found.sort_by_key(|(time, _)| *time);
+    let ranges = (start.first_partition..).zip(start.offsets.iter().zip(&reader.position().offsets));
+    let searched = ranges.filter(|(_, (from, to))| from < to);
+    let searched = searched.map(
+        |(partition, (from, to))| json!({ "partition": partition, "from": from.to_string(), "to": to.to_string() }),
+    );
+    Ok(json!({
+        "messages": Vec::from_iter(found.into_iter().map(|(_, view)| view)), "searched": Vec::from_iter(searched),
+        "next": text_of(reader.position()), "at_end": is_at_end, "trouble": reader.trouble().map(|it| &it.error),
+    }))
+}
+
+/// New messages as Server-Sent Events. The id of an event is the position after it, so the page resumes without a gap.
+pub(super) async fn live(call: &Call<'_>) -> Result<Response, Refusal> {
+    let (views, owner) = (&call.console.live_views, Some(call.caller.owner()));
+    let place = views.try_take(owner, 1).ok_or_else(|| views.refuse(owner))?;
+    let resumed = Some(header_text(&call.head.headers, "last-event-id")).filter(|id| !id.is_empty());
+    let reader = open(call, resumed.unwrap_or(call.text("from"))).await?;
+    let (filter, second) = (Filter::of(call), Instant::now());
+    let mut live = Box::new(Live { reader, filter, second, taken: 0, messages: Vec::new(), skipped: 0 });
+    let first = live.event();
+    let rest = stream::unfold((live, place), async |(mut live, place)| {
+        live.gather().await.ok()?;
+        Some((live.event(), (live, place)))
+    });
+    let events =
+        stream::iter([first]).chain(rest.take_until(call.console.api.lifetime.stopping.clone().cancelled_owned()));
+    let headers = [("content-type", "text/event-stream"), ("x-accel-buffering", "no")];
+    Ok((headers, Body::from_stream(events.map(Ok::<_, Infallible>))).into_response())
+}
+
+struct Live {
+    reader: Reader,
+    filter: Filter,
+    /// When the present second began, and how many messages were taken in it.
+    second: Instant,
+    taken: usize,
+    /// The content of the next event.
+    messages: Vec<Value>,
+    skipped: u64,
+}
+
+impl Live {
+    /// Reads until the next event is due.
+    async fn gather(&mut self) -> Result<(), Refusal> {
+        let began = Instant::now();
+        loop {
+            let has_news = !self.messages.is_empty() || self.skipped > 0;
+            let due = began + if has_news { EVENT_INTERVAL } else { HEARTBEAT_INTERVAL };
+            // On a busy stream the wait is always ready, and would never time out.
+            if Instant::now() >= due || timeout_at(due, self.reader.wait()).await.ok().transpose()?.is_none() {
+                return Ok(());
+            }
+            self.take_items();
+        }
+    }
+
+    fn take_items(&mut self) {
+        if self.second.elapsed() >= Duration::from_secs(1) {
+            (self.second, self.taken) = (Instant::now(), 0);
+        }
+        while let Some((partition, item)) = self.reader.take_item() {
+            match item {
+                Item::Message(record) if self.filter.passes(&record) => {
+                    self.taken += 1;
+                    match self.taken {
+                        ..=LIVE_MESSAGES_PER_SECOND => self.messages.push(view(partition, &record)),
+                        _ => self.skipped += 1,
+                    }
+                }
+                Item::Message(_) | Item::Gap(_) => {}
+            }
+        }
+    }
+
+    fn event(&mut self) -> String {
+        let data = json!({ "messages": take(&mut self.messages), "skipped": take(&mut self.skipped) });
+        format!("data: {data}\nid: {}\n\n", text_of(self.reader.position()))
+    }
+}
+
+/// The whole value of one message, as a file.
+pub(super) async fn download(call: &Call<'_>) -> Result<Response, Refusal> {
+    let mut reader = open(call, call.text("offset")).await?;
+    reader.fill().await?;
+    match reader.take_item() {
+        Some((_, Item::Message(record))) if record.offset.to_string() == call.text("offset") => {
+            let name = format!("attachment; filename=\"message-{}.bin\"", record.offset);
+            let headers =
+                [(header::CONTENT_TYPE, "application/octet-stream".to_owned()), (header::CONTENT_DISPOSITION, name)];
+            Ok((headers, record.value).into_response())
+        }
+        _ => Err(reader
+            .trouble()
+            .cloned()
+            .unwrap_or_else(|| Refusal::new(Code::NotFound, "the message is not there any more"))),
+    }
+}
+
+fn view(partition: u32, record: &Record) -> Value {
+    let bytes = |bytes: &[u8], most: usize| {
+        json!({
+            "base64": STANDARD.encode(&bytes[..bytes.len().min(most)]),
+            "size": bytes.len(),
+        })
+    };
+    let headers =
+        record.headers.iter().take(HEADERS_MAX).map(|it| [&it.name, &it.value].map(|part| bytes(part, NAME_BYTES_MAX)));
+    json!({
+        "partition": partition,
+        "offset": record.offset.to_string(),
+        "time": String::from_utf8_lossy(TimeText::from(record.time).as_bytes()),
+        "key": record.key.as_ref().map(|key| bytes(key, NAME_BYTES_MAX)),
+        "value": bytes(&record.value, VALUE_BYTES_MAX),
+        "headers": Vec::from_iter(headers),
+        "header_count": record.headers.len(),
+    })
+}
+
+fn text_of(position: &Position) -> String {
+    let mut text = Vec::new();
+    position.write(&mut text);
+    String::from_utf8_lossy(&text).into_owned()
+}

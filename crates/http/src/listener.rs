@@ -1,0 +1,96 @@
+//! The HTTP listener as the main program uses it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use liftbridge_broker::Broker;
+use liftbridge_diagnostics::Inspector;
+use liftbridge_gate::{Door, Gate};
+use liftbridge_listener::{BindError, Lifetime, Listener, ListenerConfig, Protocol, Tls};
+use tokio::sync::SetOnce;
+
+use crate::console::{Console, ConsoleConfig};
+use crate::context::{Api, HttpApiConfig};
+use crate::serve::{HttpServer, HttpState, HttpTls, REFUSAL};
+
+/// The address of the HTTP listener, what it offers, and its limits.
+#[derive(Clone, Debug)]
+pub struct HttpConfig {
+    /// `host:port`. With port 0 the system chooses one.
+    pub address: String,
+    /// How many connections there may be at the same time.
+    pub connections_max: usize,
+    /// The routes for publishing and reading; `None` = it serves only health and metrics.
+    pub api: Option<HttpApiConfig>,
+    /// The web console; `None` = there is none.
+    pub console: Option<ConsoleConfig>,
+    /// The server's certificates, if it has any.
+    pub certificates: Option<Arc<Tls>>,
+    /// How the listener uses them.
+    pub tls: HttpTls,
+    /// How many bytes the key, value and headers of one message may have together.
+    pub message_bytes_max: usize,
+    /// What operators can learn about the process.
+    pub inspector: Arc<Inspector>,
+    /// Whether `/metrics` needs no right.
+    pub are_metrics_open: bool,
+    /// What every request passes. It must be attached to the broker before [`HttpListener::serve`].
+    pub gate: Gate,
+}
+
+/// A running HTTP listener.
+#[derive(Debug)]
+pub struct HttpListener {
+    address: SocketAddr,
+    backend: Arc<SetOnce<Broker>>,
+}
+
+impl HttpListener {
+    /// Binds the address, and answers health and metrics from now on. It stops with `lifetime`.
+    ///
+    /// # Errors
+    /// When the server cannot listen on the address.
+    pub async fn bind(config: HttpConfig, lifetime: &Lifetime) -> Result<Self, BindError> {
+        let HttpConfig { tls, message_bytes_max, inspector, are_metrics_open, gate, .. } = config;
+        let is_encrypted = tls != HttpTls::None;
+        let listener_config = ListenerConfig {
+            name: "http",
+            protocol: Protocol::Http { takes_certificates: tls == HttpTls::Mutual },
+            entrance: gate.entrance(Door::Http, config.connections_max),
+            takes_turns: true,
+            refusal: REFUSAL,
+            tls: config.certificates.filter(|_| is_encrypted),
+        };
+        let listener = Listener::bind(&config.address, listener_config).await?;
+        let bound = Self { address: listener.address(), backend: Arc::default() };
+        let is_on_loopback = bound.address.ip().is_loopback();
+        let new_api =
+            |config| Api::new(config, message_bytes_max, is_on_loopback, Arc::clone(&bound.backend), lifetime.clone());
+        let console = config.console.map(|config| {
+            let api = new_api(HttpApiConfig::default());
+            Console::new(config, api, (is_on_loopback, is_encrypted), gate.clone(), Arc::clone(&inspector))
+        });
+        let state = HttpState {
+            backend: Arc::clone(&bound.backend),
+            lifetime: lifetime.clone(),
+            inspector,
+            gate,
+            are_metrics_open,
+            catch_up: Arc::default(),
+        };
+        let server = HttpServer::new(state, config.api.map(new_api), console, tls);
+        lifetime.tasks.spawn(listener.run(lifetime.clone(), server));
+        Ok(bound)
+    }
+
+    /// The address that was bound, with its real port.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Answers for this broker from now on.
+    pub fn serve(&self, broker: &Broker) {
+        // A second call has the same broker, so ignore the error.
+        let _ = self.backend.set(broker.clone());
+    }
+}

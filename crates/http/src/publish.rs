@@ -1,0 +1,216 @@
+//! Publishes the rows of a request's body.
+//!
+//! A body of up to 16 MiB is checked before its first row is published, so a bad row stores nothing. It is parsed twice
+//! for that, because its rows can be far larger than the body. A longer body is published as it arrives.
+
+mod body;
+mod expansion;
+mod held;
+mod idempotency;
+mod payment;
+mod plan;
+mod report;
+mod routing;
+mod row_ledger;
+mod storing;
+
+use std::pin::pin;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use liftbridge_auth::{Action, Limit, Owner};
+use liftbridge_ingest_formats::{Format, Parser, Reach};
+use liftbridge_types::AckPolicy;
+use metrics::counter;
+use tokio::task::coop::consume_budget;
+
+use super::context::{Api, Caller, stream_of};
+use super::login::Asker;
+use super::parameters::{Known, header_text};
+use super::refusal::{Code, Refusal, json_line};
+use crate::metric_names::HTTP_ROWS;
+pub(super) use body::RequestBody;
+use held::HeldBody;
+pub(super) use idempotency::Idempotency;
+use payment::Payment;
+pub(super) use plan::{Plan, precision};
+pub(super) use report::Report;
+use routing::Routing;
+pub(super) use routing::partition_of_key;
+use storing::Storing;
+pub(super) use storing::publish_of;
+
+/// The most rows whose offsets an answer lists.
+const LISTED_OFFSETS_MAX: u64 = 100_000;
+/// If no more of a body comes for this long, the rows so far are published.
+const PAUSE_TIME: Duration = Duration::from_millis(20);
+
+/// Answers `HEAD`: whether the stream is there.
+pub(super) async fn check(api: &Api, head: &Parts) -> Result<(), Refusal> {
+    api.caller(&Asker::of(head)).await?.outline(Action::Publish, &stream_of(head)).await.map(drop)
+}
+
+/// Answers `POST`. `format` is that of the path.
+pub(super) async fn publish(api: &Api, format: Option<Format>, known: Known, head: &Parts, body: Body) -> Response {
+    let mut body = RequestBody::new(head, body, api.lifetime.stopping.clone());
+    let outcome = async {
+        let plan = Plan::of_request(api, format, known, head)?;
+        let report = ingest(api, head, &stream_of(head), &plan, &mut body).await?;
+        match report.refused.first.first().filter(|_| report.published == 0) {
+            Some(first) => Err(first.clone()),
+            None => Ok((plan.ack_policy, report)),
+        }
+    };
+    match outcome.await {
+        Ok((_, report))
+            if report.refused.count == 0 && header_text(&head.headers, "prefer").contains("return=minimal") =>
+        {
+            report.mark(StatusCode::NO_CONTENT.into_response())
+        }
+        Ok((AckPolicy::None, report)) => json_line(StatusCode::ACCEPTED, &report),
+        Ok((_, report)) => report.mark(json_line(StatusCode::OK, &report)),
+        Err(refusal) => {
+            body.discard().await;
+            let published = refusal.details.published.unwrap_or_default();
+            refusal.after(published).into_response()
+        }
+    }
+}
+
+/// Publishes a body to a stream. Everything that needs no body is checked first, so that a client which waits for
+/// `100 Continue` sends nothing in vain.
+pub(super) async fn ingest(
+    api: &Api,
+    head: &Parts,
+    stream: &str,
+    plan: &Plan,
+    body: &mut RequestBody,
+) -> Result<Report, Refusal> {
+    let _server_waits = api.lifetime.publishes.token();
+    let asker = Asker::of(head);
+    let caller: Caller = api.caller(&asker).await?;
+    let stream = caller.outline(Action::Publish, stream).await?;
+    plan.check_against(&stream)?;
+    caller.wait_for_turn(Limit::Produce).await?;
+    let mut payment = Payment::new(&caller);
+    let held = HeldBody::read(api, asker.visitor()?, caller.gate.owner(), body)
+        .await
+        .and_then(|held| plan.check_start(&held).map(|()| held));
+    let is_at_fault = |refusal: &Refusal| refusal.code != Code::Unavailable;
+    let mut held = held.inspect_err(|it| payment.pay_refused(if is_at_fault(it) { body.plain_bytes() } else { 0 }))?;
+    let count_rows = |outcome, count| {
+        counter!(HTTP_ROWS, "format" => plan.options.layout.format().name(), "outcome" => outcome).increment(count);
+    };
+    let keyless = plan.idempotency.partition(&stream).unwrap_or_else(|| api.next_partition(&stream));
+    let routing =
+        Routing { context: (&plan.context, api.message_bytes_max), stream: &stream, named: plan.partition, keyless };
+    let may_be_refused = !plan.skips_bad_rows || !stream.readonly_partitions.is_empty();
+    let is_checked = plan.lists_offsets || (held.is_whole && may_be_refused);
+    // A quota needs the size of the rows in advance.
+    if is_checked || (held.is_whole && caller.gate.quota(Limit::Produce).is_some()) {
+        let mut parser = Parser::new(plan.options.clone());
+        let checked = check_rows(plan, routing, &held, &mut parser, (body.sent_bytes(), caller.gate.owner())).await;
+        let bytes = expansion::expanded_bytes(&parser).max(body.plain_bytes());
+        if let Some(refusal) = checked.err().filter(|refusal| is_checked || refusal.code == Code::TooLarge) {
+            payment.pay_refused(bytes);
+            count_rows("bad", u64::from(refusal.code == Code::BadRow));
+            return Err(refusal);
+        }
+        payment.pay_whole(&caller, bytes).await?;
+    }
+    let mut storing = Storing::new(api, &caller, &stream, plan, payment);
+    let mut parser = Parser::new(plan.options.clone());
+    let passed = pass_rows(&mut parser, routing, &mut held, body, &mut storing).await;
+    let (mut report, failure) = storing.finish().await;
+    report.columns = parser.columns().map(<[String]>::to_vec);
+    count_rows("published", report.published - report.duplicates);
+    count_rows("bad", report.refused.count);
+    count_rows("failed", report.failed);
+    // A failure to store comes first: it concerns an earlier row, and the sender must not drop its data.
+    let Some(mut refusal) = failure.or(passed.err()) else {
+        return report.refused_duplicates().map_or(Ok(report), Err);
+    };
+    if refusal.code == Code::BadBody && report.published > 0 && body.is_compressed() {
+        refusal.error += "; the checksum comes last, so the rows that were stored may be damaged, too";
+    }
+    refusal.details.rows = report.rows;
+    Err(refusal.after(report.published))
+}
+
+/// Parses a whole body, and publishes nothing.
+async fn check_rows(
+    plan: &Plan,
+    routing: Routing<'_>,
+    held: &HeldBody,
+    parser: &mut Parser,
+    (sent_bytes, owner): (u64, &Owner),
+) -> Result<(), Refusal> {
+    let too_many =
+        || Refusal::new(Code::TooLarge, format!("`offsets=true` takes at most 16 MiB and {LISTED_OFFSETS_MAX} rows"));
+    if !held.is_whole {
+        return Err(too_many());
+    }
+    let mut count = 0;
+    for piece in held.pieces().map(Some).chain([None]) {
+        feed(parser, piece);
+        while let Some(row) = routing.next_row(parser) {
+            expansion::check(parser, sent_bytes, owner)?;
+            match row {
+                Ok((partition, _)) => {
+                    routing.check_writable(partition)?;
+                    count += 1;
+                }
+                Err(bad) if plan.skips_bad_rows && bad.reach == Reach::Row => {}
+                Err(bad) => return Err(bad.into()),
+            }
+            consume_budget().await;
+        }
+    }
+    if plan.lists_offsets && count > LISTED_OFFSETS_MAX { Err(too_many()) } else { Ok(()) }
+}
+
+/// Hands the rows of the held pieces to the broker, and then those of the rest of the body.
+async fn pass_rows(
+    parser: &mut Parser,
+    routing: Routing<'_>,
+    held: &mut HeldBody,
+    body: &mut RequestBody,
+    storing: &mut Storing<'_>,
+) -> Result<(), Refusal> {
+    loop {
+        let piece = match held.take_piece(body) {
+            Some(piece) => Some(piece),
+            None => {
+                let mut coming = pin!(body.next_piece());
+                match tokio::time::timeout(PAUSE_TIME, coming.as_mut()).await {
+                    Ok(piece) => piece?,
+                    Err(_) => {
+                        storing.pass_on().await;
+                        coming.await?
+                    }
+                }
+            }
+        };
+        feed(parser, piece.as_deref());
+        storing.follow(parser, body.sent_bytes()).await?;
+        while let Some(row) = routing.next_row(parser) {
+            storing.follow(parser, body.sent_bytes()).await?;
+            storing.add(row).await?;
+            consume_budget().await;
+        }
+        if piece.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// `None` is the end of the body.
+fn feed(parser: &mut Parser, piece: Option<&[u8]>) {
+    match piece {
+        Some(piece) => parser.push(piece),
+        None => parser.finish(),
+    }
+}

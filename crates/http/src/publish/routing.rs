@@ -1,0 +1,52 @@
+//! Chooses the partition of each row.
+
+use liftbridge_broker::StreamOutline;
+use liftbridge_ingest_formats::{BadRow, Parser, Row};
+use liftbridge_listener::StoredContext;
+use liftbridge_types::Message;
+
+use crate::refusal::{Code, Refusal};
+
+/// The partitions for the rows of one request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Routing<'a> {
+    pub(super) stream: &'a StreamOutline,
+    /// The partition that the request names for all its rows.
+    pub(super) named: Option<u32>,
+    /// The partition of rows without a key. It is one for the whole request, so that a file stays in order.
+    pub(super) keyless: u32,
+    /// The request's trace context, and the most bytes of a message that gets it.
+    pub(super) context: (&'a StoredContext, usize),
+}
+
+impl Routing<'_> {
+    /// The parser's next row with its partition.
+    pub(super) fn next_row(&self, parser: &mut Parser) -> Option<Result<(u32, Message), BadRow>> {
+        Some(parser.next_row()?.and_then(|Row { mut message, partition }| {
+            self.context.0.add_to(&mut message, self.context.1);
+            let partition = self.named.or(partition).or_else(|| partition_of_key(&message, self.stream));
+            match (partition.unwrap_or(self.keyless), self.stream.partition_count) {
+                (partition, count) if partition < count => Ok((partition, message)),
+                (partition, count) => Err(parser.refuse_last(Refusal::no_partition(partition, count).error)),
+            }
+        }))
+    }
+
+    pub(super) fn check_writable(&self, partition: u32) -> Result<(), Refusal> {
+        match self.stream.is_readonly(partition) {
+            true => Err(Refusal::new(Code::Readonly, format!("partition {partition} is read-only"))),
+            false => Ok(()),
+        }
+    }
+}
+
+/// The partition of a message with a key.
+pub(crate) fn partition_of_key(message: &Message, stream: &StreamOutline) -> Option<u32> {
+    message.key.as_ref().map(|key| partition_of(key, stream))
+}
+
+/// The partition of a key or an id: its CRC-32 modulo the number of partitions, as in every client.
+pub(super) fn partition_of(key: &[u8], stream: &StreamOutline) -> u32 {
+    let count = stream.partition_count;
+    if count == 1 { 0 } else { crc32fast::hash(key) % count }
+}

@@ -1,0 +1,167 @@
+//! What a reader asks for.
+
+use std::time::{Duration, SystemTime};
+
+use axum::http::HeaderMap;
+use axum::http::request::Parts;
+use liftbridge_broker::StartPosition;
+use liftbridge_types::parse_time;
+
+use super::position::Position;
+use crate::context::stream_of;
+use crate::login::Asker;
+use crate::parameters::{Known, Parameters, header_text};
+use crate::refusal::Refusal;
+
+const PAGE_MESSAGES_DEFAULT: u64 = 100;
+const PAGE_MESSAGES_MAX: u64 = 1000;
+const WAIT_SECONDS_MAX: u64 = 60;
+
+/// How the messages are sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Way {
+    /// Some of them, as one JSON object.
+    Page,
+    /// All that there are, one on each line.
+    Export,
+    Events,
+    WebSocket,
+}
+
+impl Way {
+    pub(super) fn of(headers: &HeaderMap) -> Self {
+        let has = |header: &str, word: &str| header_text(headers, header).to_ascii_lowercase().contains(word);
+        match () {
+            () if has("upgrade", "websocket") => Self::WebSocket,
+            () if has("accept", "text/event-stream") => Self::Events,
+            () if has("accept", "ndjson") || has("accept", "application/jsonl") => Self::Export,
+            () => Self::Page,
+        }
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Page => "JSON",
+            Self::Export => "NDJSON",
+            Self::Events => "an event stream",
+            Self::WebSocket => "a WebSocket",
+        }
+    }
+}
+
+/// Where reading begins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Start {
+    At(StartPosition),
+    /// Where an earlier answer has ended.
+    After(Position),
+}
+
+/// The parameters of a read.
+#[derive(Clone, Debug)]
+pub(crate) struct ReadRequest {
+    pub(super) asker: Asker,
+    pub(super) stream: String,
+    /// `None` = all partitions.
+    pub(super) partition: Option<u32>,
+    pub(super) start: Start,
+    /// Whether a value that is JSON is sent as itself.
+    pub(super) embeds_json: bool,
+    /// The most messages of a page or an export.
+    pub(super) limit: u64,
+    /// How long a page waits for its first message.
+    pub(super) wait: Duration,
+    /// How many messages a WebSocket gets before it asks for more; `None` = it need not ask.
+    pub(super) credit: Option<u64>,
+}
+
+impl ReadRequest {
+    /// A read without limits, for the console. `from` is as in the API.
+    pub(crate) fn new(head: &Parts, stream: &str, partition: Option<u32>, from: &str) -> Result<Self, Refusal> {
+        let invalid = || Refusal::bad_parameter("the start must be an offset, or a time such as 2026-12-24T10:00:00Z");
+        let (asker, stream, start) = (Asker::of(head), stream.to_owned(), start(from).ok_or_else(invalid)?);
+        Ok(Self {
+            asker,
+            stream,
+            partition,
+            start,
+            embeds_json: false,
+            limit: u64::MAX,
+            wait: Duration::ZERO,
+            credit: None,
+        })
+    }
+
+    pub(super) fn parse(way: Way, known: Known, head: &Parts) -> Result<Self, Refusal> {
+        let mut parameters = Parameters::parse(head.uri.query(), known)?;
+        parameters.text("access_token");
+        let from = parameters.value(
+            "from",
+            "`earliest`, `latest`, `new`, an offset, a time in RFC 3339, or a `next`",
+            start,
+        )?;
+        if !header_text(&head.headers, "last-event-id").is_empty() {
+            // A browser repeats its first URL when it connects again.
+            parameters.text("last_event_id");
+            parameters.add_header("last_event_id", &head.headers, "Last-Event-ID")?;
+        }
+        let resumed = parameters.value("last_event_id", "the id of an event", Position::parse)?.map(Start::After);
+        let usual =
+            if matches!(way, Way::Page | Way::Export) { StartPosition::Earliest } else { StartPosition::NewOnly };
+        let mut request = Self {
+            asker: Asker::of(head),
+            stream: stream_of(head),
+            partition: parameters.partition()?,
+            start: resumed.or(from).unwrap_or(Start::At(usual)),
+            embeds_json: parameters.is("values", "json", "text")?,
+            limit: u64::MAX,
+            wait: Duration::ZERO,
+            credit: None,
+        };
+        match way {
+            Way::Page => {
+                request.limit = parameters.number("limit", 1..=PAGE_MESSAGES_MAX)?.unwrap_or(PAGE_MESSAGES_DEFAULT);
+                request.wait =
+                    Duration::from_secs(parameters.number("wait", 0..=WAIT_SECONDS_MAX)?.unwrap_or_default());
+            }
+            Way::Export => request.limit = parameters.number("limit", 1..=u64::MAX)?.unwrap_or(u64::MAX),
+            Way::WebSocket => request.credit = parameters.number("credit", 0..=u64::MAX)?,
+            Way::Events => {}
+        }
+        let misplaced = |name| Refusal::bad_parameter(format!("`{name}` has no meaning for {}", way.name()));
+        parameters.left_over().map_or(Ok(request), |name| Err(misplaced(name)))
+    }
+}
+
+fn start(text: &str) -> Option<Start> {
+    Some(Start::At(match text {
+        "earliest" => StartPosition::Earliest,
+        "latest" => StartPosition::Latest,
+        "new" => StartPosition::NewOnly,
+        _ if text.bytes().all(|byte| byte.is_ascii_digit()) => StartPosition::Offset(text.parse().ok()?),
+        _ if text.starts_with(|first: char| first.is_ascii_digit()) && text.contains('-') => {
+            // A `+` before the time zone arrives as a blank, unless the client has escaped it.
+            let text = if text.contains('T') { text.replace(' ', "+") } else { text.to_owned() };
+            StartPosition::Timestamp(parse_time(&text, SystemTime::now().into()).ok()?.time)
+        }
+        _ => return Position::parse(text).map(Start::After),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn a_start_is_a_word_an_offset_a_time_or_a_position() {
+        let time = Start::At(StartPosition::Timestamp(Timestamp::from_nanos(1_705_305_600_000_000_000)));
+        for text in ["2024-01-15T08:00:00Z", "2024-01-15T09:00:00+01:00", "2024-01-15T09:00:00 01:00"] {
+            assert_eq!(start(text).as_ref(), Some(&time), "{text}");
+        }
+        assert_eq!(start("17"), Some(Start::At(StartPosition::Offset(17))));
+        assert!(matches!(start("s1.0.11"), Some(Start::After(_))));
+        assert_eq!(["", "-1", "oldest", "99999999999999999999"].map(start), [None, None, None, None]);
+    }
+}

@@ -1,0 +1,92 @@
+//! The partitions of one stream, as one client may read them, wherever their leaders are.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_broker::{Fetch, FetchError, FetchGoal, Fetched, StartPosition, StreamOutline};
+use liftbridge_types::{Offset, PartitionId};
+use tokio::time::{Instant, sleep};
+
+use crate::context::Caller;
+use crate::refusal::{Code, Refusal};
+
+/// How long a read waits for a partition that cannot be read, for example during an election.
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+/// How long after a failure a partition is tried again.
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// A partition can stay paused for days, so the pause grows up to this.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// How long one request to a leader waits for a message.
+const WAIT_TIME: Duration = Duration::from_secs(20);
+/// The same for archived messages. After it the reader learns whether the store has failed.
+const ARCHIVE_WAIT_TIME: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct Source {
+    pub(super) caller: Caller,
+    pub(super) stream: StreamOutline,
+}
+
+impl Source {
+    pub(super) async fn fetch(
+        &self,
+        partition: u32,
+        start: StartPosition,
+        goal: FetchGoal,
+    ) -> Result<Fetched, Refusal> {
+        let StreamOutline { name, id, partition_count, .. } = &self.stream;
+        let known = PartitionId::new(partition).ok_or_else(|| Refusal::no_partition(partition, *partition_count))?;
+        let fetch =
+            self.caller.gate.admit(Fetch { stream: name.clone(), stream_id: *id, partition: known, start, goal })?;
+        self.caller.broker.fetch(fetch).await.map_err(|error| match error {
+            FetchError::NotFound => Refusal::deleted(),
+            FetchError::Unavailable { reason } => {
+                Refusal::unavailable(format!("partition {partition} cannot be read: {reason}"))
+            }
+        })
+    }
+
+    /// The offset at which a start is. It tries again until the `deadline`.
+    pub(super) async fn find(
+        &self,
+        partition: u32,
+        start: StartPosition,
+        deadline: Instant,
+    ) -> Result<Offset, Refusal> {
+        loop {
+            match self.fetch(partition, start, FetchGoal::Position).await {
+                Err(refusal) if refusal.code == Code::Unavailable && Instant::now() < deadline => {
+                    sleep(RETRY_PAUSE).await
+                }
+                found => return found.map(|fetched| fetched.start),
+            }
+        }
+    }
+
+    /// Waits for a while for the archived messages at `next`. The next read meets any error again.
+    pub(super) async fn wait_for_archive(self: Arc<Self>, partition: u32, next: Offset) {
+        if self.fetch(partition, at(next), FetchGoal::Wait(ARCHIVE_WAIT_TIME)).await.is_err() {
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Waits until the partition has something to report at `next`. Pauses and changes of leaders only delay that.
+    pub(super) async fn wait_for_news(self: Arc<Self>, partition: u32, next: Offset) -> Result<(), Refusal> {
+        let mut pause = RETRY_PAUSE;
+        loop {
+            match self.fetch(partition, at(next), FetchGoal::Wait(WAIT_TIME)).await {
+                Ok(fetched) if fetched.start != next || fetched.high_watermark > next => return Ok(()),
+                Ok(_) => pause = RETRY_PAUSE,
+                Err(refusal) if refusal.code == Code::Unavailable => {
+                    sleep(pause).await;
+                    pause = (2 * pause).min(RETRY_PAUSE_MAX);
+                }
+                Err(refusal) => return Err(refusal),
+            }
+        }
+    }
+}
+
+pub(super) fn at(offset: Offset) -> StartPosition {
+    StartPosition::Offset(offset.get().try_into().unwrap_or(i64::MAX))
+}

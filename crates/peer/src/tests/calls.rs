@@ -1,0 +1,168 @@
+//! Tests calls between servers, and forwarded messages.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use liftbridge_broker::{
+    BrokerLife, Command, CursorError, CursorName, FetchCursor, FoundCursor, Heartbeat, HeartbeatAnswer, Join,
+    JoinAnswer, LogIndex, PartitionExtent, PeerError, Peers, PositionCorrection, ProposeAnswer, Publish, PublishError,
+    PublishReply, Rejection, SetCursor, StoredPosition, UnreadPartitions,
+};
+use liftbridge_types::{AckPolicy, BrokerIncarnation, GroupId, Message, Offset, PartitionId, StreamId};
+
+use crate::pairs::LinkEvent;
+use crate::testing::{Means, Node, id, pair, within};
+
+const SECRET: &str = "correct horse battery staple";
+
+fn join(name: &str) -> Join {
+    Join {
+        broker_id: id(name),
+        directory_id: "d".to_owned(),
+        peer_address: "h:1".to_owned(),
+        namespace: "namespace".to_owned(),
+        cluster_id: None,
+        raft_id: None,
+        feature_levels: 1..=2,
+    }
+}
+
+fn publish(text: &'static str) -> Publish {
+    Publish::new("s".into(), 0, Message { value: text.into(), ..Message::default() }, AckPolicy::All)
+}
+
+#[tokio::test]
+async fn calls_are_answered() {
+    let (a, b) = pair(Means::secret(SECRET)).await;
+    let refused = JoinAnswer::Refused { reason: "no, a".to_owned() };
+    assert_eq!(a.peers.join(&b.address(), join("a")).await, Ok(refused));
+    let posing = JoinAnswer::Refused { reason: "`broker_id` is missing or makes no sense".to_owned() };
+    assert_eq!(a.peers.join(&b.address(), join("c")).await, Ok(posing));
+    let life = BrokerLife { id: id("a"), incarnation: BrokerIncarnation::new(1) };
+    let beat = Heartbeat { life, applied: LogIndex::new(1) };
+    assert_eq!(a.peers.heartbeat(&id("b"), beat).await, Ok(HeartbeatAnswer::Alive));
+    let remove = Command::RemoveBroker(liftbridge_broker::RemoveBroker { id: id("c"), forced: false });
+    let proposed = a.peers.propose(&id("b"), remove, Duration::from_secs(20)).await;
+    assert_eq!(proposed, Ok(ProposeAnswer::Rejected(Rejection::StreamExists)));
+    let correction = PositionCorrection {
+        group: GroupId::new("g").unwrap(),
+        stream: StreamId::new(7),
+        partition: PartitionId::default(),
+        log_end: Some(Offset::new(9)),
+        goes_on_at: Offset::new(4),
+        owner: None,
+    };
+    assert_eq!(a.peers.correct_position(&id("b"), correction).await, Ok(StoredPosition::Next(Offset::new(4))));
+    let unread = UnreadPartitions { group: GroupId::new("g").unwrap(), partitions: Vec::new() };
+    assert_eq!(a.peers.tell_unread(&id("b"), unread).await, Ok(()));
+    let asked = (StreamId::new(7), PartitionId::default());
+    assert_eq!(a.peers.committed(&id("b"), vec![asked]).await, Ok(vec![(asked, Offset::new(1)..Offset::new(7))]));
+    let group = GroupId::new("g").unwrap();
+    for (stream, log_end) in [(7, Some(Offset::new(7))), (8, None)] {
+        for (group, given) in [(Some(group.clone()), Some(Offset::ZERO..Offset::new(1))), (None, None)] {
+            let extent = log_end.map(|log_end| PartitionExtent { log_end, given });
+            let partition = (StreamId::new(stream), PartitionId::default());
+            assert_eq!(a.peers.extent(&id("b"), partition, group).await, Ok(extent));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_cursor_is_asked_for_at_another_server() {
+    let (a, b) = pair(Means::default()).await;
+    let (patience, known) = (Duration::from_secs(20), Some(StreamId::new(7)));
+    let name = CursorName { cursor: "c".to_owned(), stream: "s".to_owned(), partition: 3 };
+    let fetch = FetchCursor { name: name.clone(), reader: None, connection_id: None };
+    let found = Ok(FoundCursor { position: 3, stream: known });
+    // These are more calls than may run at the same time.
+    let asked = (0..600).map(|_| a.peers.fetch_cursor(&id("b"), fetch.clone(), known, patience));
+    assert!(futures_util::future::join_all(asked).await.iter().all(|answer| *answer == Ok(found.clone())));
+    let set =
+        SetCursor { name, position: 1, stream: None, reset: false, member: None, connection_id: None, owner: None };
+    let refused = a.peers.set_cursor(&id("b"), set, known, patience).await;
+    assert_eq!(refused, Ok(Err(CursorError::NoStream)), "it answers what the other one says");
+    drop(b);
+}
+
+#[tokio::test]
+async fn a_call_without_a_connection_was_not_sent_and_one_without_an_answer_may_have_happened() {
+    let (a, b) = pair(Means::default()).await;
+    let patience = Duration::from_millis(50);
+    let unknown = a.peers.propose(&id("b"), Command::SetFeatureLevel(2), patience).await;
+    assert!(matches!(unknown, Err(PeerError::Unknown { .. })), "{unknown:?}");
+    let peers = a.peers.clone();
+    let patience = Duration::from_secs(600);
+    let cut = tokio::spawn(async move { peers.propose(&id("b"), Command::SetFeatureLevel(2), patience).await });
+    let address = b.address();
+    b.stop().await;
+    let cut = within("the end of a cut call", cut).await.unwrap();
+    a.until("b", LinkEvent::Down).await;
+    assert!(matches!(cut, Err(PeerError::Unknown { .. } | PeerError::NotSent { .. })), "{cut:?}");
+    let not_sent = a.peers.propose(&id("b"), Command::SetFeatureLevel(2), patience).await;
+    assert!(matches!(not_sent, Err(PeerError::NotSent { .. })), "{not_sent:?}");
+    let not_sent = a.peers.join(&address, join("a")).await;
+    assert!(matches!(not_sent, Err(PeerError::NotSent { .. })), "{not_sent:?}");
+}
+
+#[tokio::test]
+async fn forwarded_messages_are_answered_each_by_its_own() {
+    let (a, _b) = pair(Means::default()).await;
+    let (reply, slow) = PublishReply::one();
+    a.peers.publish(&id("b"), publish(""), reply);
+    let mut answers = Vec::new();
+    for text in ["one", "two", "three"] {
+        let (reply, answer) = PublishReply::one();
+        a.peers.publish(&id("b"), publish(text), reply);
+        answers.push((text, answer));
+    }
+    for (text, answer) in answers {
+        let outcome = within("an answer", answer).await.unwrap();
+        assert_eq!(outcome.unwrap_err(), PublishError::Offline { reason: text.to_owned() });
+    }
+    drop(slow);
+}
+
+#[tokio::test]
+async fn a_partition_that_is_not_ready_for_forwarded_messages_keeps_no_others_waiting() {
+    let (a, _b) = pair(Means::default()).await;
+    let mut waiting = Vec::new();
+    for _ in 0..3 {
+        let (reply, answer) = PublishReply::one();
+        a.peers.publish(&id("b"), Publish { partition: 1, ..publish("waits") }, reply);
+        waiting.push(answer);
+    }
+    let (reply, answer) = PublishReply::one();
+    a.peers.publish(&id("b"), publish("one"), reply);
+    let outcome = within("an answer", answer).await.unwrap();
+    assert_eq!(outcome.unwrap_err(), PublishError::Offline { reason: "one".to_owned() });
+    assert!(waiting.iter_mut().all(|answer| answer.try_recv().is_err()));
+}
+
+#[tokio::test]
+async fn a_forwarded_message_whose_connection_breaks_may_have_been_stored_and_one_without_any_was_not() {
+    let (a, b) = pair(Means::default()).await;
+    let (reply, answer) = PublishReply::one();
+    a.peers.publish(&id("b"), publish(""), reply);
+    b.stop().await;
+    assert_eq!(within("an answer", answer).await.unwrap().unwrap_err(), PublishError::LeaderLost);
+    a.until("b", LinkEvent::Down).await;
+    for peer in ["b", "absent"] {
+        let (reply, answer) = PublishReply::one();
+        a.peers.publish(&id(peer), publish("one"), reply);
+        assert_eq!(within("an answer", answer).await.unwrap().unwrap_err(), PublishError::NotLeader);
+    }
+}
+
+#[tokio::test]
+async fn a_server_that_starts_is_asked_again_later() {
+    let a = Node::start("a", Means::default()).await;
+    let starting = Node::unready().await;
+    let refused = a.peers.join(&starting.address().to_string(), join("a")).await;
+    assert!(matches!(refused, Err(PeerError::NotSent { .. })), "it does not know who it is: {refused:?}");
+    starting.peers().introduce(&id("b"), None);
+    let member = Join { cluster_id: Some("other".to_owned()), ..join("a") };
+    assert_eq!(a.peers.join(&starting.address().to_string(), member).await, Ok(JoinAnswer::Starting));
+    assert_eq!(starting.peers().newcomers(), BTreeSet::new());
+    assert_eq!(a.peers.join(&starting.address().to_string(), join("a")).await, Ok(JoinAnswer::Starting));
+    assert_eq!(starting.peers().newcomers(), BTreeSet::from([id("a")]), "it knows of no cluster");
+}

@@ -1,0 +1,118 @@
+//! Raises the limit for open files of the process, and divides it between logs and connections.
+
+use std::io;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tracing::warn;
+
+/// Raises the limit for open files as far as the system allows. Returns the new limit. `None` = there is no limit.
+pub(crate) fn raise_limit() -> Option<u64> {
+    let limit = getrlimit(Resource::Nofile);
+    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
+    match setrlimit(Resource::Nofile, raised) {
+        Ok(()) => raised.current,
+        Err(error) => {
+            let error = io::Error::from(error);
+            warn!(limit = ?limit.current, %error, "cannot raise the limit of open files");
+            limit.current
+        }
+    }
+}
+
+/// Makes the system's table of file descriptors large enough for many connections. Linux doubles the table when it is
+/// full. In a process with threads, each doubling stops the thread that accepts a connection for many milliseconds.
+/// So call this before the runtime starts its threads.
+pub(crate) fn grow_table(limit: Option<u64>) {
+    let last = limit.unwrap_or(u64::MAX).min(TABLE_ENTRIES).saturating_sub(1);
+    // If this fails, the table grows later.
+    let _ = rustix::io::fcntl_dupfd_cloexec(io::stderr(), last.try_into().unwrap_or_default());
+}
+
+/// A table of this size takes half a MiB.
+const TABLE_ENTRIES: u64 = 65_536;
+/// The most HTTP connections without the HTTP API. That is plenty for health checks and metrics.
+const HTTP_CONNECTIONS_MAX: usize = 1024;
+/// The most connections of other servers. No cluster needs so many.
+const PEER_CONNECTIONS_MAX: usize = 1024;
+
+/// The most connections that each listener accepts. Together they never use all file descriptors of the process, so
+/// that logs can always be opened, even if clients open as many connections as they can.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ConnectionShares {
+    /// Connections to the API.
+    pub(crate) api: usize,
+    /// Connections to the HTTP listener.
+    pub(crate) http: usize,
+    /// Connections of other servers.
+    pub(crate) peers: usize,
+    /// Connections of NATS clients.
+    pub(crate) nats: usize,
+    /// Connections of Kafka's clients.
+    pub(crate) kafka: usize,
+}
+
+impl ConnectionShares {
+    /// Divides `limit` file descriptors (`None` = no limit). `configured` is the number of API connections in the
+    /// settings.
+    pub(crate) fn new(configured: usize, has_http_api: bool, limit: Option<u64>) -> Self {
+        let limit = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+        let for_probes = (limit / 32).clamp(1, HTTP_CONNECTIONS_MAX);
+        let http = if has_http_api { configured.min(limit / 8).max(1) } else { for_probes };
+        let peers = (limit / 16).clamp(1, PEER_CONNECTIONS_MAX);
+        let api = (limit / 2).max(1);
+        if api < configured {
+            warn!(
+                configured,
+                connections = api,
+                open_files = limit,
+                "fewer connections than `limits.connections` are let in: half of the open files the process may have is kept for logs; raise its limit (`ulimit -n`, `LimitNOFILE=`)"
+            );
+        }
+        Self { api: configured.min(api), http, peers, nats: (limit / 4).max(1), kafka: 0 }
+    }
+
+    /// Divides the descriptors of the API between it and the Kafka listener. With enough of them, neither gets fewer
+    /// connections.
+    pub(crate) fn with_kafka(self, limit: Option<u64>) -> Self {
+        let each =
+            limit.and_then(|limit| usize::try_from(limit / 4).ok()).map_or(self.api, |most| self.api.min(most.max(1)));
+        Self { api: each, kafka: each, ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_becomes_what_the_system_allows() {
+        let before = getrlimit(Resource::Nofile);
+        let Some(maximum) = before.maximum else { return };
+        setrlimit(Resource::Nofile, Rlimit { current: Some(maximum - 1), maximum: Some(maximum) }).unwrap();
+        assert_eq!(raise_limit(), Some(maximum));
+        assert_eq!(getrlimit(Resource::Nofile).current, Some(maximum));
+    }
+
+    #[test]
+    fn connections_leave_half_of_the_descriptors_to_logs() {
+        let shares = |configured, limit| {
+            let ConnectionShares { api, http, peers, nats, .. } = ConnectionShares::new(configured, false, limit);
+            [api, http, peers, nats]
+        };
+        assert_eq!(shares(10_000, Some(1024)), [512, 32, 64, 256]);
+        assert_eq!(shares(10_000, Some(65_536)), [10_000, 1024, 1024, 16_384]);
+        assert_eq!(shares(10_000, None), [10_000, 1024, 1024, usize::MAX / 4]);
+        assert_eq!(shares(5, Some(0)), [1, 1, 1, 1]);
+        let with_http_api = |limit| ConnectionShares::new(10_000, true, Some(limit)).http;
+        assert_eq!([0, 65_536, 1 << 20].map(with_http_api), [1, 8192, 10_000]);
+    }
+
+    #[test]
+    fn the_kafka_listener_shares_the_descriptors_of_the_api() {
+        let shares = |limit| {
+            let shares = ConnectionShares::new(10_000, false, limit).with_kafka(limit);
+            [shares.api, shares.kafka]
+        };
+        assert_eq!([Some(1024), Some(65_536), None].map(shares), [[256, 256], [10_000, 10_000], [10_000, 10_000]]);
+    }
+}

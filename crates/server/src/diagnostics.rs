@@ -1,0 +1,117 @@
+//! What operators can learn about this process: its settings, its log, its files and its metrics.
+
+mod files;
+mod system;
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use liftbridge_broker::RELEASE;
+use liftbridge_diagnostics::{Diagnostics, ShownSetting};
+use liftbridge_listener::Tls;
+use metrics::{describe_gauge, gauge};
+use parking_lot::Mutex;
+
+use crate::config::Listed;
+use crate::logging::Log;
+
+/// The commit that a package was built from.
+const REVISION: Option<&str> = option_env!("SOURCE_REVISION");
+
+/// This process.
+pub(crate) struct Process {
+    pub(crate) log: Arc<Log>,
+    /// The settings in effect.
+    pub(crate) settings: Mutex<Listed>,
+    data_directory: PathBuf,
+    /// Each with its use: `client` or `peer`.
+    certificates: Mutex<Vec<(&'static str, Arc<Tls>)>>,
+    started_at: SystemTime,
+    /// Whether the last reload has succeeded, and when it was. The start counts as one.
+    reloaded: Mutex<(bool, SystemTime)>,
+}
+
+impl Process {
+    pub(crate) fn new(log: Arc<Log>, settings: Listed, data_directory: PathBuf) -> Arc<Self> {
+        let (settings, started_at) = (Mutex::new(settings), SystemTime::now());
+        let (certificates, reloaded) = (Mutex::default(), Mutex::new((true, started_at)));
+        Arc::new(Self { log, settings, data_directory, certificates, started_at, reloaded })
+    }
+
+    /// Shows from now on when this certificate expires.
+    pub(crate) fn watch_certificate(&self, used_for: &'static str, tls: Option<Arc<Tls>>) {
+        self.certificates.lock().extend(tls.map(|tls| (used_for, tls)));
+    }
+
+    pub(crate) fn note_reload(&self, has_succeeded: bool) {
+        *self.reloaded.lock() = (has_succeeded, SystemTime::now());
+    }
+}
+
+impl Diagnostics for Process {
+    fn settings(&self) -> Vec<ShownSetting> {
+        self.settings.lock().shown()
+    }
+
+    fn set_log_levels(&self, levels: &[String], time: Duration) -> Result<(), String> {
+        self.log.change_levels(levels, time)
+    }
+
+    fn log(&self, time: Duration) -> String {
+        self.log.of_last(time)
+    }
+
+    fn process(&self) -> String {
+        format!("liftbridged {RELEASE}, revision {}\n{}", REVISION.unwrap_or("unknown"), system::describe())
+    }
+
+    fn files(&self) -> String {
+        files::list(&self.data_directory)
+    }
+
+    fn processor_time(&self) -> Option<Duration> {
+        system::processor_time()
+    }
+
+    fn show_metrics(&self) {
+        const BUILD: &str = "liftbridge_build_info";
+        const EXPIRY: &str = "liftbridge_certificate_expiry_timestamp_seconds";
+        describe_gauge!(BUILD, "Always 1. Its labels have the release and the commit.");
+        gauge!(BUILD, "version" => RELEASE, "revision" => REVISION.unwrap_or("unknown")).set(1);
+        describe_gauge!(EXPIRY, "When the certificate in use expires, in seconds since 1970, by use: client or peer.");
+        for (used_for, tls) in &*self.certificates.lock() {
+            tls.expires_at().inspect(|end| gauge!(EXPIRY, "use" => *used_for).set(*end as f64));
+        }
+        let seconds = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64();
+        let (has_succeeded, reloaded_at) = *self.reloaded.lock();
+        for (name, about, value) in [
+            (
+                "liftbridge_config_reload_success",
+                "0 if the last reload has refused something, else 1.",
+                u8::from(has_succeeded).into(),
+            ),
+            (
+                "liftbridge_config_reload_timestamp_seconds",
+                "When that reload was, in seconds since 1970.",
+                seconds(reloaded_at),
+            ),
+            (
+                "process_start_time_seconds",
+                "When the process started, in seconds since 1970.",
+                seconds(self.started_at),
+            ),
+        ] {
+            describe_gauge!(name, about);
+            gauge!(name).set(value);
+        }
+        system::show_metrics();
+    }
+}
+
+impl fmt::Debug for Process {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Process").finish_non_exhaustive()
+    }
+}

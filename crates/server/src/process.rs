@@ -1,0 +1,342 @@
+//! Runs the server from its start to its end.
+//!
+//! This module decides in which order the parts start and stop. Everything that can fail does so before the server
+//! prints its ready line, with its addresses, to standard output.
+
+mod check;
+mod edges;
+mod guard;
+mod nats_endpoint;
+mod nats_servers;
+mod numbered_zone;
+mod peer_listener;
+mod privacy;
+mod reload;
+mod start_error;
+mod stop;
+
+use std::fs;
+use std::io::Write as _;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_broker::{ActivityConfig, Broker, BrokerConfig};
+use liftbridge_commitlog::{DirectoryLock, DiskVolume, KeyRing};
+use liftbridge_diagnostics::{Inspector, MetricsPage};
+use liftbridge_gate::Gate;
+use liftbridge_http::{HttpConfig, HttpListener, HttpTls};
+use liftbridge_kafka::{CurrentTls, KafkaConfig, KafkaListener, OffsetKeeper};
+use liftbridge_listener::Tls;
+use liftbridge_server_api::{Server, ServerConfig, activity_event};
+use liftbridge_types::{BrokerId, HostPort};
+use rand::RngExt as _;
+use rand::distr::Alphanumeric;
+use tokio::runtime::{Builder, Runtime};
+use tracing::{info, warn};
+
+use crate::arguments::Arguments;
+use crate::config::{Activity, Config, Listed};
+use crate::descriptors::{self, ConnectionShares};
+use crate::diagnostics::Process;
+use crate::logging::Log;
+use crate::master_keys::{self, MasterKeysError};
+use crate::signals::{Asked, Signals};
+use crate::systemd;
+pub(crate) use check::check_files;
+use edges::Edges;
+use guard::Guard;
+use nats_endpoint::NatsEndpoint;
+use nats_servers::NatsServers;
+use numbered_zone::bindable;
+use peer_listener::{PeerListener, cluster};
+use reload::Live;
+use start_error::StartError;
+use stop::{FAST_GRACE, stop};
+
+/// The socket of `liftbridge-admin --local`, in the data directory.
+const LOCAL_SOCKET: &str = "admin.sock";
+/// The most threads for blocking calls, such as rendering the page with metrics. Partitions have their own threads.
+const BLOCKING_THREADS_MAX: usize = 32;
+/// The length of a random server id. Clients receive the id with each partition, so it is short. In clusters of 100
+/// servers, two servers get the same id in about one of 40 billion clusters. The second of them is then refused when
+/// it joins.
+const SERVER_ID_LENGTH: usize = 8;
+
+/// Runs the server until it is asked to stop.
+pub(crate) fn run(config: Config, listed: Listed, arguments: Arguments) -> Result<(), StartError> {
+    privacy::hide_new_files(&config);
+    let process = Process::new(Log::start(&config.logging), listed, config.data_directory.clone());
+    for warning in &config.warnings {
+        warn!("{warning}");
+    }
+    if config.master_keys.is_any() {
+        master_keys::keep_out_of_core_dumps();
+    }
+    // The server does not handle signals yet, so they end the process, even if the command for the keys hangs.
+    let keys = master_keys(&config)?;
+    let limit = descriptors::raise_limit();
+    descriptors::grow_table(limit);
+    let runtime = runtime().map_err(StartError::Runtime)?;
+    let shares =
+        ConnectionShares::new(config.connections_max, config.http_api.is_some() || config.console.is_some(), limit);
+    let shares = if config.kafka.is_some() { shares.with_kafka(limit) } else { shares };
+    let outcome = runtime.block_on(start_and_serve(config, (process, arguments), keys, shares));
+    // The remaining tasks have no more work that matters to a client or another server.
+    runtime.shutdown_timeout(FAST_GRACE);
+    outcome
+}
+
+/// Reads the master keys that can be read. If the settings ask for encryption of all data, including the metadata,
+/// every source must be readable.
+fn master_keys(config: &Config) -> Result<KeyRing, StartError> {
+    let sources = &config.master_keys;
+    let keys = if config.stream_defaults.encryption { sources.read_all()? } else { sources.read_available() };
+    Ok(KeyRing::new(keys).map_err(MasterKeysError::Names)?)
+}
+
+/// A runtime with at least two worker threads, so that one busy task cannot block all others.
+fn runtime() -> std::io::Result<Runtime> {
+    let workers = std::thread::available_parallelism().map_or(2, |count| count.get().max(2));
+    Builder::new_multi_thread()
+        .worker_threads(workers)
+        .max_blocking_threads(BLOCKING_THREADS_MAX)
+        .thread_name("liftbridge")
+        .enable_all()
+        .build()
+}
+
+async fn start_and_serve(
+    config: Config,
+    (process, arguments): (Arc<Process>, Arguments),
+    keys: KeyRing,
+    shares: ConnectionShares,
+) -> Result<(), StartError> {
+    let mut signals = Signals::listen().map_err(StartError::Signals)?;
+    let starting = systemd::begin();
+    tokio::spawn(Arc::clone(&process.log).end_changes());
+    let guard = Guard::open(&config)?;
+    let mut lock = lock_data_directory(&config)?;
+    let tls = config.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
+    let peers = PeerListener::bind(&config, shares.peers).await?;
+    process.watch_certificate("client", tls.clone());
+    process.watch_certificate("peer", peers.as_ref().and_then(PeerListener::tls));
+    let inspector = Inspector::new(metrics_page()?, Arc::clone(&process) as _);
+    let (server, http) = bind_grpc_and_http(&config, shares, tls.clone(), guard.gate.clone(), inspector).await?;
+    let nats = NatsEndpoint::bind(&config, tls.clone(), shares.nats, peers.as_ref(), guard.gate.clone()).await?;
+    let kafka = bind_kafka(&config, tls.clone(), shares.kafka).await?;
+    let mut edges = Edges { server, http, peers, nats, kafka, tls, guard };
+    let broker_config = BrokerConfig { keys, ..broker_config(&config, &edges.server, edges.peers.as_ref()) };
+    let Some(broker) = start_broker(broker_config, &config, &mut lock, &mut edges, &mut signals).await? else {
+        return Ok(());
+    };
+    if let Some(configured) = config.server_id.as_ref().filter(|id| *id != broker.id()) {
+        warn!(stored = %broker.id(), %configured, "using the server id stored in the data directory instead of the configured one");
+    }
+    privacy::hide_present_files(&config, &broker.cluster_id());
+    let mut live = Live::start(&config, arguments, process, broker.id().clone());
+    tokio::spawn(broker.admin().measure_rates());
+    edges.guard.begin(&config).await?;
+    if let Some(nats) = &mut edges.nats {
+        nats.serve(&broker, &config.namespace, edges.peers.as_ref());
+    }
+    let nats_servers =
+        NatsServers::attach(config.nats.as_ref(), &broker, &config.namespace, edges.peers.as_ref()).await?;
+    let _offset_keeper = edges.kafka.is_none().then(|| OffsetKeeper::start(&broker));
+    edges.serve(&broker).await;
+    if let Some(kafka) = &mut edges.kafka {
+        kafka.serve(&broker, edges.guard.gate.clone()).await;
+    }
+    drop(starting);
+    if let Some(url) = console_url(&config, &edges) {
+        info!("the console is at {url}");
+    }
+    announce("ready", &config, &edges);
+    systemd::ready();
+    let threads = tokio::runtime::Handle::current().metrics().num_workers();
+    info!(id = %broker.id(), version = env!("CARGO_PKG_VERSION"), tls = config.tls.is_some(), threads, "serving");
+    let obeying = async {
+        while signals.next().await == Asked::Reload {
+            live.reload(&edges);
+        }
+    };
+    let expelled = tokio::select! {
+        () = obeying => None,
+        reason = broker.expelled() => Some(reason),
+    };
+    let stopped = stop(&edges, nats_servers, &broker, &mut signals, live.stopping).await;
+    tokio::join!(edges.guard.stop(), live.stop(stopped.deadline));
+    match expelled {
+        Some(reason) => Err(StartError::Expelled { reason }),
+        None if stopped.is_complete => Ok(()),
+        None => Err(StartError::StopIncomplete),
+    }
+}
+
+/// Starts the broker. Returns `None` if the process is asked to stop first. Opening many partitions takes a while.
+/// If that is interrupted, the next start recovers the logs. If the broker has to wait for the other servers of its
+/// cluster, it already answers questions about the cluster.
+async fn start_broker(
+    broker_config: BrokerConfig,
+    config: &Config,
+    lock: &mut DirectoryLock,
+    edges: &mut Edges,
+    signals: &mut Signals,
+) -> Result<Option<Broker>, StartError> {
+    let begun = tokio::select! {
+        begun = Broker::begin(broker_config) => Some(begun?),
+        () = signals.stop() => None,
+    };
+    lock.keep_file();
+    let Some((broker, start)) = begun else { return Ok(None) };
+    edges.guard.attach(config, &broker);
+    let mut finished = pin!(start.finish());
+    tokio::select! {
+        finished = &mut finished => return Ok(finished.map(|()| Some(broker))?),
+        () = broker.kept_waiting() => {}
+        () = signals.stop() => return Ok(None),
+    }
+    edges.serve(&broker).await;
+    warn!(reason = broker.ready().err(), "not ready: only questions about the cluster are answered");
+    announce("waiting", config, edges);
+    systemd::status(&broker.ready().err().unwrap_or_default());
+    tokio::select! {
+        finished = finished => Ok(finished.map(|()| Some(broker))?),
+        () = signals.stop() => {
+            edges.stop(Duration::ZERO).await;
+            Ok(None)
+        }
+    }
+}
+
+async fn bind_kafka(
+    config: &Config,
+    tls: Option<Arc<Tls>>,
+    connections_max: usize,
+) -> Result<Option<KafkaListener>, StartError> {
+    let Some(kafka) = &config.kafka else { return Ok(None) };
+    let tls = tls.filter(|_| kafka.has_tls).map(|tls| Arc::new(move || tls.current()) as CurrentTls);
+    Ok(Some(KafkaListener::bind(KafkaConfig { connections_max, ..kafka.config.clone() }, tls).await?))
+}
+
+fn lock_data_directory(config: &Config) -> Result<DirectoryLock, StartError> {
+    let directory = &config.data_directory;
+    let unusable = |error| StartError::DataDirectory { directory: directory.clone(), error };
+    fs::create_dir_all(directory).map_err(unusable)?;
+    Ok(DirectoryLock::acquire_on_trial(directory)?)
+}
+
+fn metrics_page() -> Result<MetricsPage, StartError> {
+    let page = MetricsPage::install()?;
+    liftbridge_gate::describe_metrics();
+    liftbridge_listener::describe_metrics();
+    liftbridge_server_api::describe_metrics();
+    liftbridge_http::describe_metrics();
+    liftbridge_peer::describe_metrics();
+    Ok(page)
+}
+
+async fn bind_grpc_and_http(
+    config: &Config,
+    shares: ConnectionShares,
+    tls: Option<Arc<Tls>>,
+    gate: Gate,
+    inspector: Arc<Inspector>,
+) -> Result<(Server, Option<HttpListener>), StartError> {
+    let grpc = ServerConfig {
+        grpc_address: bindable(&config.addresses.bind),
+        tls: tls.clone(),
+        connections_max: shares.api,
+        message_bytes_max: config.message_bytes_max,
+        inspector: Arc::clone(&inspector),
+        gate: gate.clone(),
+        local_socket: Some(config.data_directory.join(LOCAL_SOCKET)),
+    };
+    let server = Server::bind(grpc).await?;
+    let Some(address) = &config.http else { return Ok((server, None)) };
+    let http = HttpConfig {
+        address: bindable(address),
+        connections_max: shares.http,
+        api: config.http_api.clone(),
+        console: config.console.clone(),
+        certificates: tls,
+        tls: config.http_tls,
+        message_bytes_max: config.message_bytes_max,
+        inspector,
+        are_metrics_open: config.access.are_metrics_open,
+        gate,
+    };
+    let http = HttpListener::bind(http, server.lifetime()).await?;
+    Ok((server, Some(http)))
+}
+
+fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>) -> BrokerConfig {
+    let volume = Arc::new(DiskVolume::new(config.data_directory.clone()));
+    let server_id = config.server_id.clone().unwrap_or_else(random_server_id);
+    BrokerConfig {
+        advertised_host: config.addresses.advertised_host.clone(),
+        advertised_port: config.addresses.advertised_port.unwrap_or_else(|| server.grpc_address().port()),
+        stream_defaults: config.stream_defaults.clone(),
+        stream_metrics: config.stream_metrics,
+        key_source: Some(Arc::new(config.master_keys.clone())),
+        compactors: config.compactors,
+        scrub: config.scrub,
+        boot_id: boot_id(),
+        batch_messages_max: config.batch_messages_max,
+        batch_time_max: config.batch_time_max,
+        message_bytes_max: config.message_bytes_max,
+        admission_bytes_max: config.admission_bytes_max,
+        read_bytes_max: config.read_bytes_max,
+        producers: config.producers,
+        subscriptions_max: config.subscriptions_max,
+        snapshot_threshold: config.snapshot_threshold,
+        snapshot_retain: config.snapshot_retain,
+        cursors: config.cursors,
+        activity: config.activity.map(|Activity { publish_timeout, ack_policy }| ActivityConfig {
+            publish_timeout,
+            ack_policy,
+            encode: activity_event,
+        }),
+        group_timeouts: config.group_timeouts,
+        cluster: cluster(config, peers),
+        archive: config.tiered.for_broker(),
+        ..BrokerConfig::new(volume, server_id)
+    }
+}
+
+/// The id of the machine's current boot, if the system provides one.
+fn boot_id() -> Option<String> {
+    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    Some(id.trim().to_owned()).filter(|id| !id.is_empty())
+}
+
+fn random_server_id() -> BrokerId {
+    let id: String = rand::rng().sample_iter(Alphanumeric).take(SERVER_ID_LENGTH).map(char::from).collect();
+    BrokerId::new(&id).expect("letters and digits are legal in names")
+}
+
+/// Where a browser finds the console, if it is on.
+fn console_url(config: &Config, edges: &Edges) -> Option<String> {
+    let address = edges.http.as_ref().map(HttpListener::address).filter(|_| config.console.is_some())?;
+    let scheme = if config.http_tls == HttpTls::None { "http" } else { "https" };
+    let host =
+        if address.ip().is_unspecified() { config.addresses.advertised_host.clone() } else { address.ip().to_string() };
+    Some(format!("{scheme}://{}/console/", HostPort::new(&host, address.port())))
+}
+
+/// Prints the addresses and the state of the server in one line that programs can parse. If standard output is
+/// closed, the server runs on.
+fn announce(how: &str, config: &Config, edges: &Edges) {
+    let http =
+        edges.http.as_ref().map(HttpListener::address).map_or_else(|| "off".to_owned(), |address| address.to_string());
+    let peer = edges.peers.as_ref().map(|peers| format!(" peer={}", peers.network.address())).unwrap_or_default();
+    let nats = edges.nats.as_ref().map(|nats| format!(" nats={}", nats.endpoint.address())).unwrap_or_default();
+    let kafka: String =
+        edges.kafka.iter().flat_map(KafkaListener::addresses).map(|it| format!(" kafka={it}")).collect();
+    let (grpc, data) = (edges.server.grpc_address(), config.data_directory.display());
+    let mut stdout = std::io::stdout();
+    let line = format!("{how}: grpc={grpc} http={http}{peer}{nats}{kafka} data={data}");
+    systemd::status(&line);
+    let _ = writeln!(stdout, "liftbridged {line}");
+    let _ = stdout.flush();
+}

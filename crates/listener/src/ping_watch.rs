@@ -11,7 +11,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// How long a client's connection may be silent before it gets a ping.
 pub const PING_INTERVAL: Duration = Duration::from_secs(20);
-/// The limit that the HTTP/2 library gets. It is longer than any that [`PingWatch`] sets.
+/// The limit that the HTTP/2 library gets. It is longer than any that `PingWatch` sets.
 pub const PING_TIME_MAX: Duration = Duration::from_secs(3600);
 /// After this silence the ping is certainly written.
 const SILENCE_MAX: Duration = PING_INTERVAL.saturating_add(Duration::from_secs(1));

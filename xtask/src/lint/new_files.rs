@@ -10,6 +10,8 @@ use crate::workspace::{Failure, output_of, root};
 
 /// The files of this commit are not checked.
 const RELEASE: &str = "30a54ce8";
+/// The folders of that commit that have another place now. Their files are still the same files.
+const MOVED: [(&str, &str); 1] = [("crates/server-api/src/http", "crates/http/src")];
 /// Enough for a line such as `#!/usr/bin/env bash`.
 const FIRST_LINE_BYTES_MAX: u64 = 100;
 
@@ -32,6 +34,7 @@ impl NewFiles {
     pub(super) fn find() -> Result<Self, Failure> {
         let old = listed(&["ls-tree", "-z", "-r", "--name-only", RELEASE])
             .map_err(|failure| Failure(format!("{failure}; a shallow clone needs `git fetch --unshallow`")))?;
+        let old = old.into_iter().map(present_place).collect();
         let all = listed(&["ls-files", "-z", "--cached", "--others", "--exclude-standard"])?;
         Ok(Self { new: all.difference(&old).filter(|file| root().join(file).is_file()).cloned().collect(), old })
     }
@@ -45,6 +48,10 @@ impl NewFiles {
     pub(super) fn is_old(&self, file: &Path) -> bool {
         file.strip_prefix(root()).is_ok_and(|file| self.old.contains(file))
     }
+}
+
+fn present_place(file: PathBuf) -> PathBuf {
+    MOVED.iter().find_map(|(from, to)| Some(Path::new(to).join(file.strip_prefix(from).ok()?))).unwrap_or(file)
 }
 
 fn listed(arguments: &[&str]) -> Result<BTreeSet<PathBuf>, Failure> {
@@ -88,6 +95,13 @@ mod tests {
         assert_eq!(language_of(Path::new(".ci/check"), "#!/usr/bin/env bash"), Some(Language::Shell));
         assert_eq!(language_of(Path::new("ops/postinst"), "#!/bin/sh -e"), Some(Language::Shell));
         assert_eq!(language_of(Path::new("go.mod"), "module go"), None);
+    }
+
+    #[test]
+    fn a_file_of_the_release_is_known_at_its_present_place() {
+        let place = |file: &str| present_place(file.into());
+        assert_eq!(place("crates/server-api/src/http/console/app.js"), Path::new("crates/http/src/console/app.js"));
+        assert_eq!(place("crates/server-api/src/http2.rs"), Path::new("crates/server-api/src/http2.rs"));
     }
 
     #[test]

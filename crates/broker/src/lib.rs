@@ -44,6 +44,8 @@ mod shared_tables;
 mod simulation;
 mod start;
 mod streams;
+#[cfg(feature = "testing")]
+pub mod testing;
 
 pub use access::{ACCESS_PATIENCE, ChangeAccessError};
 pub use access_follower::{AccessFollower, AccessStanding};

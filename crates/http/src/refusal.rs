@@ -296,3 +296,16 @@ pub(super) fn quoted(text: &str) -> String {
         None => format!("`{text}`"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_broker::testing::{assert_recorded, publish_errors};
+
+    use super::*;
+
+    #[test]
+    fn each_refusal_of_a_message_keeps_its_status_and_body() {
+        let line = |it: Refusal| format!("{} {}", it.code.status().as_u16(), serde_json::to_string(&it).unwrap());
+        assert_recorded("tests/refusals.txt", publish_errors().iter().map(Refusal::from).map(line));
+    }
+}

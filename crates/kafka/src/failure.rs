@@ -215,3 +215,16 @@ fn of_publish(error: &PublishError) -> Code {
         E::OthersReached { refusal } => of_publish(refusal),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_broker::testing::{assert_recorded, publish_errors};
+
+    use super::*;
+
+    #[test]
+    fn each_refusal_of_a_batch_keeps_its_code_and_text() {
+        let failures = publish_errors().into_iter().map(Failure::from);
+        assert_recorded("tests/refusals.txt", failures.map(|failure| format!("{} | {failure}", failure.code)));
+    }
+}

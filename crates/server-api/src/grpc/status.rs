@@ -389,4 +389,6 @@ pub(crate) fn elect_leader(error: &ElectLeaderError) -> Status {
 }
 
 #[cfg(test)]
+mod recorded;
+#[cfg(test)]
 mod tests;

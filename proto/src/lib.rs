@@ -17,8 +17,10 @@ pub mod flatbuffers;
 /// FlatBuffers message.
 pub const MESSAGES_TAKEN: &str = "liftbridge-messages-taken";
 
-/// The end of the error text of a refused publish whose message may have been stored nevertheless. The API has no
-/// status code for this case.
+/// A trailer of a refused publish whose message may have been stored nevertheless. The API has no status code for
+/// this case.
+pub const IN_DOUBT: &str = "liftbridge-in-doubt";
+/// The end of the error text of such a publish. Older clients know no other sign.
 pub const MAY_BE_STORED: &str = ": it may have been stored";
 
 /// A header of a `PublishAsync` call. It is the time for which the client waits for the answer to each message, in
@@ -46,9 +48,7 @@ pub const METADATA: &str = "liftbridge-metadata";
 /// The client accepts an answer of any size, and ids of brokers that the answer does not list.
 pub const METADATA_COMPLETE: &str = "complete";
 
-/// A trailer of a call that was refused or has ended, if its status code has several meanings. The reasons are
-/// [`PAUSED`] and [`NOTHING_TO_READ`] for a `Subscribe` call, and [`NOT_IN_GROUP`] for a
-/// `FetchConsumerGroupAssignments` or `SetCursor` call.
+/// A trailer of a call that was refused or has ended. It names the reason for programs, and never changes its meaning.
 pub const REASON: &str = "liftbridge-reason";
 /// The partition is paused.
 pub const PAUSED: &str = "paused";

@@ -284,6 +284,6 @@ fn fields_of_a_newer_schema_are_passed_over() {
     let newer = [Field::int(2), Field::bytes("why"), Field::Absent, Field::long(7), Field::bytes("more")];
     assert_eq!(
         decode(&encoded(&newer)),
-        Ok(api::PublishAsyncError { code: 2, message: "why".to_owned(), last_sequence: None })
+        Ok(api::PublishAsyncError { code: 2, message: "why".to_owned(), ..Default::default() })
     );
 }

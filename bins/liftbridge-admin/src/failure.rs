@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use liftbridge_client::{
     CallError, ChangeStreamError, Code, ConnectError, CreateStreamError, CursorError, ElectLeaderError, ExplainError,
-    MoveReplicasError, Offset, PartitionInfoError, PartitionName, PreferLeaderError, PublishError, RemoveMemberError,
-    RouteError, SubscribeError, TrimError,
+    MoveReplicasError, Offset, PartitionInfoError, PartitionName, PreferLeaderError, PublishError, Reason,
+    RemoveMemberError, RouteError, SubscribeError, TrimError,
 };
 use liftbridge_commitlog::{AppendError, DirectoryLockError, KeyFileError, LogError, OpenError, ReadError};
 use thiserror::Error;
@@ -15,15 +15,8 @@ use thiserror::Error;
 use crate::output::printable;
 use crate::program::Program;
 
-/// How the texts begin with which a running server turns a client away for a while.
-const REFUSALS: [&str; 3] = ["the quota", "the audit log", "the credentials"];
-
-/// The server's text for a client without a login. It is that of the Go server, because some clients compare it.
-const NO_LOGIN: &str =
-    "api: Failed to retrieve client ID: the request has no credentials and no client certificate with a name";
-const NO_LOGIN_PLAINLY: &str = "log in: this cluster needs --user, a token or a client certificate";
-/// A part of the server's text for a partition with too few in-sync replicas.
-const TOO_FEW_IN_SYNC: &str = " replicas are in sync, `ALL` needs ";
+/// Replaces the server's text for a client without a login, which is that of the Go server.
+const NO_LOGIN: &str = "log in: this cluster needs --user, a token or a client certificate";
 
 /// The command was refused or failed.
 const EXIT_FAILED: u8 = 1;
@@ -208,9 +201,45 @@ impl Failure {
     fn line(&self) -> String {
         let text = self.to_string();
         match self.advice() {
-            _ if text.contains(NO_LOGIN) => format!("error: {}", text.replace(NO_LOGIN, NO_LOGIN_PLAINLY)),
+            _ if let Some(said) = self.missing_login() => format!("error: {}", text.replace(said, NO_LOGIN)),
             Some(advice) => format!("error: {text} ({advice})"),
             None => format!("error: {text}"),
+        }
+    }
+
+    /// The server's text, if it has refused because the client has not logged in.
+    fn missing_login(&self) -> Option<&str> {
+        let call = match self {
+            Self::Publish(error) | Self::NotAcknowledged { first: error, .. } => match error {
+                PublishError::PermissionDenied { message } if error.reason() == Some(Reason::NoCredentials) => {
+                    return Some(message);
+                }
+                PublishError::Refused(call) => call,
+                _ => return None,
+            },
+            _ => self.call()?,
+        };
+        (call.reason() == Some(Reason::NoCredentials)).then_some(&call.message)
+    }
+
+    /// The call that has failed.
+    fn call(&self) -> Option<&CallError> {
+        use {CursorError as Cursor, RouteError as Route};
+        match self {
+            Self::Call(call)
+            | Self::Connect(ConnectError::Unreachable { last: call, .. })
+            | Self::CreateStream(CreateStreamError::Call(call))
+            | Self::ChangeStream(ChangeStreamError::Call(call))
+            | Self::RemoveMember(RemoveMemberError::Call(call))
+            | Self::PreferLeader(PreferLeaderError::Call(call))
+            | Self::MoveReplicas(MoveReplicasError::Call(call))
+            | Self::ElectLeader(ElectLeaderError::Call(call))
+            | Self::PartitionInfo(PartitionInfoError::Call(call) | PartitionInfoError::Route(Route::Call(call)))
+            | Self::Explain(ExplainError::Call(call) | ExplainError::Route(Route::Call(call)))
+            | Self::Subscribe(SubscribeError::Call(call) | SubscribeError::Route(Route::Call(call)))
+            | Self::Cursor(Cursor::Call(call) | Cursor::Route(Route::Call(call)))
+            | Self::Trim(TrimError::Call(call) | TrimError::Route(Route::Call(call))) => Some(call),
+            _ => None,
         }
     }
 
@@ -229,7 +258,7 @@ impl Failure {
             }
             // The server is there, and its text says what to do.
             Self::Connect(ConnectError::Unreachable { last, .. })
-                if REFUSALS.iter().any(|it| last.message.starts_with(it)) =>
+                if matches!(last.reason(), Some(Reason::Quota | Reason::AccessUnavailable)) =>
             {
                 None
             }
@@ -286,7 +315,7 @@ fn publish_advice(error: &PublishError) -> Option<&'static str> {
     match error {
         PublishError::Readonly { .. } => Some(READONLY_ADVICE),
         PublishError::AckTimeout { .. } => Some("--timeout waits longer"),
-        PublishError::Internal { message } if message.contains(TOO_FEW_IN_SYNC) => {
+        _ if error.reason() == Some(Reason::TooFewInSync) => {
             Some("--timeout waits longer; `--ack leader` stores with fewer copies, which a failure can lose")
         }
         PublishError::OutcomeUnknown { .. } => {
@@ -343,7 +372,10 @@ mod tests {
 
     #[test]
     fn a_missing_login_is_said_plainly() {
-        assert_eq!(Failure::usage(format!("a:1: {NO_LOGIN}")).line(), format!("error: a:1: {NO_LOGIN_PLAINLY}"));
+        let (address, message) = ("a:1".to_owned(), "api: Failed to retrieve client ID: no credentials".to_owned());
+        let call = CallError { address, code: Code::Unauthenticated, message, never_sent: false, not_in_group: false };
+        let line = Failure::Subscribe(SubscribeError::Call(call)).line();
+        assert_eq!(line, format!("error: broker `a:1` answered Unauthenticated: {NO_LOGIN}"));
     }
 
     #[test]

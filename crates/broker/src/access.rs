@@ -4,9 +4,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use liftbridge_auth::{AccessChange, AccessRejection, Authorized};
+use liftbridge_auth::{AccessChange, AccessRejection, Authorized, RejectionKind};
 use liftbridge_metadata_raft::{ACCESS_LEVEL, Command, Rejection};
-use liftbridge_partition::MetadataUnavailable;
+use liftbridge_partition::{MetadataUnavailable, classes};
 use liftbridge_types::BrokerId;
 use thiserror::Error;
 
@@ -14,9 +14,8 @@ use crate::access_follower::{AccessFollower, AccessStanding};
 use crate::broker::Broker;
 use crate::errors::{LevelNotReached, NotAgreed};
 use crate::node::Node;
+use crate::peers::calls::{ACCESS_PATIENCE, AskStanding};
 
-/// How long a change waits for the other servers to use it.
-pub const ACCESS_PATIENCE: Duration = Duration::from_secs(5);
 /// How long a question about the servers waits for each of them.
 const STANDING_PATIENCE: Duration = Duration::from_secs(1);
 
@@ -39,6 +38,14 @@ pub enum ChangeAccessError {
     #[error(transparent)]
     Metadata(MetadataUnavailable),
 }
+
+classes!(ChangeAccessError, metadata Metadata {
+    Self::Rejected(AccessRejection { kind: RejectionKind::NotFound, .. }) => NotFound.because("not-found"),
+    Self::Rejected(AccessRejection { kind: RejectionKind::Exists, .. }) => Exists.because("exists"),
+    Self::Rejected(AccessRejection { kind: RejectionKind::Outdated, .. }) => Fenced.because("outdated"),
+    Self::Rejected(AccessRejection { kind: RejectionKind::TooMany, .. }) => WrongState.because("too-many"),
+    Self::OldServers(_) | Self::NewAction(_) => WrongState.because("feature-level"),
+});
 
 impl Node {
     /// Gives the follower the newest state, unless it has it.
@@ -118,7 +125,7 @@ impl Broker {
             let answer = async {
                 match id == node.member.id {
                     true => Some(node.access_standing(version_min).await),
-                    false => node.member.peers.access_standing(&id, version_min).await.ok(),
+                    false => node.member.peers.ask(&id, AskStanding { version_min }).await.ok(),
                 }
             };
             let answer = tokio::time::timeout_at(end, answer).await.ok().flatten();

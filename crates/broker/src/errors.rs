@@ -1,7 +1,7 @@
-//! The errors of the broker: one enum per operation. The gRPC and HTTP servers turn them into status codes and texts.
+//! The errors of the broker: one enum per operation.
 
 use liftbridge_commitlog::InvalidMasterKey;
-use liftbridge_partition::MetadataUnavailable;
+use liftbridge_partition::{MetadataUnavailable, classes};
 use thiserror::Error;
 
 mod administration;
@@ -100,6 +100,18 @@ pub enum CreateStreamError {
     Metadata(MetadataUnavailable),
 }
 
+classes!(CreateStreamError, metadata Metadata {
+    Self::Reserved => BadName.because("reserved"),
+    Self::NoPartitions => Invalid.because("no-partitions"),
+    Self::TooManyPartitions { .. } => Invalid.because("too-many-partitions"),
+    Self::NoReplicas { .. } => Invalid.because("no-replicas"),
+    Self::TooManyReplicas { .. } => Invalid.because("too-many-replicas"),
+    Self::Exists => Exists.because("exists"),
+    Self::NoMasterKey(_) => WrongState.because("no-master-key"),
+    Self::Level(_) => WrongState.because("feature-level"),
+    Self::DiskFull { .. } => Full.because("disk-full"),
+});
+
 /// An operation on existing partitions (delete, pause, read-only) was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ChangeStreamError {
@@ -130,6 +142,15 @@ pub enum ChangeStreamError {
     Metadata(MetadataUnavailable),
 }
 
+classes!(ChangeStreamError, metadata Metadata {
+    Self::Reserved => BadName.because("reserved"),
+    Self::NoMasterKey(_) => WrongState.because("no-master-key"),
+    Self::Level(_) => WrongState.because("feature-level"),
+    Self::Minimum(_) => Invalid.because("minimum-above-replicas"),
+    Self::NotFoundForAll | Self::StreamNotFound => NotFound.because("no-stream"),
+    Self::PartitionNotFound => NotFound.because("no-partition"),
+});
+
 /// A partition could not be described.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DescribeError {
@@ -140,3 +161,8 @@ pub enum DescribeError {
     #[error("The request should be sent to partition leader")]
     NotLeader,
 }
+
+classes!(DescribeError {
+    Self::NotFound => NotFound.because("no-partition"),
+    Self::NotLeader => NotLeader.because("not-leader"),
+});

@@ -5,6 +5,7 @@ use std::pin::Pin;
 
 use liftbridge_auth::Owner;
 use liftbridge_metadata_raft::Stream;
+use liftbridge_partition::classes;
 use liftbridge_types::{Message, Offset, StreamId, Timestamp};
 use thiserror::Error;
 
@@ -126,6 +127,18 @@ pub enum KafkaGroupsError {
     #[error("a user has created the stream `__kafka_groups`: delete it, because Kafka's groups need the name")]
     Taken,
 }
+
+classes!(KafkaGroupsError {
+    Self::NotLeader => NotLeader.because("not-leader"),
+    Self::Loading => Unavailable.because("loading"),
+    Self::NoCoordinator => Unavailable.because("no-coordinator"),
+    Self::OldCoordinator => Unsupported.because("old-coordinator"),
+    Self::HasMembers => WrongState.because("has-members"),
+    Self::Full => Full.because("too-many-offsets"),
+    Self::NoPartition => NotFound.because("no-partition"),
+    Self::IllegalId => BadName.because("bad-group"),
+    Self::Taken => WrongState.because("name-taken"),
+});
 
 /// The longest id of a group. The record of each offset repeats it.
 pub const KAFKA_GROUP_BYTES_MAX: usize = 1024;

@@ -47,7 +47,7 @@ mod streams;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use access::{ACCESS_PATIENCE, ChangeAccessError};
+pub use access::ChangeAccessError;
 pub use access_follower::{AccessFollower, AccessStanding};
 pub use admin::{
     ChangeKeysError, ClusterDescription, DescribedServer, DescribedServers, ExplainedFollower, ExplainedLog,
@@ -77,16 +77,15 @@ pub use kafka_groups::{
     KafkaMove, KafkaOffsetChange, KafkaOffsetChanges, MoveKafkaGroup, partition_of_kafka_group,
 };
 pub use liftbridge_partition::{
-    AckRefusal, Acked, BatchDelivery, ChangeKeys, Copies, DamagedTier, Delivery, Duplicate, EventTimes, GoOn,
-    LeaseChange, MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus,
-    ProducerLimits, ProducersQuery, ProducersReport, Publish, PublishError, PublishOutcome, PublishReply,
-    QueuedOutcome, ReadBatches, ReadFailure, Refusals, ReplyQueue, ServerShortage, StartPosition, StopPosition,
-    StreamMetrics, SubscribeError, SubscriptionEnd, SyncRules, record_bytes, record_copy, record_memory_bytes,
+    AckRefusal, Acked, BatchDelivery, ChangeKeys, CheckedBatch, Classified, Copies, DamagedTier, Delivery, Duplicate,
+    ErrorClass, ErrorKind, EventTimes, GoOn, KafkaRefusal, LeaseChange, MetadataUnavailable, NoMajority,
+    PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, ProducerLimits, ProducersQuery, ProducersReport,
+    Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, ReadBatches, ReadFailure, Refusals, ReplyQueue,
+    ServerShortage, StartPosition, StopPosition, StreamMetrics, StreamPolicy, SubscribeError, SubscriptionEnd,
+    SyncRules, Writer, record_bytes, record_copy, record_memory_bytes, topic_config,
 };
-pub use peers::{
-    Join, JoinAnswer, NoPeers, PartitionExtent, PeerAnswer, PeerCall, PeerError, PeerInbox, Peers, PositionCorrection,
-    ProposeAnswer, StoredPosition, UnreadPartitions,
-};
+pub use peers::calls::{self, PartitionExtent, PositionCorrection, ProposeAnswer, StoredPosition, UnreadPartitions};
+pub use peers::{Join, JoinAnswer, NoPeers, PeerError, PeerFuture, PeerInbox, Peers};
 pub use publish::{
     AckInbox, Announced, Audience, BatchPublisher, DescribedProducers, InboxAcks, Listener, ListenerPublisher,
     Listeners, PublishedBatch, Publisher, SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply, Waiting,
@@ -112,7 +111,7 @@ pub use rules::{
     SessionChange, Work, proposer,
 };
 pub use shared_tables::{Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
-pub use simulation::{PartitionSight, SteppedPartitions, partition_directory};
+pub use simulation::{PartitionSight, Probe, ReplicaProbe, SteppedPartitions, is_removal, partition_directory};
 pub use start::{Start, check_data_directory};
 pub use streams::AuditStreamError;
 // The parts of a `Delivery`, for crates that do not depend on the commit log.

@@ -15,7 +15,7 @@ use crate::cluster::ClusterMember;
 use crate::config::{GroupTimeouts, KeySource};
 use crate::histories::Histories;
 use crate::kafka_groups::KafkaGroups;
-use crate::peers::PartitionExtent;
+use crate::peers::calls::PartitionExtent;
 use crate::publish::{Audience, LateRelay};
 use crate::read::{CURSOR_MEMORY, Coordinator, Cursors, GroupReaders, MEMBERS, Memberships};
 use crate::reports::CommittedRanges;

@@ -3,31 +3,24 @@
 //!
 //! Calls of other servers reach the broker through the [`PeerInbox`] that it opens.
 
+pub mod calls;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Range, RangeInclusive};
-use std::pin::Pin;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_auth::Owner;
-use liftbridge_metadata_raft::{Command, Heartbeat, HeartbeatAnswer, LogIndex, Rejection};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use liftbridge_partition::{PartitionLinks, PartitionMessage, Publish, PublishError, PublishReply};
-use liftbridge_types::{BrokerId, GroupId, Offset, PartitionId, StreamId};
+use liftbridge_types::BrokerId;
 use thiserror::Error;
 use tokio::time::Instant;
 
-use crate::access_follower::AccessStanding;
-use crate::kafka_groups::{KafkaGroupsError, KafkaOffsetChanges};
-use crate::read::{CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, SetCursor};
-use crate::reports::{CommittedRanges, GroupStream, ServerReport};
+use calls::{Answer, Call, PeerCall};
 
-/// The future answer to a call to another server. Dropping it is always safe, but the other server may still do what
-/// it was asked.
-pub type PeerCall<'a, T> = Pin<Box<dyn Future<Output = Result<T, PeerError>> + Send + 'a>>;
-
-/// The future answer of this broker to a call of another server. It is dropped when the caller stops waiting.
-pub type PeerAnswer<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+/// The future answer of another server. Dropping it is always safe, but that server may still do what it was asked.
+pub type PeerFuture<'a, T> = BoxFuture<'a, Result<T, PeerError>>;
 
 /// A call got no answer.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -99,72 +92,6 @@ pub enum JoinAnswer {
     Starting,
 }
 
-/// The result of a command that another server proposed for this one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ProposeAnswer {
-    /// The command was committed at this index.
-    Agreed(LogIndex),
-    /// The command was committed, but the metadata rejected it.
-    Rejected(Rejection),
-    /// The server that was asked is not the controller. It proposed nothing.
-    NotController,
-    /// Nothing was proposed: too many proposals wait, the command is too large, or the metadata log failed.
-    Refused {
-        /// The reason.
-        reason: String,
-    },
-    /// The command was proposed, and it is not known whether it was committed.
-    Unknown,
-}
-
-/// The end of a partition's log, as its leader knows it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionExtent {
-    /// The offset of the next message.
-    pub log_end: Offset,
-    /// The messages given to the member that currently reads the partition for a consumer group; `None` = no member
-    /// reads it.
-    pub given: Option<Range<Offset>>,
-}
-
-/// A consumer group begins to read a partition, or begins again.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PositionCorrection {
-    /// The group.
-    pub group: GroupId,
-    /// The stream's id. A new stream of the same name has another one.
-    pub stream: StreamId,
-    /// The partition.
-    pub partition: PartitionId,
-    /// The end of the partition's log, if the group's position is beyond it. Then a stored position beyond it is
-    /// moved back.
-    pub log_end: Option<Offset>,
-    /// The message that the group processes next if its stored position was moved back, or if none is stored.
-    pub goes_on_at: Offset,
-    /// The owner of the position, if it is new.
-    pub owner: Option<Owner>,
-}
-
-/// Partitions assigned to members of a consumer group that do not read them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnreadPartitions {
-    /// The group.
-    pub group: GroupId,
-    /// The partitions, each with its stream's id.
-    pub partitions: Vec<(StreamId, PartitionId)>,
-}
-
-/// The stored position of a consumer group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StoredPosition {
-    /// The group processes this message next.
-    Next(Offset),
-    /// No position is stored.
-    Nowhere,
-    /// The server that was asked does not keep the position, or could not store it.
-    Unknown,
-}
-
 /// The other servers.
 ///
 /// Only the calls that return a future wait. Links to other servers open and close by themselves. Each change is
@@ -188,81 +115,27 @@ pub trait Peers: PartitionLinks {
     /// Sends a message of the metadata's raft group, ahead of all other messages. It may be lost.
     fn send_metadata(&self, to: &BrokerId, message: Bytes);
 
-    /// Asks the controller `to` to propose a command.
-    fn propose(&self, to: &BrokerId, command: Command, patience: Duration) -> PeerCall<'_, ProposeAnswer>;
-
     /// Asks the server at `address` to be let into the cluster.
-    fn join(&self, address: &str, request: Join) -> PeerCall<'_, JoinAnswer>;
+    fn join(&self, address: &str, request: Join) -> PeerFuture<'_, JoinAnswer>;
 
-    /// Sends a heartbeat to the controller `to`.
-    fn heartbeat(&self, to: &BrokerId, heartbeat: Heartbeat) -> PeerCall<'_, HeartbeatAnswer>;
-
-    /// Asks the partition's leader `to` for the log end, and for what the group was given. `None` if `to` does not
-    /// lead the partition.
-    fn extent(
-        &self,
-        to: &BrokerId,
-        partition: (StreamId, PartitionId),
-        group: Option<GroupId>,
-    ) -> PeerCall<'_, Option<PartitionExtent>>;
-
-    /// Asks `to`, which keeps a group's position, to store the position if there is none, and to correct an
-    /// impossible one.
-    fn correct_position(&self, to: &BrokerId, correction: PositionCorrection) -> PeerCall<'_, StoredPosition>;
-
-    /// Asks `to`, which leads the cursor's partition, to set a cursor for a client of this server. `known` is the id
-    /// of the stream that has the name now.
-    fn set_cursor(
-        &self,
-        to: &BrokerId,
-        set: SetCursor,
-        known: Option<StreamId>,
-        patience: Duration,
-    ) -> PeerCall<'_, Result<(), CursorError>>;
-
-    /// Asks `to`, which leads the cursor's partition, to look up a cursor for a client of this server.
-    fn fetch_cursor(
-        &self,
-        to: &BrokerId,
-        fetch: FetchCursor,
-        known: Option<StreamId>,
-        patience: Duration,
-    ) -> PeerCall<'_, Result<FoundCursor, CursorError>>;
-
-    /// Asks `to`, which leads the partition, to read it for a client of this server.
-    fn fetch(
-        &self,
-        to: &BrokerId,
-        owner: Option<Owner>,
-        fetch: Fetch,
-        patience: Duration,
-    ) -> PeerCall<'_, Result<Fetched, FetchError>>;
-
-    /// Tells `to`, which coordinates the group, which partitions led here are not read.
-    fn tell_unread(&self, to: &BrokerId, unread: UnreadPartitions) -> PeerCall<'_, ()>;
-
-    /// Asks `to` what it decides access by. It answers when it uses this version, or after a few seconds.
-    fn access_standing(&self, to: &BrokerId, version_min: u64) -> PeerCall<'_, AccessStanding>;
-
-    /// Asks `to` for its report. `None` = its release has no reports.
-    fn report(&self, to: &BrokerId, with_use: bool) -> PeerCall<'_, Option<ServerReport>>;
-
-    /// Asks `to` for the committed messages of those partitions that it leads.
-    fn committed(&self, to: &BrokerId, partitions: Vec<(StreamId, PartitionId)>) -> PeerCall<'_, CommittedRanges>;
-
-    /// Asks `to` in which streams it keeps positions of consumer groups. An older release names none.
-    fn group_streams(&self, to: &BrokerId) -> PeerCall<'_, Vec<GroupStream>>;
-
-    /// Asks `to`, which coordinates these groups of Kafka's clients, to change their offsets.
-    fn change_kafka_offsets(
-        &self,
-        to: &BrokerId,
-        changes: KafkaOffsetChanges,
-    ) -> PeerCall<'_, Result<(), KafkaGroupsError>>;
+    /// Makes a call, and waits for as long as [`Call::patience`] says. The broker uses `ask`, which knows the type of
+    /// the answer.
+    fn call(&self, to: &BrokerId, call: Call) -> PeerFuture<'_, Answer>;
 
     /// Forwards a message to the broker that leads its partition. If that broker cannot be reached, the reply is
     /// `NotLeader`.
     fn publish(&self, to: &BrokerId, request: Publish, reply: PublishReply);
+}
+
+impl dyn Peers {
+    /// Makes a call to another server.
+    ///
+    /// # Errors
+    /// When no answer came.
+    pub async fn ask<C: PeerCall>(&self, to: &BrokerId, call: C) -> Result<C::Answer, PeerError> {
+        let odd = || PeerError::Unknown { peer: to.to_string(), reason: "it has answered another call".to_owned() };
+        C::answer_in(self.call(to, call.into()).await?).ok_or_else(odd)
+    }
 }
 
 /// Receives the calls and messages of other servers. Their identity is already verified.
@@ -278,56 +151,16 @@ pub trait PeerInbox: Send + Sync + 'static {
     fn on_link(&self, peer: &BrokerId, is_up: bool);
 
     /// A server asks to be let into the cluster.
-    fn join(&self, request: Join) -> PeerAnswer<'_, JoinAnswer>;
+    fn join(&self, request: Join) -> BoxFuture<'_, JoinAnswer>;
 
-    /// A broker sends a heartbeat.
-    fn heartbeat(&self, heartbeat: Heartbeat) -> PeerAnswer<'_, HeartbeatAnswer>;
-
-    /// The log end of a partition that is led here; else `None`. Must not block.
-    fn extent(&self, partition: (StreamId, PartitionId), group: Option<&GroupId>) -> Option<PartitionExtent>;
-
-    /// A group whose position is kept here begins to read. The position may be missing or impossible.
-    fn correct_position(&self, correction: PositionCorrection) -> PeerAnswer<'_, StoredPosition>;
-
-    /// A client of another server sets a cursor. Refused if the cursor is not kept here. `known` is the id of the
-    /// stream that has the name now.
-    fn set_cursor(&self, set: SetCursor, known: Option<StreamId>) -> PeerAnswer<'_, Result<(), CursorError>>;
-
-    /// A client of another server looks up a cursor. Refused if the cursor is not kept here.
-    fn fetch_cursor(
-        &self,
-        fetch: FetchCursor,
-        known: Option<StreamId>,
-    ) -> PeerAnswer<'_, Result<FoundCursor, CursorError>>;
-
-    /// A client of another server reads a partition. Refused if it is not led here.
-    fn fetch(&self, fetch: Fetch) -> PeerAnswer<'_, Result<Fetched, FetchError>>;
-
-    /// Members of a group that is coordinated here do not read partitions assigned to them. Must not block.
-    fn on_unread(&self, unread: UnreadPartitions);
-
-    /// Another server asks what this one decides access by, and waits for this version.
-    fn access_standing(&self, version_min: u64) -> PeerAnswer<'_, AccessStanding>;
-
-    /// Another server asks for this one's report. `None` = this server is stopping.
-    fn report(&self, with_use: bool) -> PeerAnswer<'_, Option<ServerReport>>;
-
-    /// The committed messages of those partitions that are led here. Must not block.
-    fn committed(&self, partitions: Vec<(StreamId, PartitionId)>) -> CommittedRanges;
-
-    /// The streams in which this server keeps positions of consumer groups.
-    fn group_streams(&self) -> PeerAnswer<'_, Vec<GroupStream>>;
-
-    /// Another server changes offsets of Kafka's groups. Refused if they are not coordinated here.
-    fn change_kafka_offsets(&self, changes: KafkaOffsetChanges) -> PeerAnswer<'_, Result<(), KafkaGroupsError>>;
-
-    /// Another server asks this one to propose a command.
-    fn propose(&self, command: Command) -> PeerAnswer<'_, ProposeAnswer>;
+    /// Answers a call. `None` = the broker is gone, and has done nothing. The future is dropped when the caller stops
+    /// waiting.
+    fn answer(&self, call: Call) -> BoxFuture<'_, Option<Answer>>;
 
     /// Another server forwards a message for a partition that is led here. It arrived `at`. It is never forwarded to
     /// a third server. Waits while the partition accepts nothing, and for a moment if this broker does not lead it
     /// yet.
-    fn publish(&self, request: Publish, reply: PublishReply, at: Instant) -> PeerAnswer<'_, ()>;
+    fn publish(&self, request: Publish, reply: PublishReply, at: Instant) -> BoxFuture<'_, ()>;
 }
 
 /// No other servers: a cluster of one.
@@ -335,9 +168,9 @@ pub trait PeerInbox: Send + Sync + 'static {
 pub struct NoPeers;
 
 impl NoPeers {
-    fn unreachable<T: Send + 'static>(peer: &str) -> PeerCall<'static, T> {
+    fn unreachable<T: Send + 'static>(peer: &str) -> PeerFuture<'static, T> {
         let error = PeerError::NotSent { peer: peer.to_owned(), reason: "this server has no peers".to_owned() };
-        Box::pin(std::future::ready(Err(error)))
+        std::future::ready(Err(error)).boxed()
     }
 }
 
@@ -358,82 +191,11 @@ impl Peers for NoPeers {
 
     fn send_metadata(&self, _to: &BrokerId, _message: Bytes) {}
 
-    fn propose(&self, to: &BrokerId, _command: Command, _patience: Duration) -> PeerCall<'_, ProposeAnswer> {
-        Self::unreachable(to.as_str())
-    }
-
-    fn join(&self, address: &str, _request: Join) -> PeerCall<'_, JoinAnswer> {
+    fn join(&self, address: &str, _request: Join) -> PeerFuture<'_, JoinAnswer> {
         Self::unreachable(address)
     }
 
-    fn heartbeat(&self, to: &BrokerId, _heartbeat: Heartbeat) -> PeerCall<'_, HeartbeatAnswer> {
-        Self::unreachable(to.as_str())
-    }
-
-    fn extent(
-        &self,
-        to: &BrokerId,
-        _partition: (StreamId, PartitionId),
-        _group: Option<GroupId>,
-    ) -> PeerCall<'_, Option<PartitionExtent>> {
-        Self::unreachable(to.as_str())
-    }
-
-    fn correct_position(&self, to: &BrokerId, _correction: PositionCorrection) -> PeerCall<'_, StoredPosition> {
-        Self::unreachable(to.as_str())
-    }
-
-    fn set_cursor(
-        &self,
-        to: &BrokerId,
-        _set: SetCursor,
-        _known: Option<StreamId>,
-        _patience: Duration,
-    ) -> PeerCall<'_, Result<(), CursorError>> {
-        Self::unreachable(to.as_str())
-    }
-
-    fn fetch_cursor(
-        &self,
-        to: &BrokerId,
-        _fetch: FetchCursor,
-        _known: Option<StreamId>,
-        _patience: Duration,
-    ) -> PeerCall<'_, Result<FoundCursor, CursorError>> {
-        Self::unreachable(to.as_str())
-    }
-
-    fn fetch(
-        &self,
-        to: &BrokerId,
-        _owner: Option<Owner>,
-        _fetch: Fetch,
-        _patience: Duration,
-    ) -> PeerCall<'_, Result<Fetched, FetchError>> {
-        Self::unreachable(to.as_str())
-    }
-
-    fn tell_unread(&self, to: &BrokerId, _unread: UnreadPartitions) -> PeerCall<'_, ()> {
-        Self::unreachable(to.as_str())
-    }
-
-    fn access_standing(&self, to: &BrokerId, _version_min: u64) -> PeerCall<'_, AccessStanding> {
-        Self::unreachable(to.as_str())
-    }
-
-    fn committed(&self, to: &BrokerId, _partitions: Vec<(StreamId, PartitionId)>) -> PeerCall<'_, CommittedRanges> {
-        Self::unreachable(to.as_str())
-    }
-
-    fn group_streams(&self, to: &BrokerId) -> PeerCall<'_, Vec<GroupStream>> {
-        Self::unreachable(to.as_str())
-    }
-
-    fn change_kafka_offsets(&self, to: &BrokerId, _: KafkaOffsetChanges) -> PeerCall<'_, Result<(), KafkaGroupsError>> {
-        Self::unreachable(to.as_str())
-    }
-
-    fn report(&self, to: &BrokerId, _with_use: bool) -> PeerCall<'_, Option<ServerReport>> {
+    fn call(&self, to: &BrokerId, _call: Call) -> PeerFuture<'_, Answer> {
         Self::unreachable(to.as_str())
     }
 

@@ -14,5 +14,6 @@ mod server_id;
 mod shutdown;
 
 pub use begin::Start;
+pub(crate) use begin::begin_node;
 pub use foreign_directory::check_data_directory;
 pub(crate) use lost_logs::LostLogs;

@@ -87,7 +87,7 @@ pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};
 pub use credentials::{Credentials, InvalidCredentials};
 pub use error::{
     CallError, ChangeStreamError, ConnectError, ConsumerError, CreateStreamError, CursorError, ElectLeaderError,
-    ExplainError, MoveReplicasError, PartitionInfoError, PartitionName, PreferLeaderError, PublishError,
+    ExplainError, MoveReplicasError, PartitionInfoError, PartitionName, PreferLeaderError, PublishError, Reason,
     RemoveMemberError, RouteError, SubscribeError, TrimError,
 };
 pub use groups::{GroupInfo, GroupMemberInfo};

@@ -27,7 +27,6 @@ use tonic::Code;
 
 pub use ack::Ack;
 pub use ack_future::AckFuture;
-pub(crate) use doubt::may_be_stored;
 pub use outgoing::Outgoing;
 pub use partitioner::{Partitioner, RoundRobin, partition_of_key};
 pub use producer::Producer;
@@ -211,7 +210,7 @@ fn subject_ack(response: wire::PublishToSubjectResponse, wants_ack: bool) -> Res
 fn subject_error(error: CallError, may_be_stored: bool, ack_timeout: Duration) -> PublishError {
     match error.code {
         _ if error.never_sent && !may_be_stored => PublishError::NotSent { cause: error },
-        _ if doubt::may_be_stored(&error.message) => PublishError::OutcomeUnknown { cause: error },
+        _ if crate::error::may_be_stored(&error.message) => PublishError::OutcomeUnknown { cause: error },
         Code::DeadlineExceeded => PublishError::AckTimeout { after: ack_timeout },
         _ if may_be_stored => PublishError::OutcomeUnknown { cause: error },
         Code::Unavailable => PublishError::OutcomeUnknown { cause: error },

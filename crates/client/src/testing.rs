@@ -444,7 +444,7 @@ impl MockBroker {
                 async_error: Some(wire::PublishAsyncError {
                     code: code.into(),
                     message: message.to_owned(),
-                    last_sequence: None,
+                    ..Default::default()
                 }),
                 correlation_id: request.correlation_id,
             })),

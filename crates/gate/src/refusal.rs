@@ -104,6 +104,21 @@ impl Refusal {
         }
     }
 
+    /// The name by which clients know it. Never change one.
+    pub const fn reason(&self) -> &'static str {
+        match self {
+            Self::Denied { .. } | Self::NoSuperuser(_) => "denied",
+            Self::SubjectInUse { .. } => "subject-in-use",
+            Self::NoCredentials => "no-credentials",
+            Self::WrongPassword | Self::Malformed(_) | Self::Scram(_) | Self::Token(_) => "wrong-credentials",
+            Self::LoginEnded => "login-ended",
+            Self::Plaintext => "needs-tls",
+            Self::TooMany { .. } | Self::Throttled { .. } => "quota",
+            Self::Full(_) => "share-used-up",
+            Self::Unavailable(_) => "access-unavailable",
+        }
+    }
+
     pub(crate) fn starting() -> Self {
         Self::Unavailable("the server is starting".to_owned())
     }

@@ -1,11 +1,11 @@
-//! Why a request is refused, and its answer. Every error of the broker gets its status code here.
+//! Why a request is refused, and its answer. Each kind of error of the broker gets its status code here.
 //!
 //! A request that can succeed later gets a 503, and one that never can gets a 4xx: senders keep their data after the
 //! first and drop it after the second. There is no 429, because some senders drop their data at any 4xx.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use liftbridge_broker::{FetchError, PublishError};
+use liftbridge_broker::{Classified, ErrorKind, FetchError, PublishError};
 use liftbridge_gate::RefusalKind;
 use liftbridge_ingest_formats::{BadRow, DecompressError, Place, Reach};
 use serde::Serialize;
@@ -35,6 +35,26 @@ pub(super) enum Code {
     UnsupportedEncoding,
     BeyondEnd,
     Unavailable,
+}
+
+impl From<ErrorKind> for Code {
+    fn from(kind: ErrorKind) -> Self {
+        use ErrorKind as K;
+        match kind {
+            K::Invalid | K::BadName | K::WrongState | K::Unsupported => Self::BadParameter,
+            // One large message is no 413. Telegraf would halve its batch until that message is left, and keep it.
+            K::BadMessage | K::TooLarge | K::OutOfSequence | K::Fenced => Self::BadRow,
+            K::NotFound => Self::NotFound,
+            K::Exists => Self::Duplicate,
+            K::Denied => Self::Forbidden,
+            K::Readonly => Self::Readonly,
+            K::WrongOffset => Self::WrongOffset,
+            K::OutOfRange | K::End => Self::BeyondEnd,
+            K::Full | K::Damaged | K::Internal | K::NotLeader | K::Busy | K::Storage | K::Unavailable => {
+                Self::Unavailable
+            }
+        }
+    }
 }
 
 impl Code {
@@ -219,7 +239,6 @@ impl From<DecompressError> for Refusal {
 
 impl From<BadRow> for Refusal {
     fn from(bad: BadRow) -> Self {
-        // One large message is no 413. Telegraf would halve its batch until that message is left, and keep it for ever.
         let mut refusal =
             Self::new(if bad.reach == Reach::Size { Code::TooLarge } else { Code::BadRow }, bad.to_string());
         match bad.place {
@@ -233,50 +252,18 @@ impl From<BadRow> for Refusal {
 
 impl From<&PublishError> for Refusal {
     fn from(error: &PublishError) -> Self {
-        use PublishError as E;
-        let code = match error {
-            E::IncorrectOffset { expected, next } => {
-                let mut refusal = Self::new(Code::WrongOffset, format!("the next offset is {next}, not {expected}"));
+        let mut refusal = Self::new(error.class().kind.into(), error.to_string());
+        // The texts of these errors are those of the Go server, which name no numbers.
+        match error {
+            PublishError::IncorrectOffset { expected, next } => {
+                refusal.error = format!("the next offset is {next}, not {expected}");
                 refusal.details.next_offset = Some(next.get());
-                return refusal;
             }
-            E::TooLarge { bytes, limit } => {
-                return Self::new(Code::BadRow, format!("the message has {bytes} bytes, the limit is {limit}"));
+            PublishError::TooLarge { bytes, limit } => {
+                refusal.error = format!("the message has {bytes} bytes, the limit is {limit}");
             }
-            E::NoStream | E::StreamNotFound { .. } | E::PartitionNotFound { .. } => Code::NotFound,
-            E::Readonly { .. } => Code::Readonly,
-            E::InvalidSubject | E::AckPolicyRequired => Code::BadParameter,
-            E::TooManyHeaders { .. } | E::InvalidTimeToLive(_) | E::InvalidMessageId(_) => Code::BadRow,
-            // HTTP has neither stamps nor atomic batches.
-            E::StampNeedsAll
-            | E::OutOfSequence { .. }
-            | E::SequenceForgotten { .. }
-            | E::Fenced
-            | E::ProducerOfAnother
-            | E::EpochNotGiven
-            | E::EpochAhead
-            | E::UnknownProducer
-            | E::TooManyProducers
-            | E::PartlyStored => Code::BadRow,
-            E::Resume(_)
-            | E::DiskFull
-            | E::FilesExhausted
-            | E::Offline { .. }
-            | E::TooFewInSync { .. }
-            | E::Overloaded { .. }
-            | E::NotLeader
-            | E::AfterRefused
-            | E::NoMajority(_)
-            | E::ShuttingDown
-            | E::LeadershipMoved
-            | E::LeaderLost
-            | E::Closed
-            | E::WentOffline { .. }
-            | E::Stopped
-            | E::NotCommitted
-            | E::OthersReached { .. } => Code::Unavailable,
-        };
-        let mut refusal = Self::new(code, error.to_string());
+            _ => {}
+        }
         refusal.details.stored = error.may_be_stored().then_some(Stored::Unknown);
         refusal
     }

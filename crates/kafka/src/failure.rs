@@ -1,5 +1,5 @@
-//! The error code for each error of the broker and the gate. The matches have no catch-all, so the compiler finds a
-//! new error.
+//! The error code for each error of the broker and the gate. It follows from the error's kind, unless Kafka has a
+//! code of its own for the case.
 //!
 //! A state that passes by itself never gets `UNKNOWN_SERVER_ERROR`, because most clients then give up.
 
@@ -7,8 +7,9 @@ use std::fmt::{self, Display};
 
 use liftbridge_auth::Kind;
 use liftbridge_broker::{
-    AddPartitionsError, ChangeStreamError, CreateStreamError, ElectLeaderError, MetadataUnavailable, MoveReplicasError,
-    NotLed, PreferLeaderError, PublishError, ReadFailure, SubscribeError, TrimError,
+    AddPartitionsError, ChangeStreamError, Classified, CreateStreamError, ElectLeaderError, ErrorClass, ErrorKind,
+    KafkaRefusal, MetadataUnavailable, MoveReplicasError, NotLed, PreferLeaderError, PublishError, ReadFailure,
+    SubscribeError, TrimError,
 };
 use liftbridge_commitlog::RecordFault;
 use liftbridge_commitlog::kafka::KafkaBatchError;
@@ -72,77 +73,67 @@ impl From<Failure> for Code {
     }
 }
 
+/// Converts errors of the broker. Only the variants with a code of their own are listed.
 macro_rules! failures {
-    ($($error:ident: |$it:ident| $code:expr;)*) => {$(
+    ($($error:ident { $($($variant:ident)|+ => $code:ident,)* })*) => {$(
         impl From<$error> for Failure {
             fn from(error: $error) -> Self {
-                let $it = &error;
-                Self::new($code, &error)
+                let code = match error {
+                    $($($error::$variant { .. })|+ => Code::$code,)*
+                    _ => error.metadata().map_or_else(|| of_class(error.class()), of_metadata),
+                };
+                Self::new(code, error)
             }
         }
     )*};
 }
 
 failures! {
-    PublishError: |error| of_publish(error);
-    CreateStreamError: |error| match error {
-        CreateStreamError::Reserved => Code::INVALID_TOPIC_EXCEPTION,
-        CreateStreamError::NoPartitions | CreateStreamError::TooManyPartitions { .. } => Code::INVALID_PARTITIONS,
-        CreateStreamError::NoReplicas { .. } | CreateStreamError::TooManyReplicas { .. } => Code::INVALID_REPLICATION_FACTOR,
-        CreateStreamError::Exists => Code::TOPIC_ALREADY_EXISTS,
-        CreateStreamError::NoMasterKey(_) | CreateStreamError::Level(_) => Code::INVALID_CONFIG,
-        CreateStreamError::DiskFull { .. } => Code::POLICY_VIOLATION,
-        CreateStreamError::Metadata(reason) => of_metadata(reason),
-    };
-    ChangeStreamError: |error| match error {
-        ChangeStreamError::Reserved => Code::INVALID_TOPIC_EXCEPTION,
-        ChangeStreamError::NoMasterKey(_) | ChangeStreamError::Level(_) | ChangeStreamError::Minimum(_) => Code::INVALID_CONFIG,
-        ChangeStreamError::NotFoundForAll | ChangeStreamError::StreamNotFound | ChangeStreamError::PartitionNotFound => {
-            Code::UNKNOWN_TOPIC_OR_PARTITION
+    PublishError {
+        PartlyStored => OUT_OF_ORDER_SEQUENCE_NUMBER,
+        EpochNotGiven | EpochAhead => INVALID_PRODUCER_EPOCH,
+        NotCommitted => NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+    }
+    CreateStreamError {
+        NoPartitions | TooManyPartitions => INVALID_PARTITIONS,
+        NoReplicas | TooManyReplicas => INVALID_REPLICATION_FACTOR,
+        NoMasterKey | Level => INVALID_CONFIG,
+    }
+    ChangeStreamError { NoMasterKey | Level | Minimum => INVALID_CONFIG, }
+    AddPartitionsError { Count => INVALID_PARTITIONS, }
+    TrimError { Lookup => NOT_LEADER_OR_FOLLOWER, NotCommitted => OFFSET_OUT_OF_RANGE, }
+    MoveReplicasError { NoServer | NamedTwice | Minimum | Refused => INVALID_REPLICA_ASSIGNMENT, }
+    PreferLeaderError { NoReplica => PREFERRED_LEADER_NOT_AVAILABLE, }
+    ElectLeaderError {
+        HasLeader => ELECTION_NOT_NEEDED,
+        NoReplica | NotHeardOf | NoLiveReplica => ELIGIBLE_LEADERS_NOT_AVAILABLE,
+    }
+}
+
+/// Java's consumer fails on most other codes.
+impl From<ReadFailure> for Failure {
+    fn from(error: ReadFailure) -> Self {
+        let code = match error {
+            ReadFailure::Closed(SubscribeError::Reader { .. }) | ReadFailure::Storage(_) | ReadFailure::Archive(_) => {
+                Code::KAFKA_STORAGE_ERROR
+            }
+            ReadFailure::OutOfRange => Code::OFFSET_OUT_OF_RANGE,
+            ReadFailure::Closed(_) | ReadFailure::Healing => Code::NOT_LEADER_OR_FOLLOWER,
+            ReadFailure::Damaged(_) => Code::CORRUPT_MESSAGE,
+        };
+        Self::new(code, error)
+    }
+}
+
+impl From<KafkaRefusal> for Failure {
+    fn from(refusal: KafkaRefusal) -> Self {
+        match refusal {
+            KafkaRefusal::Writer(_) => Self::new(Code::POLICY_VIOLATION, refusal),
+            KafkaRefusal::BatchTooLarge { .. } => Self::new(Code::MESSAGE_TOO_LARGE, refusal),
+            KafkaRefusal::Expanded(_) => Self::new(Code::INVALID_RECORD, refusal),
+            KafkaRefusal::Records { first, offences } => Self { records: offences, ..first.into() },
         }
-        ChangeStreamError::Metadata(reason) => of_metadata(reason),
-    };
-    AddPartitionsError: |error| match error {
-        AddPartitionsError::Reserved => Code::INVALID_TOPIC_EXCEPTION,
-        AddPartitionsError::NotFound => Code::UNKNOWN_TOPIC_OR_PARTITION,
-        AddPartitionsError::Count(_) => Code::INVALID_PARTITIONS,
-        AddPartitionsError::Level(_) | AddPartitionsError::DiskFull { .. } => Code::POLICY_VIOLATION,
-        AddPartitionsError::Metadata(reason) => of_metadata(reason),
-    };
-    TrimError: |error| match error {
-        TrimError::Reserved => Code::INVALID_TOPIC_EXCEPTION,
-        TrimError::NotFound => Code::UNKNOWN_TOPIC_OR_PARTITION,
-        TrimError::NoLeader | TrimError::NotLeader { .. } | TrimError::Lookup(_) => Code::NOT_LEADER_OR_FOLLOWER,
-        TrimError::NotCommitted { .. } => Code::OFFSET_OUT_OF_RANGE,
-        TrimError::Metadata(reason) => of_metadata(reason),
-    };
-    MoveReplicasError: |error| match error {
-        MoveReplicasError::NotFound | MoveReplicasError::NoStream { .. } => Code::UNKNOWN_TOPIC_OR_PARTITION,
-        MoveReplicasError::NoServer { .. }
-        | MoveReplicasError::NamedTwice { .. }
-        | MoveReplicasError::Minimum(_)
-        | MoveReplicasError::Refused(_) => Code::INVALID_REPLICA_ASSIGNMENT,
-        MoveReplicasError::Metadata(reason) => of_metadata(reason),
-    };
-    PreferLeaderError: |error| match error {
-        PreferLeaderError::NotFound => Code::UNKNOWN_TOPIC_OR_PARTITION,
-        PreferLeaderError::NoReplica { .. } => Code::PREFERRED_LEADER_NOT_AVAILABLE,
-        PreferLeaderError::Metadata(reason) => of_metadata(reason),
-    };
-    ElectLeaderError: |error| match error {
-        ElectLeaderError::NotFound => Code::UNKNOWN_TOPIC_OR_PARTITION,
-        ElectLeaderError::HasLeader => Code::ELECTION_NOT_NEEDED,
-        ElectLeaderError::NoReplica { .. } | ElectLeaderError::NotHeardOf { .. } | ElectLeaderError::NoLiveReplica { .. } => {
-            Code::ELIGIBLE_LEADERS_NOT_AVAILABLE
-        }
-        ElectLeaderError::Metadata(reason) => of_metadata(reason),
-    };
-    // Java's consumer fails on most other codes.
-    ReadFailure: |error| match error {
-        ReadFailure::Closed(SubscribeError::Reader { .. }) | ReadFailure::Storage(_) => Code::KAFKA_STORAGE_ERROR,
-        ReadFailure::Closed(_) | ReadFailure::Healing => Code::NOT_LEADER_OR_FOLLOWER,
-        ReadFailure::Damaged(_) => Code::CORRUPT_MESSAGE,
-    };
+    }
 }
 
 impl From<NotLed> for Failure {
@@ -184,35 +175,24 @@ fn of_metadata(reason: &MetadataUnavailable) -> Code {
 }
 
 /// All producers send a batch again after the codes 6, 7, 19, 20 and 56.
-fn of_publish(error: &PublishError) -> Code {
-    use PublishError as E;
-    match error {
-        E::NoStream | E::InvalidSubject => Code::INVALID_TOPIC_EXCEPTION,
-        E::StreamNotFound { .. } | E::PartitionNotFound { .. } => Code::UNKNOWN_TOPIC_OR_PARTITION,
-        E::Readonly { .. } | E::AckPolicyRequired | E::StampNeedsAll => Code::POLICY_VIOLATION,
-        E::TooLarge { .. } | E::TooManyHeaders { .. } => Code::MESSAGE_TOO_LARGE,
-        E::InvalidTimeToLive(_) | E::InvalidMessageId(_) => Code::INVALID_RECORD,
-        E::IncorrectOffset { .. }
-        | E::OutOfSequence { .. }
-        | E::SequenceForgotten { .. }
-        | E::UnknownProducer
-        | E::PartlyStored => Code::OUT_OF_ORDER_SEQUENCE_NUMBER,
-        E::Fenced | E::EpochNotGiven | E::EpochAhead => Code::INVALID_PRODUCER_EPOCH,
+fn of_class(class: ErrorClass) -> Code {
+    use ErrorKind as K;
+    match class.kind {
+        K::BadName => Code::INVALID_TOPIC_EXCEPTION,
+        K::NotFound => Code::UNKNOWN_TOPIC_OR_PARTITION,
+        K::Exists => Code::TOPIC_ALREADY_EXISTS,
+        K::Invalid | K::Readonly | K::WrongState | K::Full | K::Unsupported => Code::POLICY_VIOLATION,
+        K::BadMessage => Code::INVALID_RECORD,
+        K::TooLarge => Code::MESSAGE_TOO_LARGE,
+        K::WrongOffset | K::OutOfSequence => Code::OUT_OF_ORDER_SEQUENCE_NUMBER,
+        K::OutOfRange | K::End => Code::OFFSET_OUT_OF_RANGE,
+        K::Fenced => Code::INVALID_PRODUCER_EPOCH,
         // Producers give up after this code. After the others they would raise their epoch, and keep the id.
-        E::ProducerOfAnother => Code::CLUSTER_AUTHORIZATION_FAILED,
-        E::TooFewInSync { .. } | E::TooManyProducers | E::Overloaded { .. } => Code::NOT_ENOUGH_REPLICAS,
-        E::NotCommitted => Code::NOT_ENOUGH_REPLICAS_AFTER_APPEND,
-        E::DiskFull | E::FilesExhausted | E::Offline { .. } | E::WentOffline { .. } => Code::KAFKA_STORAGE_ERROR,
-        E::NotLeader
-        | E::NoMajority(_)
-        | E::Resume(_)
-        | E::AfterRefused
-        | E::ShuttingDown
-        | E::LeadershipMoved
-        | E::LeaderLost
-        | E::Closed
-        | E::Stopped => Code::NOT_LEADER_OR_FOLLOWER,
-        E::OthersReached { refusal } => of_publish(refusal),
+        K::Denied => Code::CLUSTER_AUTHORIZATION_FAILED,
+        K::Damaged => Code::CORRUPT_MESSAGE,
+        K::Busy => Code::NOT_ENOUGH_REPLICAS,
+        K::Storage | K::Internal => Code::KAFKA_STORAGE_ERROR,
+        K::NotLeader | K::Unavailable => Code::NOT_LEADER_OR_FOLLOWER,
     }
 }
 

@@ -1,5 +1,7 @@
 //! The handle to the cluster's metadata. It runs raft on its own thread and limits how many requests may wait for it.
 
+mod stepping;
+
 use std::fmt;
 use std::ops::{ControlFlow, Deref};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -32,6 +34,7 @@ use crate::scrub::{DamagedFiles, StoredFiles};
 use crate::sessions::{Heartbeat, HeartbeatAnswer};
 use crate::state::Stream;
 use crate::stored_level::StoredLevel;
+use stepping::Stepped;
 
 /// The most proposals that callers should have waiting at once. All requests share one queue to raft's thread. A
 /// proposal that finds it full is refused as [`Unavailable::Busy`].
@@ -138,6 +141,8 @@ struct Shared {
     /// The files that were found damaged and are not rewritten yet.
     damaged: RwLock<Vec<String>>,
     thread: Mutex<Option<JoinHandle<()>>>,
+    /// The node, if it has no thread.
+    stepped: Mutex<Option<Stepped>>,
 }
 
 enum Request {
@@ -181,6 +186,24 @@ impl Metadata {
         options: &MetadataOptions,
         ports: Ports,
     ) -> Result<(Self, Recovery), OpenMetadataError> {
+        let (metadata, recovery) = Self::open_without_thread(volume, options, ports)?;
+        let Stepped { node, requests, .. } = metadata.shared.stepped.lock().take().expect("it was opened just now");
+        let shared = metadata.shared.clone();
+        let thread = std::thread::Builder::new().name("metadata".to_owned()).spawn(move || shared.run(node, &requests));
+        let thread = thread.map_err(|error| OpenMetadataError::Raft { reason: error.to_string() })?;
+        *metadata.shared.thread.lock() = Some(thread);
+        Ok((metadata, recovery))
+    }
+
+    /// Like [`Self::open`], but raft runs only in [`Self::step`].
+    ///
+    /// # Errors
+    /// See [`Self::open`].
+    pub fn open_without_thread(
+        volume: &dyn Volume,
+        options: &MetadataOptions,
+        ports: Ports,
+    ) -> Result<(Self, Recovery), OpenMetadataError> {
         let OpenedStorage { storage, state, founded } = options.open_storage(volume)?;
         let (carried_out, raft_id, files) = (storage.snapshot_index(), storage.raft_id(), storage.files(volume));
         let state = Arc::new(AgreedState::new(state, carried_out));
@@ -196,14 +219,12 @@ impl Metadata {
             files,
             damaged: RwLock::default(),
             thread: Mutex::new(None),
+            stepped: Mutex::new(None),
         });
         shared.stored_level.note(node.stored_feature_level());
         // One place more than for proposals and messages, for [`Request::CarriedOut`].
         let (requests, received) = sync_channel(PROPOSALS_WAITING_MAX + MESSAGES_WAITING_MAX + 1);
-        let of_thread = shared.clone();
-        let thread =
-            std::thread::Builder::new().name("metadata".to_owned()).spawn(move || of_thread.run(node, &received));
-        *shared.thread.lock() = Some(thread.map_err(|error| OpenMetadataError::Raft { reason: error.to_string() })?);
+        *shared.stepped.lock() = Some(Stepped::new(node, received));
         Ok((Self { shared, requests }, recovery))
     }
 
@@ -314,6 +335,9 @@ impl Metadata {
     /// Finishes the commands proposed before, writes clean files and ends the thread. Commands that do not fit on a
     /// full disk are answered with [`Unavailable::Closed`]. Blocks until all is done. A second call does nothing.
     pub fn close(&self) {
+        if let Some(stepped) = self.shared.stepped.lock().take() {
+            return stepped.close(&self.shared);
+        }
         // If the thread has ended already, there is nothing to close.
         let _ = self.requests.send(Request::Close);
         let thread = self.shared.thread.lock().take();
@@ -357,49 +381,65 @@ impl Shared {
     fn run(&self, mut node: RaftNode, requests: &Receiver<Request>) {
         let served = catch_unwind(AssertUnwindSafe(|| self.serve(&mut node, requests)));
         let reason = match served {
-            Ok(Ok(())) => return node.close(LogIndex::new(self.carried_out.load(Ordering::Acquire))),
+            Ok(Ok(())) => return node.close(self.carried_out()),
             Ok(Err(failure)) => failure.to_string(),
             Err(panic) => {
                 format!("metadata stopped at a broken invariant: {}; restart the server", panic_text(&*panic))
             }
         };
+        refuse_until_closed(requests, &self.fail(node, reason));
+    }
+
+    /// Ends the node, and answers the callers that wait for it.
+    fn fail(&self, mut node: RaftNode, reason: String) -> Unavailable {
         tracing::error!(reason, "metadata log failed, streams can no longer be changed");
         let failure = Unavailable::LogFailed { reason };
         *self.failure.write() = Some(failure.clone());
         node.refuse_waiting(&failure);
-        // Drop the node now, so that callers that wait for a reply get one.
-        drop(node);
-        refuse_until_closed(requests, &failure);
+        failure
+    }
+
+    fn carried_out(&self) -> LogIndex {
+        LogIndex::new(self.carried_out.load(Ordering::Acquire))
     }
 
     fn serve(&self, node: &mut RaftNode, requests: &Receiver<Request>) -> Result<(), NodeFailure> {
         let started = Instant::now();
         loop {
-            let first = next_request(requests, patience(node, started.elapsed()));
-            node.advance_to(started.elapsed())?;
-            let mut closing = match first {
-                Ok(first) => self.take(node, first)?,
-                Err(RecvTimeoutError::Timeout) => false,
+            let first = match next_request(requests, patience(node, started.elapsed())) {
                 // All handles were dropped.
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
+                first => first.ok(),
             };
-            while let Ok(request) = requests.try_recv() {
-                closing |= self.take(node, request)?;
-            }
-            node.drive()?;
-            let carried_out = LogIndex::new(self.carried_out.load(Ordering::Acquire));
-            node.maybe_write_snapshot(carried_out)?;
-            node.store_feature_level(carried_out)?;
-            self.stored_level.note(node.stored_feature_level());
-            if node.maybe_renew(carried_out)? {
-                self.damaged.write().clear();
-            }
-            self.files.note_needed_from(node.log_needed_from());
-            node.replenish_reserve();
-            if closing {
+            if self.work(node, started.elapsed(), first.into_iter().chain(requests.try_iter()))? {
                 return Ok(());
             }
         }
+    }
+
+    /// Handles these requests, and does all that is due. Returns `true` if one of them was the last one.
+    fn work(
+        &self,
+        node: &mut RaftNode,
+        now: Duration,
+        requests: impl Iterator<Item = Request>,
+    ) -> Result<bool, NodeFailure> {
+        node.advance_to(now)?;
+        let mut closing = false;
+        for request in requests {
+            closing |= self.take(node, request)?;
+        }
+        node.drive()?;
+        let carried_out = self.carried_out();
+        node.maybe_write_snapshot(carried_out)?;
+        node.store_feature_level(carried_out)?;
+        self.stored_level.note(node.stored_feature_level());
+        if node.maybe_renew(carried_out)? {
+            self.damaged.write().clear();
+        }
+        self.files.note_needed_from(node.log_needed_from());
+        node.replenish_reserve();
+        Ok(closing)
     }
 
     /// Handles a request. Returns `true` for the last one.

@@ -1,11 +1,14 @@
-//! Why a partition refuses a message or a subscription, and why a subscription ends. The API turns these reasons
-//! into status codes and texts.
+//! Why a partition refuses a message or a subscription, and why a subscription ends.
 
+mod class;
 mod publish;
 
 use liftbridge_types::{BrokerId, Offset, PartitionId};
 use thiserror::Error;
 
+use crate::classes;
+
+pub use class::{Classified, ErrorClass, ErrorKind};
 pub use publish::{AckRefusal, PublishError};
 
 /// Nothing can be decided: this server cannot reach a majority of the voters.
@@ -24,7 +27,7 @@ fn names(ids: &[BrokerId]) -> String {
 /// The cluster's metadata could not be changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum MetadataUnavailable {
-    /// No controller is known yet: try again. Clients recognise this text.
+    /// No controller is known yet: try again. The Go client recognises this text.
     #[error("no known metadata leader")]
     NoLeader {
         /// The majority that is missing, if that is the reason.
@@ -48,6 +51,13 @@ pub enum MetadataUnavailable {
     #[error("server is shutting down")]
     ShuttingDown,
 }
+
+classes!(MetadataUnavailable {
+    Self::NoLeader { .. } => Unavailable.because("no-controller"),
+    Self::LogFailed { .. } => Internal.because("metadata-log-failed"),
+    Self::TooLarge { .. } => Full.because("change-too-large"),
+    Self::ShuttingDown => Unavailable.because("shutting-down"),
+});
 
 /// Why a subscription did not begin.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -136,6 +146,22 @@ pub enum SubscribeError {
     ShuttingDown,
 }
 
+classes!(SubscribeError, metadata Resume {
+    Self::NotFound => NotFound.because("no-partition"),
+    Self::NotLeader => NotLeader.because("not-leader"),
+    Self::Paused => WrongState.because("paused"),
+    Self::TimestampLookup { .. } | Self::Reader { .. } => Internal.because("unreadable"),
+    Self::BeforeBeginning | Self::NoTimes | Self::Empty => End.because("nothing-to-read"),
+    Self::StopBeforeStart { .. } | Self::StopAfterStart { .. } => Invalid.because("nothing-to-read"),
+    Self::StopNegative { .. } => Invalid.because("negative-stop"),
+    Self::NotAssigned => WrongState.because("not-assigned"),
+    Self::PositionNotKept => Unavailable.because("position-not-kept"),
+    Self::GroupOnReplica => Invalid.because("group-on-replica"),
+    Self::TooManySubscriptions { .. } => Unavailable.because("too-many-subscriptions"),
+    Self::Archive { .. } => Unavailable.because("archive-unavailable"),
+    Self::ShuttingDown => Unavailable.because("shutting-down"),
+});
+
 /// Why a running subscription ended.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SubscriptionEnd {
@@ -197,6 +223,21 @@ pub enum SubscriptionEnd {
     #[error("server is shutting down")]
     ShuttingDown,
 }
+
+classes!(SubscriptionEnd {
+    Self::StopReached => End.because("stop-reached"),
+    Self::ReadonlyEnd => End.because("readonly"),
+    Self::Deleted => NotFound.because("deleted"),
+    Self::Paused => WrongState.because("paused"),
+    Self::Superseded => WrongState.because("superseded"),
+    Self::NotAssigned => WrongState.because("not-assigned"),
+    Self::PausedItself => Unavailable.because("paused-itself"),
+    Self::LeadershipMoved => Unavailable.because("leadership-moved"),
+    Self::DataLoss { .. } => Damaged.because("data-loss"),
+    Self::Archive { .. } => Unavailable.because("archive-unavailable"),
+    Self::Storage { .. } => Internal.because("unreadable"),
+    Self::ShuttingDown => Unavailable.because("shutting-down"),
+});
 
 /// Where a subscription met damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

@@ -2,7 +2,6 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use crate::requests::{PartitionRoute, Publish};
 use crate::state::{PartitionStatus, PublishedState, RunState};
 use crate::traffic::PartitionTraffic;
 use crate::turn::{Command, Event, PeerEvent};
-use crate::write::{AdmissionPermit, PartitionTracer, Proposal, PublishBatch, PublishReply, Terms};
+use crate::write::{AdmissionPermit, PartitionTracer, Proposal, PublishBatch, PublishReply, StreamPolicy, Terms};
 
 /// For this long, readers that meet new damage are only told that the leadership moved: usually another replica
 /// leads a moment later.
@@ -101,9 +100,8 @@ impl Partition {
     fn terms(&self) -> Terms<'_> {
         let server = &self.context.server;
         Terms {
-            message_bytes_max: server.limits.message_bytes_max,
+            policy: *self.policy.read(),
             batch_messages_max: server.limits.batch_messages_max,
-            expects_offsets: self.expects_offsets.load(Ordering::Relaxed),
             compares_ids: server.agreed_producers.read().compares_ids,
             now: server.clock.elapsed(),
             tracer: PartitionTracer::of(self.route()),
@@ -169,7 +167,7 @@ impl Partition {
 
     /// Applies new stream settings.
     pub fn set_settings(self: &Arc<Self>, settings: StreamSettings) -> Completion {
-        self.expects_offsets.store(settings.optimistic_concurrency_control, Ordering::Relaxed);
+        *self.policy.write() = StreamPolicy::new(&settings, self.context.server.limits.message_bytes_max);
         self.command(Command::Settings(Box::new(settings)))
     }
 
@@ -181,6 +179,11 @@ impl Partition {
         incarnation: Option<BrokerIncarnation>,
     ) -> Completion {
         self.command(Command::Assign(Box::new(assignment), incarnation))
+    }
+
+    /// The assignment that it goes by. Waits for the end of its turn.
+    pub fn assignment(&self) -> Assignment {
+        self.core.lock().metadata.assignment.clone()
     }
 
     /// Whether it has several replicas, so that it has to hear of changes to the other servers.

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use liftbridge_auth::Owner;
-use liftbridge_commitlog::{EncodedBatchRules, Journal, KeyRing};
+use liftbridge_commitlog::{Journal, KeyRing};
+use liftbridge_types::StreamSettings;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -21,8 +22,9 @@ use crate::partition::Partition;
 use crate::producers::{AgreedProducers, ProducerMemoryUse};
 use crate::replica::{LeaseChange, MetadataRequest};
 use crate::server_resources::ServerResources;
+use crate::threads::has_threads;
 use crate::turn::{Upkeep, Workers};
-use crate::write::{Admission, Syncers, batch_rules};
+use crate::write::{Admission, StreamPolicy, Syncers};
 
 /// Runs the partitions of a server.
 #[derive(Debug)]
@@ -59,8 +61,12 @@ struct Pools {
 }
 
 impl PartitionHost {
-    /// Starts the threads and the timer that partitions need. Must be called within a tokio runtime.
+    /// Starts the threads and the timer that partitions need. Must be called within a tokio runtime. If threads are
+    /// forbidden, [`PartitionHost::work`] has to be called instead.
     pub fn start(config: &HostConfig, files: SharedFiles, clock: Arc<dyn Clock>) -> Arc<Self> {
+        if !has_threads() {
+            return Self::without_threads(config, files, clock);
+        }
         let host = Self::without_timer(config, files, clock);
         let upkeep = Arc::clone(&host.upkeep);
         *host.upkeep_task.lock() = Some(tokio::spawn(async move { upkeep.run().await }));
@@ -156,9 +162,14 @@ impl PartitionHost {
         &self.server.forwarded_admission
     }
 
-    /// What partitions accept in the batches of clients.
-    pub fn batch_rules(&self) -> EncodedBatchRules<'static> {
-        batch_rules(self.server.limits.message_bytes_max)
+    /// The most bytes of one message.
+    pub fn message_bytes_max(&self) -> usize {
+        self.server.limits.message_bytes_max
+    }
+
+    /// What a stream with these settings accepts on this server.
+    pub fn policy(&self, settings: &StreamSettings) -> StreamPolicy {
+        StreamPolicy::new(settings, self.message_bytes_max())
     }
 
     /// The master keys of encrypted logs.
@@ -217,14 +228,16 @@ impl PartitionHost {
     }
 
     /// Runs the duties that are due and the work that is queued, on the calling thread. Only for a host without
-    /// threads.
-    pub fn work(&self) {
+    /// threads. Returns whether a partition had a turn.
+    pub fn work(&self) -> bool {
         self.upkeep.run_due();
+        let has_turns = self.workers.queued() > 0;
         self.workers.run_queued();
         // The partitions take the results at the next call. With threads, too, much may happen in between.
         self.server.syncers.run_queued();
         self.compactors.run_queued();
         self.scrubbers.run_queued();
+        has_turns
     }
 
     /// Stops the workers and the upkeep, and blocks until the threads have ended. With `finish`, the workers first

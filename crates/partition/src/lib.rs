@@ -41,6 +41,7 @@ mod state;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod traffic;
 mod turn;
 mod write;
@@ -48,7 +49,8 @@ mod write;
 pub use archive_reads::{ArchiveFuture, ArchiveReads, ArchivedBlock, ComingBlock, ReadClient, ReturningReader};
 pub use clock::{Clock, SystemClock};
 pub use errors::{
-    AckRefusal, DamagedTier, GoOn, MetadataUnavailable, NoMajority, PublishError, SubscribeError, SubscriptionEnd,
+    AckRefusal, Classified, DamagedTier, ErrorClass, ErrorKind, GoOn, MetadataUnavailable, NoMajority, PublishError,
+    SubscribeError, SubscriptionEnd,
 };
 pub use files::{DoubtedLogs, KnownLogs, Line, LogKey, Missing, ServerShortage, clean_stop, one_line_file, place_of};
 pub use handle::{Completion, Handover};
@@ -67,9 +69,10 @@ pub use requests::{
     Acked, BatchDelivery, Copies, Delivery, Duplicate, EventTimes, PartitionRoute, Publish, StartPosition, StopPosition,
 };
 pub use state::{PartitionStatus, PublishedState, RunState, StateSnapshot};
+pub use threads::{forbid_threads, has_threads, spawn_blocking};
 pub use traffic::{NodeTraffic, PartitionTraffic, StreamMetrics, TrafficCounts};
 pub use turn::PeerEvent;
 pub use write::{
-    Admission, AdmissionPermit, BatchOrder, PublishBatch, PublishOutcome, PublishReply, QueuedOutcome, Refusals,
-    ReplyQueue, cost_bytes,
+    Admission, AdmissionPermit, BatchOrder, CheckedBatch, KafkaRefusal, PublishBatch, PublishOutcome, PublishReply,
+    QueuedOutcome, Refusals, ReplyQueue, StreamPolicy, Writer, cost_bytes, topic_config,
 };

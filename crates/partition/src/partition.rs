@@ -8,24 +8,24 @@
 //! The broker decides which streams exist and which clients may publish, and it sends the answers.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::context::PartitionContext;
 use crate::host::PartitionHost;
 use crate::read::TimeNotes;
 use crate::state::Core;
 use crate::turn::{Activity, Duty, Event, Lingering, Mailbox, OnDuty, Wake};
+use crate::write::StreamPolicy;
 
 /// One partition on this server. What the broker can ask of it is in `handle`. A `Turn` does its work.
 #[derive(Debug)]
 pub struct Partition {
     pub(crate) host: Arc<PartitionHost>,
     pub(crate) context: Arc<PartitionContext>,
-    /// Whether publishers name the offset that each message must get.
-    pub(crate) expects_offsets: AtomicBool,
+    /// What the stream accepts. Publishers read it without waiting for a turn.
+    pub(crate) policy: RwLock<StreamPolicy>,
     pub(crate) mailbox: Mutex<Mailbox>,
     /// Wakes the turn that waits for more publishers, see `Wake::Gathered`.
     pub(crate) more_came: Condvar,

@@ -168,3 +168,9 @@ impl PartitionTesting for Arc<Partition> {
         self.set_readonly(readonly).await;
     }
 }
+
+/// The terms of a partition of a stream with these settings.
+pub(crate) fn terms(settings: &StreamSettings, message_bytes_max: usize) -> crate::write::Terms<'static> {
+    let policy = crate::StreamPolicy::new(settings, message_bytes_max);
+    crate::write::Terms { policy, batch_messages_max: 1, compares_ids: true, now: Duration::ZERO, tracer: None }
+}

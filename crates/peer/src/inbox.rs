@@ -5,12 +5,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use liftbridge_broker::{
-    FetchError, FrameInbox, HeartbeatAnswer, Join, JoinAnswer, PeerInbox, ProposeAnswer, Publish, PublishError,
-    PublishReply, StoredPosition,
-};
+use liftbridge_broker::calls::PeerCall;
+use liftbridge_broker::{FrameInbox, Join, JoinAnswer, PeerInbox, Publish, PublishError, PublishReply};
 use liftbridge_proto::v1;
-use liftbridge_types::{BrokerId, GroupId, PartitionId, StreamId};
+use liftbridge_types::BrokerId;
 use metrics::counter;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -100,112 +98,9 @@ impl Inbox {
         convert::wire_join_answer(answer)
     }
 
-    /// What this server decides access by. `None` while it has no broker.
-    pub(crate) async fn access_standing(&self, version_min: u64) -> Option<v1::AccessStanding> {
-        let standing = self.broker.get()?.access_standing(version_min).await;
-        let liftbridge_broker::AccessStanding { version, policy_file, audit_trouble } = standing;
-        Some(v1::AccessStanding { version, policy_file, audit_trouble })
-    }
-
-    /// This server's report. `None` while it starts or stops.
-    pub(crate) async fn report(&self, with_use: bool) -> Option<v1::ServerReport> {
-        self.broker.get()?.report(with_use).await.map(super::convert::wire_report)
-    }
-
-    /// Handles the heartbeat of a broker.
-    pub(crate) async fn heartbeat(&self, from: &BrokerId, request: &v1::HeartbeatRequest) -> v1::HeartbeatAnswer {
-        let answer = match (self.broker.get(), convert::heartbeat(from, request)) {
-            (Some(inbox), Ok(heartbeat)) => inbox.heartbeat(heartbeat).await,
-            (None, _) | (_, Err(_)) => HeartbeatAnswer::NotController,
-        };
-        convert::wire_heartbeat_answer(answer)
-    }
-
-    /// Tells another server the committed messages of partitions.
-    pub(crate) fn committed(&self, request: v1::CommittedRequest) -> v1::CommittedAnswer {
-        let partitions = request.partitions.into_iter().filter_map(convert::asked).collect();
-        convert::wire_committed(self.broker.get().map(|inbox| inbox.committed(partitions)).unwrap_or_default())
-    }
-
-    /// Tells another server in which streams this one keeps positions of groups.
-    pub(crate) async fn group_streams(&self) -> v1::GroupStreamsAnswer {
-        match self.broker.get() {
-            Some(inbox) => convert::wire_group_streams(inbox.group_streams().await),
-            None => v1::GroupStreamsAnswer::default(),
-        }
-    }
-
-    /// Changes offsets of Kafka's groups for another server. An empty answer means that it has to ask again.
-    pub(crate) async fn change_kafka_offsets(&self, request: v1::KafkaOffsetChanges) -> v1::KafkaOffsetChangesAnswer {
-        match self.broker.get() {
-            Some(inbox) => {
-                convert::wire_offsets_changed(inbox.change_kafka_offsets(convert::offset_changes(request)).await)
-            }
-            None => v1::KafkaOffsetChangesAnswer::default(),
-        }
-    }
-
-    /// Tells another server the extent of a partition.
-    pub(crate) fn log_end(&self, request: &v1::LogEndRequest) -> v1::LogEndAnswer {
-        let (stream, group) = (StreamId::new(request.stream_id), GroupId::new(&request.group).ok());
-        let led = self.broker.get().zip(PartitionId::new(request.partition));
-        let extent = led.and_then(|(inbox, partition)| inbox.extent((stream, partition), group.as_ref()));
-        convert::wire_extent(extent.as_ref())
-    }
-
-    /// Corrects the position of a consumer group for another server.
-    pub(crate) async fn correct_position(&self, request: v1::CorrectPositionRequest) -> v1::CorrectPositionAnswer {
-        let answer = match (self.broker.get(), convert::position_correction(&request)) {
-            (Some(inbox), Ok(correction)) => inbox.correct_position(correction).await,
-            (None, _) | (_, Err(_)) => StoredPosition::Unknown,
-        };
-        convert::wire_stored_position(answer)
-    }
-
-    /// Sets a cursor for a client of another server. An empty answer means that nothing was done.
-    pub(crate) async fn set_cursor(&self, request: v1::ForwardedSetCursor) -> v1::SetCursorAnswer {
-        match (self.broker.get(), convert::set_cursor(request)) {
-            (Some(inbox), Ok((set, known))) => convert::wire_set_cursor_answer(inbox.set_cursor(set, known).await),
-            (None, _) | (_, Err(_)) => v1::SetCursorAnswer::default(),
-        }
-    }
-
-    /// Fetches a cursor for a client of another server.
-    pub(crate) async fn fetch_cursor(&self, request: v1::ForwardedFetchCursor) -> v1::FetchCursorAnswer {
-        match (self.broker.get(), convert::fetch_cursor(request)) {
-            (Some(inbox), Ok((fetch, known))) => {
-                convert::wire_fetch_cursor_answer(inbox.fetch_cursor(fetch, known).await)
-            }
-            (None, _) | (_, Err(_)) => v1::FetchCursorAnswer::default(),
-        }
-    }
-
-    /// Reads a partition for a client of another server.
-    pub(crate) async fn fetch(&self, request: &v1::FetchRequest) -> v1::FetchAnswer {
-        convert::wire_fetch_answer(match (self.broker.get(), convert::fetch(request)) {
-            (Some(inbox), Ok(fetch)) => inbox.fetch(fetch).await,
-            (None, _) => Err(FetchError::unavailable(&"its leader is starting")),
-            (_, Err(malformed)) => Err(FetchError::unavailable(&malformed)),
-        })
-    }
-
-    /// Receives a report about partitions that no member of a group reads. The other server leads these partitions,
-    /// and this server coordinates the group.
-    pub(crate) fn on_unread(&self, request: &v1::UnreadPartitions) {
-        // Ignore an invalid report.
-        if let (Some(inbox), Ok(unread)) = (self.broker.get(), convert::unread(request)) {
-            inbox.on_unread(unread);
-        }
-    }
-
-    /// Proposes a metadata change for another server.
-    pub(crate) async fn propose(&self, request: v1::ProposeRequest) -> v1::ProposeAnswer {
-        let answer = match (self.broker.get(), liftbridge_broker::Command::decode(&request.command)) {
-            (None, _) => ProposeAnswer::NotController,
-            (Some(inbox), Ok(command)) => inbox.propose(command).await,
-            (Some(_), Err(error)) => ProposeAnswer::Refused { reason: error.to_string() },
-        };
-        convert::wire_propose_answer(answer)
+    /// The broker's answer to a call. `None` while there is no broker.
+    pub(crate) async fn answer<C: PeerCall>(&self, call: C) -> Option<C::Answer> {
+        C::answer_in(self.broker.get()?.answer(call.into()).await?)
     }
 
     /// Accepts a message that another server forwards. `at` is when it arrived.

@@ -27,6 +27,7 @@ mod service;
 mod session;
 mod strangers;
 mod tls;
+mod wire_calls;
 
 use std::time::Duration;
 

@@ -5,18 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_auth::Owner;
+use liftbridge_broker::calls::{Answer, Call};
 use liftbridge_broker::{
-    ACCESS_PATIENCE, AccessStanding, Command, CommittedRanges, CursorError, Fetch, FetchCursor, FetchError, Fetched,
-    FoundCursor, FrameInbox, GroupStream, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, KafkaGroupsError,
-    KafkaOffsetChanges, PartitionExtent, PartitionLinks, PartitionMessage, PeerCall, PeerError, PeerFrames, PeerInbox,
-    Peers, PositionCorrection, ProposeAnswer, Publish, PublishError, PublishReply, ReplicaMessageBody as Body,
-    ServerReport, SetCursor, StoredPosition, UnreadPartitions,
+    FrameInbox, Join, JoinAnswer, PartitionLinks, PartitionMessage, PeerError, PeerFrames, PeerFuture, PeerInbox,
+    Peers, Publish, PublishError, PublishReply, ReplicaMessageBody as Body,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::link_message::Message;
-use liftbridge_types::{BrokerId, GroupId, PartitionId, StreamId};
-use tonic::{Code, Request, Status};
+use liftbridge_types::BrokerId;
+use tonic::{Code, Request, Response, Status};
 
 use crate::MESSAGE_BYTES_MAX;
 use crate::convert::{self, Malformed};
@@ -25,21 +22,10 @@ use crate::inbox::Inbox;
 use crate::links::Links;
 use crate::local::LocalPeer;
 use crate::outbox::Lane;
+use crate::wire_calls::{Share, WireCall, rpcs};
 
-/// How long to wait for an answer if the broker does not say. Joining needs a commit in the metadata log, a heartbeat
-/// does not.
+/// Joining needs a commit in the metadata log.
 const JOIN_PATIENCE: Duration = Duration::from_secs(10);
-const HEARTBEAT_PATIENCE: Duration = Duration::from_secs(1);
-/// The same for the end of a log, which the other server has in memory.
-const LOG_END_PATIENCE: Duration = Duration::from_millis(500);
-/// The same for a report about partitions that no member of a group reads.
-const UNREAD_PATIENCE: Duration = Duration::from_millis(500);
-/// The same for a report, for which the other server may measure the lag of groups.
-const REPORT_PATIENCE: Duration = Duration::from_secs(3);
-/// The same for a correction of a position, which has to be stored.
-const CORRECTION_PATIENCE: Duration = Duration::from_secs(5);
-/// The same for offsets of Kafka's groups, which are loaded first and then committed.
-const OFFSETS_PATIENCE: Duration = Duration::from_secs(8);
 
 /// The other servers and the links to them. Cheap to clone; all clones share them.
 #[derive(Clone, Debug)]
@@ -93,19 +79,7 @@ impl Peers for LinkedPeers {
         self.links.send(to, Lane::Raft, v1::LinkMessage { message: Some(Message::Raft(message)) });
     }
 
-    fn propose(&self, to: &BrokerId, command: Command, patience: Duration) -> PeerCall<'_, ProposeAnswer> {
-        let connection = self.connection(to);
-        Box::pin(async move {
-            let connection = connection?;
-            let mut client = connection.client.clone();
-            let request = v1::ProposeRequest { command: command.encode().into() };
-            let answered = client.propose(patient(request, patience));
-            let answer = within(patience, connection.id.as_str(), answered).await?;
-            Ok(convert::propose_answer(answer.into_inner()))
-        })
-    }
-
-    fn join(&self, address: &str, request: Join) -> PeerCall<'_, JoinAnswer> {
+    fn join(&self, address: &str, request: Join) -> PeerFuture<'_, JoinAnswer> {
         let address = address.to_owned();
         Box::pin(async move {
             let dialed = self.links.dialer.dial(&address, None).await;
@@ -117,193 +91,22 @@ impl Peers for LinkedPeers {
         })
     }
 
-    fn heartbeat(&self, to: &BrokerId, heartbeat: Heartbeat) -> PeerCall<'_, HeartbeatAnswer> {
-        let connection = self.connection(to);
-        Box::pin(async move {
-            let connection = connection?;
-            let mut client = connection.client.clone();
-            let request = convert::wire_heartbeat(&heartbeat);
-            let answered = client.heartbeat(patient(request, HEARTBEAT_PATIENCE));
-            let answer = within(HEARTBEAT_PATIENCE, connection.id.as_str(), answered).await?;
-            convert::heartbeat_answer(&answer.into_inner()).map_err(|malformed| odd(connection.id.as_str(), malformed))
-        })
-    }
-
-    fn extent(
-        &self,
-        to: &BrokerId,
-        (stream, partition): (StreamId, PartitionId),
-        group: Option<GroupId>,
-    ) -> PeerCall<'_, Option<PartitionExtent>> {
-        let connection = self.connection(to);
-        Box::pin(async move {
-            let connection = connection?;
-            let mut client = connection.client.clone();
-            let group = group.map(|group| group.as_str().to_owned()).unwrap_or_default();
-            let request = v1::LogEndRequest { stream_id: stream.get(), partition: partition.get(), group };
-            let answered = client.log_end(patient(request, LOG_END_PATIENCE));
-            let answer = within(LOG_END_PATIENCE, connection.id.as_str(), answered).await?;
-            Ok(convert::extent(&answer.into_inner()))
-        })
-    }
-
-    fn correct_position(&self, to: &BrokerId, correction: PositionCorrection) -> PeerCall<'_, StoredPosition> {
-        let connection = self.connection(to);
-        Box::pin(async move {
-            let connection = connection?;
-            let mut client = connection.client.clone();
-            let request = convert::wire_position_correction(&correction);
-            let answered = client.correct_position(patient(request, CORRECTION_PATIENCE));
-            let answer = within(CORRECTION_PATIENCE, connection.id.as_str(), answered).await?;
-            Ok(convert::stored_position(&answer.into_inner()))
-        })
-    }
-
-    fn set_cursor(
-        &self,
-        to: &BrokerId,
-        set: SetCursor,
-        known: Option<StreamId>,
-        patience: Duration,
-    ) -> PeerCall<'_, Result<(), CursorError>> {
-        let connection = self.connection(to);
-        Box::pin(async move {
-            let connection = connection?;
-            let request = patient(convert::wire_set_cursor(set, known), patience);
-            let answered = async {
-                let _room = connection.clients_calls.acquire().await;
-                connection.client.clone().set_cursor(request).await
-            };
-            let answer = within(patience, connection.id.as_str(), answered).await?;
-            convert::set_cursor_answer(answer.into_inner()).map_err(|malformed| odd(connection.id.as_str(), malformed))
-        })
-    }
-
-    fn fetch_cursor(
-        &self,
-        to: &BrokerId,
-        fetch: FetchCursor,
-        known: Option<StreamId>,
-        patience: Duration,
-    ) -> PeerCall<'_, Result<FoundCursor, CursorError>> {
-        let connection = self.connection(to);
-        Box::pin(async move {
-            let connection = connection?;
-            let request = patient(convert::wire_fetch_cursor(fetch, known), patience);
-            let answered = async {
-                let _room = connection.clients_calls.acquire().await;
-                connection.client.clone().fetch_cursor(request).await
-            };
-            let answer = within(patience, connection.id.as_str(), answered).await?;
-            convert::fetch_cursor_answer(answer.into_inner())
-                .map_err(|malformed| odd(connection.id.as_str(), malformed))
-        })
-    }
-
-    fn fetch(
-        &self,
-        to: &BrokerId,
-        owner: Option<Owner>,
-        fetch: Fetch,
-        patience: Duration,
-    ) -> PeerCall<'_, Result<Fetched, FetchError>> {
-        let connection = self.connection(to);
-        Box::pin(async move {
-            let connection = connection?;
-            let Some(_room) = connection.clients_reads.try_take(owner.as_ref(), 1) else {
-                return Ok(Err(FetchError::unavailable(&connection.clients_reads.refuse(owner.as_ref()))));
-            };
-            let mut client = connection.client.clone().max_decoding_message_size(MESSAGE_BYTES_MAX);
-            let answered = client.fetch(patient(convert::wire_fetch(&fetch), patience));
-            Ok(convert::fetch_answer(within(patience, connection.id.as_str(), answered).await?.into_inner()))
-        })
-    }
-
-    fn tell_unread(&self, to: &BrokerId, unread: UnreadPartitions) -> PeerCall<'_, ()> {
-        let connection = self.connection(to);
-        Box::pin(async move {
-            let connection = connection?;
-            let mut client = connection.client.clone();
-            let told = client.tell_unread(patient(convert::wire_unread(&unread), UNREAD_PATIENCE));
-            within(UNREAD_PATIENCE, connection.id.as_str(), told).await?;
-            Ok(())
-        })
-    }
-
-    fn access_standing(&self, to: &BrokerId, version_min: u64) -> PeerCall<'_, AccessStanding> {
-        let connection = self.connection(to);
-        Box::pin(async move {
-            let connection = connection?;
-            let mut client = connection.client.clone();
-            let asked =
-                client.fetch_access_standing(patient(v1::AccessStandingRequest { version_min }, ACCESS_PATIENCE));
-            let answer = within(ACCESS_PATIENCE, connection.id.as_str(), asked).await?;
-            let v1::AccessStanding { version, policy_file, audit_trouble } = answer.into_inner();
-            Ok(AccessStanding { version, policy_file, audit_trouble })
-        })
-    }
-
-    fn committed(&self, to: &BrokerId, partitions: Vec<(StreamId, PartitionId)>) -> PeerCall<'_, CommittedRanges> {
-        let connection = self.connection(to);
-        Box::pin(async move {
-            let connection = connection?;
-            let mut client = connection.client.clone();
-            let request =
-                v1::CommittedRequest { partitions: partitions.into_iter().map(convert::wire_asked).collect() };
-            let answered = client.fetch_committed(patient(request, REPORT_PATIENCE));
-            Ok(convert::committed(within(REPORT_PATIENCE, connection.id.as_str(), answered).await?.into_inner()))
-        })
-    }
-
-    fn group_streams(&self, to: &BrokerId) -> PeerCall<'_, Vec<GroupStream>> {
-        let connection = self.connection(to);
+    fn call(&self, to: &BrokerId, call: Call) -> PeerFuture<'_, Answer> {
+        let (connection, patience) = (self.connection(to), call.patience());
         Box::pin(async move {
             let connection = connection?;
             let mut client = connection.client.clone().max_decoding_message_size(MESSAGE_BYTES_MAX);
-            let asked = async {
-                match client.fetch_group_streams(patient(v1::GroupStreamsRequest {}, REPORT_PATIENCE)).await {
-                    Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
-                    answer => Ok(convert::group_streams(answer?.into_inner())),
-                }
-            };
-            within(REPORT_PATIENCE, connection.id.as_str(), asked).await
-        })
-    }
-
-    fn change_kafka_offsets(
-        &self,
-        to: &BrokerId,
-        changes: KafkaOffsetChanges,
-    ) -> PeerCall<'_, Result<(), KafkaGroupsError>> {
-        let connection = self.connection(to);
-        Box::pin(async move {
-            let connection = connection?;
-            let mut client = connection.client.clone();
-            let asked = async {
-                match client
-                    .change_kafka_offsets(patient(convert::wire_offset_changes(changes), OFFSETS_PATIENCE))
-                    .await
-                {
-                    Err(status) if status.code() == Code::Unimplemented => Ok(Err(KafkaGroupsError::OldCoordinator)),
-                    answer => Ok(convert::offsets_changed(answer?.into_inner())),
-                }
-            };
-            within(OFFSETS_PATIENCE, connection.id.as_str(), asked).await
-        })
-    }
-
-    fn report(&self, to: &BrokerId, with_use: bool) -> PeerCall<'_, Option<ServerReport>> {
-        let connection = self.connection(to);
-        Box::pin(async move {
-            let connection = connection?;
-            let mut client = connection.client.clone().max_decoding_message_size(super::MESSAGE_BYTES_MAX);
-            let asked = async {
-                match client.report(patient(v1::ReportRequest { with_use }, REPORT_PATIENCE)).await {
-                    Err(status) if status.code() == Code::Unimplemented => Ok(None),
-                    answer => Ok(Some(convert::report(answer?.into_inner()))),
-                }
-            };
-            within(REPORT_PATIENCE, connection.id.as_str(), asked).await
+            macro_rules! send {
+                ($($name:ident $rpc:ident: $call:ty;)*) => {
+                    match call {
+                        $(Call::$name(call) => {
+                            let sending = send(&connection, call, |request| client.$rpc(patient(request, patience)));
+                            within(patience, connection.id.as_str(), sending).await.map(Answer::$name)
+                        })*
+                    }
+                };
+            }
+            rpcs!(send)
         })
     }
 
@@ -336,6 +139,27 @@ fn lane(body: &Body) -> Lane {
         | Body::Append { .. }
         | Body::Trimmed { .. }
         | Body::Repair { .. } => Lane::Batches,
+    }
+}
+
+/// Takes the call's share of the connection, and makes it with `rpc`.
+async fn send<C: WireCall, F: Future<Output = Result<Response<C::Response>, Status>>>(
+    connection: &PeerConnection,
+    call: C,
+    rpc: impl FnOnce(C::Request) -> F,
+) -> Result<C::Answer, Status> {
+    let (_turn, _read);
+    match call.share() {
+        Share::Cluster => {}
+        Share::Clients => _turn = connection.clients_calls.acquire().await,
+        Share::Reads(owner, refused) => match connection.clients_reads.try_take(owner, 1) {
+            Some(read) => _read = read,
+            None => return Ok(refused(&connection.clients_reads.refuse(owner))),
+        },
+    }
+    match rpc(call.to_wire()).await {
+        Err(status) if status.code() == Code::Unimplemented => C::of_older_server().ok_or(status),
+        answered => C::answer(answered?.into_inner()).map_err(|malformed| Status::internal(malformed.to_string())),
     }
 }
 

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use liftbridge_broker::calls::{Answer, AskCommitted, AskExtent, Call, ForKeeper, PeerCall, Propose};
 use liftbridge_broker::{
-    Command, CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, Heartbeat, HeartbeatAnswer, Join,
-    JoinAnswer, PartitionExtent, PartitionMessage, PeerAnswer, PeerInbox, Peers, PositionCorrection, ProposeAnswer,
-    Publish, PublishError, PublishReply, Rejection, SetCursor, StoredPosition, UnreadPartitions,
+    Command, CursorError, FoundCursor, HeartbeatAnswer, Join, JoinAnswer, PartitionExtent, PartitionMessage, PeerError,
+    PeerInbox, Peers, ProposeAnswer, Publish, PublishError, PublishReply, Rejection, StoredPosition,
 };
 use liftbridge_proto::v1;
-use liftbridge_types::{BrokerId, GroupId, Offset, PartitionId, StreamId};
+use liftbridge_types::{BrokerId, Offset};
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::Instant;
 
@@ -83,83 +84,43 @@ impl PeerInbox for Notebook {
         let _ = self.got.send(Got::Link(peer.clone(), event));
     }
 
-    fn join(&self, request: Join) -> PeerAnswer<'_, JoinAnswer> {
+    fn join(&self, request: Join) -> BoxFuture<'_, JoinAnswer> {
         let reason = format!("no, {}", request.broker_id);
         Box::pin(std::future::ready(JoinAnswer::Refused { reason }))
     }
 
-    fn heartbeat(&self, _: Heartbeat) -> PeerAnswer<'_, HeartbeatAnswer> {
-        Box::pin(std::future::ready(HeartbeatAnswer::Alive))
-    }
-
-    /// This server leads the partitions of streams with an odd id. Their log ends at that number. Any group was given
-    /// the first message.
-    fn extent(&self, (stream, _): (StreamId, PartitionId), group: Option<&GroupId>) -> Option<PartitionExtent> {
-        let log_end = Some(Offset::new(stream.get())).filter(|end| end.get() % 2 == 1)?;
-        Some(PartitionExtent { log_end, given: group.map(|_| Offset::ZERO..Offset::new(1)) })
-    }
-
-    /// Accepts every correction.
-    fn correct_position(&self, correction: PositionCorrection) -> PeerAnswer<'_, StoredPosition> {
-        Box::pin(std::future::ready(StoredPosition::Next(correction.goes_on_at)))
-    }
-
-    /// Keeps no cursors.
-    fn set_cursor(&self, _: SetCursor, _: Option<StreamId>) -> PeerAnswer<'_, Result<(), CursorError>> {
-        Box::pin(std::future::ready(Err(CursorError::NoStream)))
-    }
-
-    /// Every cursor is at the number of its partition, in the known stream.
-    fn fetch_cursor(
-        &self,
-        fetch: FetchCursor,
-        stream: Option<StreamId>,
-    ) -> PeerAnswer<'_, Result<FoundCursor, CursorError>> {
-        Box::pin(std::future::ready(Ok(FoundCursor { position: fetch.name.partition.into(), stream })))
-    }
-
-    /// Leads no partition.
-    fn fetch(&self, _: Fetch) -> PeerAnswer<'_, Result<Fetched, FetchError>> {
-        Box::pin(std::future::ready(Err(FetchError::NotFound)))
-    }
-
-    /// Each partition has as many messages as its stream's id says.
-    fn committed(&self, partitions: Vec<(StreamId, PartitionId)>) -> liftbridge_broker::CommittedRanges {
-        partitions.into_iter().map(|key| (key, Offset::new(1)..Offset::new(key.0.get()))).collect()
-    }
-
-    fn group_streams(&self) -> PeerAnswer<'_, Vec<liftbridge_broker::GroupStream>> {
-        Box::pin(std::future::ready(Vec::new()))
-    }
-
-    fn change_kafka_offsets(
-        &self,
-        _: liftbridge_broker::KafkaOffsetChanges,
-    ) -> PeerAnswer<'_, Result<(), liftbridge_broker::KafkaGroupsError>> {
-        Box::pin(std::future::ready(Err(liftbridge_broker::KafkaGroupsError::NotLeader)))
-    }
-
-    fn report(&self, _with_use: bool) -> PeerAnswer<'_, Option<liftbridge_broker::ServerReport>> {
-        Box::pin(std::future::ready(None))
-    }
-
-    fn access_standing(&self, version: u64) -> PeerAnswer<'_, liftbridge_broker::AccessStanding> {
-        Box::pin(std::future::ready(liftbridge_broker::AccessStanding { version, ..Default::default() }))
-    }
-
-    fn on_unread(&self, _: UnreadPartitions) {}
-
-    /// Never answers proposals about feature levels, and answers all others at once.
-    fn propose(&self, command: Command) -> PeerAnswer<'_, ProposeAnswer> {
-        match command {
-            Command::SetFeatureLevel(_) => Box::pin(std::future::pending()),
-            _ => Box::pin(std::future::ready(ProposeAnswer::Rejected(Rejection::StreamExists))),
-        }
+    fn answer(&self, call: Call) -> BoxFuture<'_, Option<Answer>> {
+        Box::pin(std::future::ready(Some(match call {
+            Call::Propose(Propose { command: Command::SetFeatureLevel(_), .. }) => {
+                return Box::pin(std::future::pending());
+            }
+            Call::Propose(_) => Answer::Propose(ProposeAnswer::Rejected(Rejection::StreamExists)),
+            Call::Heartbeat(_) => Answer::Heartbeat(HeartbeatAnswer::Alive),
+            // This server leads the partitions of streams with an odd id. Their log ends at that number. Any group was
+            // given the first message.
+            Call::Extent(AskExtent { stream, group, .. }) => {
+                let log_end = Some(Offset::new(stream.get())).filter(|end| end.get() % 2 == 1);
+                let given = group.map(|_| Offset::ZERO..Offset::new(1));
+                Answer::Extent(log_end.map(|log_end| PartitionExtent { log_end, given }))
+            }
+            Call::CorrectPosition(correction) => Answer::CorrectPosition(StoredPosition::Next(correction.goes_on_at)),
+            Call::SetCursor(_) => Answer::SetCursor(Err(CursorError::NoStream)),
+            // Every cursor is at the number of its partition, in the known stream.
+            Call::FetchCursor(ForKeeper { request, known, .. }) => {
+                Answer::FetchCursor(Ok(FoundCursor { position: request.name.partition.into(), stream: known }))
+            }
+            // Each partition has as many messages as its stream's id says.
+            Call::Committed(AskCommitted(asked)) => Answer::Committed(
+                asked.into_iter().map(|key| (key, Offset::new(1)..Offset::new(key.0.get()))).collect(),
+            ),
+            Call::Unread(_) => Answer::Unread(()),
+            _ => return Box::pin(std::future::ready(None)),
+        })))
     }
 
     /// Refuses a message with the message's own text. Never answers messages without a text. Messages for partition 1
     /// wait.
-    fn publish(&self, request: Publish, reply: PublishReply, _at: Instant) -> PeerAnswer<'_, ()> {
+    fn publish(&self, request: Publish, reply: PublishReply, _at: Instant) -> BoxFuture<'_, ()> {
         if request.partition == 1 {
             self.unanswered.lock().push(reply);
             return Box::pin(std::future::pending());
@@ -219,6 +180,12 @@ impl Node {
         PeerNetwork::bind(PeerConfig { address, connections_max: 16, namespace, secret: None, tls: None })
             .await
             .unwrap()
+    }
+
+    /// Makes a call to the server `b`.
+    pub(crate) fn ask<C: PeerCall>(&self, call: C) -> impl Future<Output = Result<C::Answer, PeerError>> + use<C> {
+        let peers = self.network.peers();
+        async move { peers.ask(&id("b"), call).await }
     }
 
     pub(crate) fn address(&self) -> String {

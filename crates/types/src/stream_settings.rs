@@ -343,9 +343,9 @@ impl StreamSettings {
             compact_lag_max: age(configs.duration(TopicConfigs::COMPACTION_LAG_MAX), self.compact_lag_max)
                 .map(|d| d.max(Self::INTERVAL_MIN)),
             min_isr: overrides.min_isr.or(self.min_isr),
-            // A mirror refuses a copy that would not get the offset that it names.
-            optimistic_concurrency_control: configs.is_mirror()
-                || overrides.optimistic_concurrency_control.unwrap_or(self.optimistic_concurrency_control),
+            optimistic_concurrency_control: overrides
+                .optimistic_concurrency_control
+                .unwrap_or(self.optimistic_concurrency_control),
             auto_pause_time: age(overrides.auto_pause_time, self.auto_pause_time).map(|d| d.max(Self::INTERVAL_MIN)),
             auto_pause_disable_if_subscribers: overrides
                 .auto_pause_disable_if_subscribers

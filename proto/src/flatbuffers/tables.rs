@@ -35,7 +35,7 @@ tables! {
         stream, partition_subject, msg_subject, offset, ack_inbox, correlation_id, ack_policy, reception_timestamp,
         commit_timestamp, ack_error, duplicate, duplicate_id
     }
-    api::PublishAsyncError { code, message, last_sequence }
+    api::PublishAsyncError { code, message, last_sequence, reason, in_doubt }
     api::PublishResponse { ack, async_error, correlation_id }
     api::Consumer { group_id, group_epoch, consumer_id }
     api::SubscribeRequest {

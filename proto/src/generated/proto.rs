@@ -272,6 +272,12 @@ pub struct PublishAsyncError {
     /// An extension, with OUT_OF_SEQUENCE: the sequence of the producer's last message in the partition.
     #[prost(uint32, optional, tag = "100")]
     pub last_sequence: ::core::option::Option<u32>,
+    /// An extension: the reason for a program to compare, as in the trailer `liftbridge-reason`.
+    #[prost(string, tag = "101")]
+    pub reason: ::prost::alloc::string::String,
+    /// An extension: the message may have been stored all the same.
+    #[prost(bool, tag = "102")]
+    pub in_doubt: bool,
 }
 /// Nested message and enum types in `PublishAsyncError`.
 pub mod publish_async_error {

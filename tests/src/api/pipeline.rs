@@ -64,7 +64,7 @@ impl Pipeline {
         let failed = |status: Status| wire::PublishAsyncError {
             code: wire::publish_async_error::Code::Unknown.into(),
             message: status.to_string(),
-            last_sequence: None,
+            ..Default::default()
         };
         let id = self.send(request).await.map_err(failed)?;
         let response = self.answer(&id).await.map_err(failed)?;

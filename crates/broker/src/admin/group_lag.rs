@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use crate::broker::Broker;
 use crate::histories::MeasuredLags;
 use crate::kafka_groups::{KafkaGroup, KafkaGroupQuery};
+use crate::peers::calls::{AskCommitted, AskGroupStreams};
 use crate::read::KeptPositions;
 use crate::reports::{CommittedRanges, GroupLag, GroupStream, KafkaGroupSize};
 use crate::streams::{CURSORS, LocalStream};
@@ -113,7 +114,7 @@ impl Broker {
         let member = &self.node.member;
         let ask = async |(leader, partitions): (BrokerId, BTreeSet<_>)| match Vec::from_iter(partitions) {
             own if leader == member.id => Some(self.node.led_committed(own)),
-            other => timeout(PATIENCE, member.peers.committed(&leader, other)).await.ok()?.ok(),
+            other => timeout(PATIENCE, member.peers.ask(&leader, AskCommitted(other))).await.ok()?.ok(),
         };
         join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
     }
@@ -167,8 +168,9 @@ impl Broker {
         let Some(cursors) = local.get(CURSORS.name) else { return true };
         let others =
             BTreeSet::from_iter(cursors.partitions.iter().filter_map(|it| it.leader()).filter(|it| *it != member.id));
-        let ask =
-            async |other: BrokerId| timeout(STREAMS_PATIENCE, member.peers.group_streams(&other)).await.ok()?.ok();
+        let ask = async |other: BrokerId| {
+            timeout(STREAMS_PATIENCE, member.peers.ask(&other, AskGroupStreams)).await.ok()?.ok()
+        };
         let answers = join_all(others.into_iter().map(ask)).await;
         let has_all = answers.iter().all(Option::is_some);
         streams.extend(answers.into_iter().flatten().flatten());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::metadata_keys_in_use;
-use liftbridge_partition::ChangeKeys;
+use liftbridge_partition::{ChangeKeys, classes};
 use liftbridge_types::BrokerId;
 use thiserror::Error;
 
@@ -47,6 +47,11 @@ pub enum ChangeKeysError {
     #[error("the partitions of this server are not open yet: try again when it is ready")]
     NotOpen,
 }
+
+classes!(ChangeKeysError {
+    Self::NoSource | Self::Unreadable { .. } => WrongState.because("no-master-key"),
+    Self::NotOpen => WrongState.because("starting"),
+});
 
 impl AdminCalls<'_> {
     /// Changes this server's master keys as requested, then reports on them. Other servers have master keys of their

@@ -3,7 +3,7 @@
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{BrokerLife, ClusterState, Command, OPERATIONS_LEVEL, Rejection};
-use liftbridge_partition::MetadataUnavailable;
+use liftbridge_partition::{MetadataUnavailable, classes};
 use liftbridge_types::{BrokerId, BrokerIncarnation};
 use thiserror::Error;
 
@@ -46,6 +46,15 @@ pub enum OperationError {
     #[error(transparent)]
     Metadata(MetadataUnavailable),
 }
+
+classes!(OperationError {
+    Self::NoServer => NotFound.because("no-server"),
+    Self::NoProducerName => NotFound.because("no-producer"),
+    Self::Invalid(_) => Invalid.because("invalid"),
+    Self::Level(_) => WrongState.because("feature-level"),
+    Self::Blocked(_) => WrongState.because("upgrade-blocked"),
+    Self::Metadata(cause) => Unavailable.because(cause.class().reason),
+});
 
 /// How far an upgrade has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

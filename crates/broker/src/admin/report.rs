@@ -12,6 +12,7 @@ use crate::admin::administration::TroubledPage;
 use crate::broker::{AdminCalls, Broker};
 use crate::node::Node;
 use crate::peers::PeerError;
+use crate::peers::calls::AskReport;
 use crate::reports::{RATE_INTERVAL, RELEASE, ServerReport, StreamUse};
 use crate::streams::LocalStream;
 
@@ -26,7 +27,7 @@ impl AdminCalls<'_> {
         let ids: Vec<BrokerId> = member.metadata.state().brokers().iter().map(|(id, _)| id.clone()).collect();
         let ask = async |id: BrokerId| match id == member.id {
             true => (id, Ok(Some(self.broker.report(with_use).await))),
-            false => (id.clone(), member.peers.report(&id, with_use).await),
+            false => (id.clone(), member.peers.ask(&id, AskReport { with_use }).await),
         };
         join_all(ids.into_iter().map(ask)).await
     }

@@ -5,11 +5,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
-use liftbridge_commitlog::{Batch, EncodedBatch};
+use liftbridge_commitlog::Batch;
 use liftbridge_metadata_raft::{
     ARCHIVE_ITEMS_MAX, AddPartitions, AlterStream, ArchiveCommand, ArchiveLocation, AttachArchive, Catalogue, Command,
     CreateStream, Part, PartitionName, ReplicaCount, Stream,
 };
+use liftbridge_partition::StreamPolicy;
 use liftbridge_tiered_storage::ArchiveError;
 use liftbridge_types::{
     AckPolicy, ArchivePointer, PartitionId, SettingOverrides, StreamId, StreamName, Timestamp, TopicConfigs,
@@ -114,8 +115,8 @@ impl Node {
         let (publisher, mut outcomes) = (publisher.map_err(|error| unavailable(&error))?.without_others(), Vec::new());
         for batch in batches {
             let copy =
-                EncodedBatch::copy_of(batch.bytes()).map_err(|error| ArchiveCallError::Refused(error.to_string()))?;
-            let published = publisher.publish(copy, Some(batch.header().base_offset), None).await;
+                StreamPolicy::check_inflow(&batch).map_err(|error| ArchiveCallError::Refused(error.to_string()))?;
+            let published = publisher.publish(copy, None).await;
             outcomes.push(published.map_err(|error| unavailable(&error))?.outcome);
         }
         for outcome in outcomes {

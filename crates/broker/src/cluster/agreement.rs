@@ -13,7 +13,8 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::cluster::progress::Progress;
-use crate::peers::{PeerError, Peers, ProposeAnswer};
+use crate::peers::calls::{Propose, ProposeAnswer};
+use crate::peers::{PeerError, Peers};
 use crate::rules::{AfterAttempt, Attempts, Proposer, no_controller, proposer};
 
 /// How long a caller looks for a controller, and waits for the answer of a controller on another server. Clients with
@@ -126,7 +127,7 @@ impl Agreement {
 
     async fn propose_there(&self, controller: &BrokerId, command: Command, end: Instant) -> ProposalOutcome {
         let patience = end.saturating_duration_since(Instant::now());
-        match self.peers.propose(controller, command, patience).await {
+        match self.peers.ask(controller, Propose { command, patience }).await {
             Ok(ProposeAnswer::Agreed(index)) => Ok(index),
             Ok(ProposeAnswer::Rejected(rejection)) => Err(rejection.into()),
             Ok(ProposeAnswer::NotController) | Err(PeerError::NotSent { .. }) => Err(no_controller()),

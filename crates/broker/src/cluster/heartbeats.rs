@@ -79,7 +79,7 @@ async fn ask(replicas: &Arc<LocalReplicas>, standing: &Standing) -> HeartbeatAns
         return answered(|reply| replicas.member.metadata.heartbeat(heartbeat, reply)).await;
     }
     let Some(controller) = &standing.controller else { return HeartbeatAnswer::NotController };
-    replicas.member.peers.heartbeat(&controller.broker, heartbeat).await.unwrap_or_else(|error| {
+    replicas.member.peers.ask(&controller.broker, heartbeat).await.unwrap_or_else(|error| {
         tracing::debug!(%error, "no answer to a heartbeat");
         HeartbeatAnswer::NotController
     })

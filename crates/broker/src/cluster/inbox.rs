@@ -5,27 +5,20 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use liftbridge_metadata_raft as metadata;
-use liftbridge_metadata_raft::{
-    CallReply, Command, DirectoryId, Heartbeat, HeartbeatAnswer, ProposalReply, ProposeError, Unanswered, Unavailable,
-};
+use liftbridge_metadata_raft::{CallReply, Command, DirectoryId, ProposalReply, ProposeError, Unanswered, Unavailable};
 use liftbridge_partition::{PartitionMessage, Publish, PublishError, PublishReply};
-use liftbridge_types::{BrokerId, GroupId, PartitionId, StreamId};
+use liftbridge_types::BrokerId;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::access_follower::AccessStanding;
 use crate::broker::Broker;
 use crate::cluster::removal::{Question, ask};
-use crate::kafka_groups::{KafkaGroupsError, KafkaOffsetChanges};
 use crate::node::Node;
-use crate::peers::{
-    Join, JoinAnswer, PartitionExtent, PeerAnswer, PeerInbox, PositionCorrection, ProposeAnswer, StoredPosition,
-    UnreadPartitions,
-};
+use crate::peers::calls::{Answer, Call, ProposeAnswer};
+use crate::peers::{Join, JoinAnswer, PeerInbox};
 use crate::publish::CATCHING_UP_PATIENCE;
-use crate::read::{CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, SetCursor};
-use crate::reports::{CommittedRanges, GroupStream, ServerReport};
 
 /// Receives the calls of other servers.
 #[derive(Debug)]
@@ -61,7 +54,7 @@ impl PeerInbox for Inbox {
         }
     }
 
-    fn join(&self, request: Join) -> PeerAnswer<'_, JoinAnswer> {
+    fn join(&self, request: Join) -> BoxFuture<'_, JoinAnswer> {
         Box::pin(async move {
             let Join { broker_id, directory_id, peer_address, namespace, cluster_id, raft_id, feature_levels } =
                 request;
@@ -89,119 +82,59 @@ impl PeerInbox for Inbox {
         })
     }
 
-    fn heartbeat(&self, heartbeat: Heartbeat) -> PeerAnswer<'_, HeartbeatAnswer> {
+    fn answer(&self, call: Call) -> BoxFuture<'_, Option<Answer>> {
         Box::pin(async move {
-            let Some(node) = self.node.upgrade() else { return HeartbeatAnswer::NotController };
-            answered(|reply| node.member.metadata.heartbeat(heartbeat, reply)).await
+            let broker = Broker::of(self.node.upgrade()?);
+            let (node, cursors) = (&broker.node, broker.cursors());
+            Some(match call {
+                Call::Propose(call) => Answer::Propose(propose(node, call.command).await),
+                Call::Heartbeat(beat) => {
+                    Answer::Heartbeat(answered(|reply| node.member.metadata.heartbeat(beat, reply)).await)
+                }
+                Call::Extent(it) => Answer::Extent(node.led_extent((it.stream, it.partition), it.group.as_ref())),
+                Call::CorrectPosition(it) => Answer::CorrectPosition(cursors.correct_position_here(it).await),
+                Call::SetCursor(it) => Answer::SetCursor(cursors.set_cursor_for_another(it.request, it.known).await),
+                Call::FetchCursor(it) => {
+                    Answer::FetchCursor(cursors.fetch_cursor_for_another(it.request, it.known).await)
+                }
+                Call::Fetch(it) => Answer::Fetch(broker.fetch_here(None, it.fetch).await),
+                Call::Unread(unread) => {
+                    node.coordinator.hear_of_unread(unread);
+                    Answer::Unread(())
+                }
+                Call::Standing(it) => Answer::Standing(node.access_standing(it.version_min).await),
+                Call::Report(it) => Answer::Report(Some(broker.report(it.with_use).await)),
+                Call::Committed(it) => Answer::Committed(node.led_committed(it.0)),
+                Call::GroupStreams(_) => Answer::GroupStreams(broker.kept_group_streams().await),
+                Call::KafkaOffsets(it) => Answer::KafkaOffsets(broker.kafka().change_offsets_here(it).await),
+            })
         })
     }
 
-    fn extent(&self, partition: (StreamId, PartitionId), group: Option<&GroupId>) -> Option<PartitionExtent> {
-        self.node.upgrade()?.led_extent(partition, group)
-    }
-
-    fn access_standing(&self, version_min: u64) -> PeerAnswer<'_, AccessStanding> {
-        Box::pin(async move {
-            match self.node.upgrade() {
-                Some(node) => node.access_standing(version_min).await,
-                None => AccessStanding::default(),
-            }
-        })
-    }
-
-    fn committed(&self, partitions: Vec<(StreamId, PartitionId)>) -> CommittedRanges {
-        self.node.upgrade().map(|node| node.led_committed(partitions)).unwrap_or_default()
-    }
-
-    fn group_streams(&self) -> PeerAnswer<'_, Vec<GroupStream>> {
-        Box::pin(async move {
-            match self.node.upgrade() {
-                Some(node) => Broker::of(node).kept_group_streams().await,
-                None => Vec::new(),
-            }
-        })
-    }
-
-    fn change_kafka_offsets(&self, changes: KafkaOffsetChanges) -> PeerAnswer<'_, Result<(), KafkaGroupsError>> {
-        Box::pin(async move {
-            let node = self.node.upgrade().ok_or(KafkaGroupsError::NotLeader)?;
-            Broker::of(node).kafka().change_offsets_here(changes).await
-        })
-    }
-
-    fn report(&self, with_use: bool) -> PeerAnswer<'_, Option<ServerReport>> {
-        Box::pin(async move { Some(Broker::of(self.node.upgrade()?).report(with_use).await) })
-    }
-
-    fn correct_position(&self, correction: PositionCorrection) -> PeerAnswer<'_, StoredPosition> {
-        Box::pin(async move {
-            match self.node.upgrade() {
-                Some(node) => Broker::of(node).cursors().correct_position_here(correction).await,
-                None => StoredPosition::Unknown,
-            }
-        })
-    }
-
-    // The server that forwards a cursor has already checked whether its client may set or read it.
-    fn set_cursor(&self, set: SetCursor, known: Option<StreamId>) -> PeerAnswer<'_, Result<(), CursorError>> {
-        Box::pin(async move {
-            let node = self.node.upgrade().ok_or(CursorError::ShuttingDown)?;
-            Broker::of(node).cursors().set_cursor_for_another(set, known).await
-        })
-    }
-
-    fn fetch_cursor(
-        &self,
-        fetch: FetchCursor,
-        known: Option<StreamId>,
-    ) -> PeerAnswer<'_, Result<FoundCursor, CursorError>> {
-        Box::pin(async move {
-            let node = self.node.upgrade().ok_or(CursorError::ShuttingDown)?;
-            Broker::of(node).cursors().fetch_cursor_for_another(fetch, known).await
-        })
-    }
-
-    // The other server has already checked whether its client may read the partition.
-    fn fetch(&self, fetch: Fetch) -> PeerAnswer<'_, Result<Fetched, FetchError>> {
-        Box::pin(async move {
-            let node = self.node.upgrade().ok_or_else(|| FetchError::unavailable(&PublishError::ShuttingDown))?;
-            Broker::of(node).fetch_here(None, fetch).await
-        })
-    }
-
-    fn on_unread(&self, unread: UnreadPartitions) {
-        if let Some(node) = self.node.upgrade() {
-            node.coordinator.hear_of_unread(unread);
-        }
-    }
-
-    fn propose(&self, command: Command) -> PeerAnswer<'_, ProposeAnswer> {
-        Box::pin(async move {
-            let Some(node) = self.node.upgrade() else { return ProposeAnswer::NotController };
-            let (sender, receiver) = oneshot::channel();
-            node.member.metadata.propose(command, ProposalReply::new(move |outcome| drop(sender.send(outcome))));
-            match receiver.await {
-                Ok(Ok(index)) => ProposeAnswer::Agreed(index),
-                Ok(Err(ProposeError::Rejected(rejection))) => ProposeAnswer::Rejected(rejection),
-                Ok(Err(ProposeError::Unavailable(reason))) => match reason {
-                    Unavailable::NotController { .. } => ProposeAnswer::NotController,
-                    Unavailable::Busy | Unavailable::TooLarge { .. } | Unavailable::LogFailed { .. } => {
-                        ProposeAnswer::Refused { reason: reason.to_string() }
-                    }
-                    Unavailable::LeadershipLost | Unavailable::Closed => ProposeAnswer::Unknown,
-                },
-                Err(_dropped) => ProposeAnswer::Unknown,
-            }
-        })
-    }
-
-    fn publish(&self, request: Publish, reply: PublishReply, at: Instant) -> PeerAnswer<'_, ()> {
+    fn publish(&self, request: Publish, reply: PublishReply, at: Instant) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let Some(node) = self.node.upgrade() else { return reply.answer(Err(PublishError::ShuttingDown)) };
             let permit = node.replicas.host.forwarded_admission().acquire(request.payload_bytes()).await;
             // The server that forwards the message has already checked whether its client may publish it.
             Broker::of(node).publish_here(request, reply, permit, at + CATCHING_UP_PATIENCE).await;
         })
+    }
+}
+
+async fn propose(node: &Node, command: Command) -> ProposeAnswer {
+    let (sender, receiver) = oneshot::channel();
+    node.member.metadata.propose(command, ProposalReply::new(move |outcome| drop(sender.send(outcome))));
+    match receiver.await {
+        Ok(Ok(index)) => ProposeAnswer::Agreed(index),
+        Ok(Err(ProposeError::Rejected(rejection))) => ProposeAnswer::Rejected(rejection),
+        Ok(Err(ProposeError::Unavailable(reason))) => match reason {
+            Unavailable::NotController { .. } => ProposeAnswer::NotController,
+            Unavailable::Busy | Unavailable::TooLarge { .. } | Unavailable::LogFailed { .. } => {
+                ProposeAnswer::Refused { reason: reason.to_string() }
+            }
+            Unavailable::LeadershipLost | Unavailable::Closed => ProposeAnswer::Unknown,
+        },
+        Err(_dropped) => ProposeAnswer::Unknown,
     }
 }
 

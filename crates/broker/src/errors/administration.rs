@@ -1,8 +1,7 @@
-//! The errors of requests from a cluster's operators. The gRPC and HTTP servers turn them into status codes and
-//! texts.
+//! The errors of requests from a cluster's operators.
 
 use liftbridge_metadata_raft::Rejection;
-use liftbridge_partition::{MetadataUnavailable, SubscribeError};
+use liftbridge_partition::{MetadataUnavailable, SubscribeError, classes};
 use liftbridge_types::{BrokerId, Offset};
 use thiserror::Error;
 
@@ -34,6 +33,14 @@ pub enum AddPartitionsError {
     Metadata(MetadataUnavailable),
 }
 
+classes!(AddPartitionsError, metadata Metadata {
+    Self::Reserved => BadName.because("reserved"),
+    Self::NotFound => NotFound.because("no-stream"),
+    Self::Count(_) => Invalid.because("partition-count"),
+    Self::Level(_) => WrongState.because("feature-level"),
+    Self::DiskFull { .. } => Full.because("disk-full"),
+});
+
 /// A member was not removed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RemoveMemberError {
@@ -51,6 +58,11 @@ pub enum RemoveMemberError {
     Metadata(MetadataUnavailable),
 }
 
+classes!(RemoveMemberError, metadata Metadata {
+    Self::NotFound { .. } => NotFound.because("no-server"),
+    Self::Refused(_) => WrongState.because("rejected"),
+});
+
 /// A partition could not be explained.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ExplainError {
@@ -66,6 +78,11 @@ pub enum ExplainError {
         address: Option<String>,
     },
 }
+
+classes!(ExplainError {
+    Self::NotFound => NotFound.because("no-partition"),
+    Self::NotLeader { .. } => NotLeader.because("not-leader"),
+});
 
 /// The beginning of a partition was not removed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -103,6 +120,15 @@ pub enum TrimError {
     Metadata(MetadataUnavailable),
 }
 
+classes!(TrimError, metadata Metadata {
+    Self::Reserved => BadName.because("reserved"),
+    Self::NotFound => NotFound.because("no-partition"),
+    Self::NoLeader => Unavailable.because("no-leader"),
+    Self::NotLeader { .. } => NotLeader.because("not-leader"),
+    Self::NotCommitted { .. } => Invalid.because("beyond-end"),
+    Self::Lookup(cause) => cause.class(),
+});
+
 /// A replica was not made the preferred leader.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PreferLeaderError {
@@ -121,6 +147,11 @@ pub enum PreferLeaderError {
     #[error(transparent)]
     Metadata(MetadataUnavailable),
 }
+
+classes!(PreferLeaderError, metadata Metadata {
+    Self::NotFound => NotFound.because("no-partition"),
+    Self::NoReplica { .. } => WrongState.because("no-replica"),
+});
 
 /// Replicas were not moved.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -157,6 +188,15 @@ pub enum MoveReplicasError {
     Metadata(MetadataUnavailable),
 }
 
+classes!(MoveReplicasError, metadata Metadata {
+    Self::NotFound => NotFound.because("no-partition"),
+    Self::NoStream { .. } => NotFound.because("no-stream"),
+    Self::NoServer { .. } => NotFound.because("no-server"),
+    Self::NamedTwice { .. } => Invalid.because("named-twice"),
+    Self::Minimum(_) => Invalid.because("minimum-above-replicas"),
+    Self::Refused(_) => WrongState.because("rejected"),
+});
+
 /// No leader was elected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ElectLeaderError {
@@ -190,6 +230,13 @@ pub enum ElectLeaderError {
     #[error(transparent)]
     Metadata(MetadataUnavailable),
 }
+
+classes!(ElectLeaderError, metadata Metadata {
+    Self::NotFound => NotFound.because("no-partition"),
+    Self::HasLeader => WrongState.because("has-leader"),
+    Self::NoReplica { .. } => WrongState.because("no-replica"),
+    Self::NotHeardOf { .. } | Self::NoLiveReplica { .. } => WrongState.because("not-live"),
+});
 
 fn listed(ids: &[BrokerId]) -> String {
     let ids: Vec<String> = ids.iter().map(|id| format!("`{id}`")).collect();

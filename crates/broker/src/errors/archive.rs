@@ -1,6 +1,7 @@
 //! Why a request about the archive has failed.
 
 use liftbridge_metadata_raft::ProposeError;
+use liftbridge_partition::classes;
 use liftbridge_tiered_storage::ArchiveError;
 use thiserror::Error;
 
@@ -16,6 +17,11 @@ pub enum ArchiveCallError {
     #[error("{0}")]
     Unavailable(String),
 }
+
+classes!(ArchiveCallError {
+    Self::Refused(_) => WrongState.because("rejected"),
+    Self::Unavailable(_) => Unavailable.because("archive-unavailable"),
+});
 
 impl From<ArchiveError> for ArchiveCallError {
     fn from(error: ArchiveError) -> Self {

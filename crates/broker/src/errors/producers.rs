@@ -1,7 +1,7 @@
 //! Why a producer was not opened, or the producers of a partition were not described.
 
 use liftbridge_metadata_raft::Rejection;
-use liftbridge_partition::MetadataUnavailable;
+use liftbridge_partition::{MetadataUnavailable, classes};
 use thiserror::Error;
 
 use crate::errors::LevelNotReached;
@@ -26,6 +26,14 @@ pub enum OpenProducerError {
     Metadata(MetadataUnavailable),
 }
 
+classes!(OpenProducerError, metadata Metadata {
+    Self::Level(level) if level.old_servers.is_empty() => Unavailable.because("feature-level"),
+    Self::Level(_) => Unsupported.because("feature-level"),
+    Self::OfAnother(_) => Denied.because("producer-of-another"),
+    Self::TooManyNames(_) => Full.because("too-many-names"),
+    Self::Overtaken => Fenced.because("overtaken"),
+});
+
 /// The producers of a partition were not described.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DescribeProducersError {
@@ -39,3 +47,9 @@ pub enum DescribeProducersError {
     #[error("the partition is paused")]
     Paused,
 }
+
+classes!(DescribeProducersError {
+    Self::NotFound => NotFound.because("no-partition"),
+    Self::NotLeader => NotLeader.because("not-leader"),
+    Self::Paused => WrongState.because("paused"),
+});

@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use liftbridge_metadata_raft::{Applied, ChangedPartitions, ClusterEvent, DeletedStream, LogIndex, Stream};
-use liftbridge_partition::{Completion, Partition};
+use liftbridge_partition::{Completion, Partition, spawn_blocking};
 use tokio::sync::mpsc;
 
 use crate::cluster::ProgressReporter;
@@ -143,7 +143,7 @@ impl MetadataFollower {
         }
         let (volume, unremoved) = (Arc::clone(&node.replicas.volume), self.changes.take_unremoved());
         let all = unremoved.clone();
-        let left = tokio::task::spawn_blocking(move || directories::remove_streams(&*volume, unremoved)).await;
+        let left = spawn_blocking(move || directories::remove_streams(&*volume, unremoved)).await;
         self.changes.keep_unremoved(left.unwrap_or_else(|error| {
             tracing::error!(%error, "removing deleted streams' files did not finish");
             all
@@ -222,7 +222,7 @@ async fn open(node: &Arc<Node>, stream: Arc<Stream>) {
     if before.as_ref().is_some_and(|before| before.partitions.len() >= stream.partitions.len()) {
         return;
     }
-    let opened = tokio::task::spawn_blocking(move || opener.replicas.open_stream(&stream, before.as_deref())).await;
+    let opened = spawn_blocking(move || opener.replicas.open_stream(&stream, before.as_deref())).await;
     match opened {
         Ok(stream) => node.replicas.adopt(stream),
         Err(error) => tracing::error!(%error, "a stream was not opened"),
@@ -240,7 +240,7 @@ async fn delete(node: &Arc<Node>, deleted: &DeletedStream) -> bool {
     }
     let volume = Arc::clone(&node.replicas.volume);
     let DeletedStream { id, name } = deleted.clone();
-    let removed = tokio::task::spawn_blocking(move || directories::remove_stream(&*volume, id, &name)).await;
+    let removed = spawn_blocking(move || directories::remove_stream(&*volume, id, &name)).await;
     match removed {
         Ok(Ok(())) => return true,
         Ok(Err(error)) => tracing::error!(stream = %deleted.name, %error, "a deleted stream's files were not removed"),

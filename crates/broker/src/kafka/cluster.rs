@@ -93,7 +93,7 @@ impl KafkaCalls<'_> {
 
     /// The most bytes of one message.
     pub fn message_bytes_max(self) -> usize {
-        self.node.replicas.host.batch_rules().message_bytes_max
+        self.node.replicas.host.message_bytes_max()
     }
 
     /// The size of each replica of a stream on this server, by partition.

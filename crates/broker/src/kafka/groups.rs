@@ -93,7 +93,7 @@ impl KafkaCalls<'_> {
             let partition = self.groups_stream().zip(PartitionId::from_wire(changes.groups_partition));
             let outcome = match partition.and_then(|(stream, id)| stream.partition(id)?.leader.clone()) {
                 Some(leader) if leader == member.id => Some(self.change_offsets_here(changes.clone()).await),
-                Some(leader) => member.peers.change_kafka_offsets(&leader, changes.clone()).await.ok(),
+                Some(leader) => member.peers.ask(&leader, changes.clone()).await.ok(),
                 None => None,
             };
             match outcome {

@@ -85,6 +85,25 @@ impl LedPartition {
         self.replica.published_state().changed()
     }
 
+    /// The end of what readers get now.
+    pub fn readable_end(&self) -> Offset {
+        self.replica.readable_end()
+    }
+
+    /// Whether there is anything to read from `start` on.
+    ///
+    /// # Errors
+    /// When the log does not have that offset. A client resets its position then, so only a leader that is certain of
+    /// its log says so.
+    pub fn has_more(&self, start: Offset) -> Result<bool, ReadFailure> {
+        let status = self.status();
+        if !self.is_still_led() {
+            return Err(SubscribeError::NotLeader.into());
+        }
+        let is_in_log = (status.log_start..=status.log_end).contains(&start);
+        is_in_log.then(|| start < self.readable_end()).ok_or(ReadFailure::OutOfRange)
+    }
+
     /// See [`Partition::read_batches`].
     ///
     /// # Errors

@@ -6,9 +6,11 @@
 use std::sync::Arc;
 
 use liftbridge_auth::{Authorized, Owner};
-use liftbridge_commitlog::{EncodedBatch, EncodedBatchError};
-use liftbridge_partition::{BatchOrder, Handover, Publish, PublishBatch, PublishError, PublishOutcome, cost_bytes};
-use liftbridge_types::{AckPolicy, Header, Message, Offset, Stamp, StreamSettings};
+use liftbridge_commitlog::EncodedBatch;
+use liftbridge_partition::{
+    BatchOrder, CheckedBatch, Handover, Publish, PublishBatch, PublishError, PublishOutcome, StreamPolicy, cost_bytes,
+};
+use liftbridge_types::{AckPolicy, Header, Message, Offset, Stamp};
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
@@ -61,17 +63,10 @@ impl Broker {
 }
 
 impl BatchPublisher {
-    /// Checks a batch against the limits of this server.
-    ///
-    /// # Errors
-    /// See [`EncodedBatchError`].
-    pub fn check(&self, batch: Vec<u8>) -> Result<EncodedBatch, EncodedBatchError> {
-        EncodedBatch::check(batch, &self.broker.node.replicas.host.batch_rules())
-    }
-
-    /// The settings of the stream.
-    pub fn settings(&self) -> &StreamSettings {
-        &self.target.stream.settings
+    /// What the stream accepts now. It checks a batch for [`Self::publish`].
+    pub fn policy(&self) -> StreamPolicy {
+        let Self { broker, target, .. } = self;
+        broker.node.replicas.streams.get_by_id(target.stream.id).map_or(target.stream.policy, |stream| stream.policy)
     }
 
     /// The first offset that the partition keeps on this server.
@@ -90,21 +85,16 @@ impl BatchPublisher {
     ///
     /// # Errors
     /// When the partition does not accept batches here. The batch was not stored, and no later one will be.
-    pub async fn publish(
-        &self,
-        batch: EncodedBatch,
-        expected_offset: Option<Offset>,
-        stamp: Option<Stamp>,
-    ) -> Result<PublishedBatch, PublishError> {
+    pub async fn publish(&self, checked: CheckedBatch, stamp: Option<Stamp>) -> Result<PublishedBatch, PublishError> {
         let Self { broker, target, ack_policy, sender, order, tells_others } = self;
-        if broker.node.replicas.streams.get_by_id(target.stream.id).is_none() {
-            // The stream was deleted since the last batch. The client looks up its name again: there may be a new one.
-            return Err(PublishError::NotLeader);
-        }
+        // If the stream was deleted since the last batch, the client looks up its name again: there may be a new one.
+        let stream = broker.node.replicas.streams.get_by_id(target.stream.id).ok_or(PublishError::NotLeader)?;
+        let target = &Target { stream, ..target.clone() };
+        let batch = checked.encoded();
         if let Some((stamp, sender)) = stamp.zip(sender.as_ref()) {
             broker.node.await_stamp(SentStamp { stamp, sender, is_kafka: batch.is_verbatim() }).await?;
         }
-        target.admits(*ack_policy)?;
+        target.admits(checked.writer(), *ack_policy)?;
         broker.resume_all(&target.stream).await;
         let for_others = (*tells_others && !broker.node.others(target).are_none()).then(|| batch.clone());
         let permit =
@@ -114,8 +104,7 @@ impl BatchPublisher {
         let reply = order.reply(move |outcome| drop(sender.send(outcome)));
         let partition = &target.partition;
         let owner = stamp.and_then(|_| self.sender.clone());
-        let batch =
-            PublishBatch { batch, ack_policy: *ack_policy, expected_offset, stamp, owner, order: order.clone() };
+        let batch = PublishBatch { batch: checked, ack_policy: *ack_policy, stamp, owner, order: order.clone() };
         let handover =
             partition.enter().replica(Purpose::Publish, &broker.node.member)?.publish_batch(batch, reply, permit);
         if handover == Handover::Held {

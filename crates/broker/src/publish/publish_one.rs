@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_metadata_raft::Rejection;
-use liftbridge_partition::{AdmissionPermit, Handover, MetadataUnavailable, Publish, PublishError, PublishReply};
+use liftbridge_partition::{
+    AdmissionPermit, Handover, MetadataUnavailable, Publish, PublishError, PublishReply, Writer,
+};
 use liftbridge_types::{AckPolicy, PartitionId, Subject};
 use tokio::time::Instant;
 
@@ -40,7 +42,7 @@ impl Broker {
 
     /// The most bytes of one message.
     pub fn message_bytes_max(&self) -> usize {
-        self.node.replicas.host.batch_rules().message_bytes_max
+        self.node.replicas.host.message_bytes_max()
     }
 
     /// Like [`publish`](Self::publish), and also sends the outcome of each partition that the message reaches to an
@@ -56,7 +58,7 @@ impl Broker {
             Ok(target) => target,
             Err(refusal) => return reply.answer(Err(refusal)),
         };
-        if let Err(refusal) = target.admits(request.ack_policy) {
+        if let Err(refusal) = target.admits(Writer::Client, request.ack_policy) {
             return reply.answer(Err(refusal));
         }
         self.resume_all(&target.stream).await;
@@ -96,7 +98,9 @@ impl Broker {
                 Ok(target) if target.partition.leading_replica().is_some() => {
                     let entering = target.partition.enter();
                     let replica = entering.replica(Purpose::PublishForwarded, &self.node.member);
-                    match replica.and_then(|replica| target.admits(request.ack_policy).map(|()| replica)) {
+                    match replica
+                        .and_then(|replica| target.admits(Writer::Client, request.ack_policy).map(|()| replica))
+                    {
                         Ok(replica) => {
                             let handover = replica.publish(&mut [(request, reply)], &permit);
                             // The messages handed over hold their own part of the permit.
@@ -281,14 +285,11 @@ pub(crate) struct Target {
 
 impl Target {
     /// Refuses a message that the partition cannot store in its present state.
-    pub(crate) fn admits(&self, ack_policy: AckPolicy) -> Result<(), PublishError> {
+    pub(crate) fn admits(&self, writer: Writer, ack_policy: AckPolicy) -> Result<(), PublishError> {
         if self.partition.is_readonly() {
             return Err(PublishError::Readonly { partition: self.id });
         }
-        if self.stream.expects_offsets && ack_policy == AckPolicy::None {
-            return Err(PublishError::AckPolicyRequired);
-        }
-        Ok(())
+        self.stream.policy.admits(writer, ack_policy, self.id)
     }
 
     /// Whether a message is for this stream and partition.

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use liftbridge_auth::Authorized;
-use liftbridge_partition::{Publish, PublishError, PublishReply};
+use liftbridge_partition::{Publish, PublishError, PublishReply, Writer};
 use liftbridge_types::{ProducerEpoch, ProducerId};
 use tokio::task::JoinHandle;
 
@@ -95,7 +95,7 @@ impl Publisher {
             }
             Err(refusal) => return refuse(reply, refusal),
         };
-        if let Err(refusal) = target.admits(request.request().ack_policy) {
+        if let Err(refusal) = target.admits(Writer::Client, request.request().ack_policy) {
             return refuse(reply, refusal);
         }
         if is_first {

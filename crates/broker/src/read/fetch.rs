@@ -11,6 +11,7 @@ use liftbridge_partition::{GoOn, PublishError, ReadClient, StopPosition, Subscri
 
 use super::fetching::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 use crate::broker::Broker;
+use crate::peers::calls::ForLeader;
 use crate::requests::Subscribe;
 
 /// A read ends once it has this many bytes, or this many records.
@@ -45,7 +46,7 @@ impl Broker {
                 .filter(|(_, it)| it.is_readonly())
                 .map(|(number, _)| number)
                 .collect(),
-            expects_offsets: stream.expects_offsets,
+            expects_offsets: stream.policy.expects_offsets(),
             compares_ids: !window.is_zero() && self.check_producers_level().is_ok(),
         })
     }
@@ -78,7 +79,7 @@ impl Broker {
             return self.fetch_here(owner.as_ref(), fetch).await;
         }
         let wait = if let FetchGoal::Wait(wait) = fetch.goal { wait.min(WAIT_MAX) } else { Duration::ZERO };
-        let answered = member.peers.fetch(&leader, owner, fetch, wait + PATIENCE).await;
+        let answered = member.peers.ask(&leader, ForLeader { fetch, owner, patience: wait + PATIENCE }).await;
         answered.unwrap_or_else(|error| Err(FetchError::unavailable(&error)))
     }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use liftbridge_commitlog::{EncodedBatch, Journal, LogError, LogView, Volume};
+use liftbridge_commitlog::{Journal, LogError, LogView, Volume};
 use liftbridge_metadata_raft::{
     ClusterState, DeletedStream, DirectoryId, IncompletePause, LogIndex, Partition as AgreedPartition, ProposeError,
     RaftId, Stream,
@@ -319,16 +319,16 @@ impl SteppedPartitions {
         take: impl FnOnce(PublishOutcome) + Send + 'static,
     ) -> bool {
         let (Some(partition), Ok(batch)) =
-            (self.partitions.get(&key), EncodedBatch::check(batch, &self.host.batch_rules()))
+            (self.partitions.get(&key), self.host.policy(&Default::default()).check_batch(batch, expected_offset))
         else {
             return false;
         };
-        let stamp = batch.producer().map(|it| it.to_stamp(None, false));
+        let stamp = batch.encoded().producer().map(|it| it.to_stamp(None, false));
         let Ok(stamp) = stamp.transpose() else { return false };
         let order = BatchOrder::default();
         let reply = order.reply(take);
         partition.publish_batch(
-            PublishBatch { batch, ack_policy, expected_offset, stamp, owner: None, order },
+            PublishBatch { batch, ack_policy, stamp, owner: None, order },
             reply,
             AdmissionPermit::none(),
         );

@@ -25,11 +25,10 @@ use liftbridge_metadata_raft::{
     Applied, CLUSTER_LEVEL, DeletedStream, EncryptionAtRest, LogIndex, Metadata, MetadataOptions, NoteJoinedError,
     Part, Ports, Presence, Recovery, Standing, Stream, note_joined,
 };
-use liftbridge_partition::{Clock, Missing, SharedFiles, SystemClock, clean_stop};
+use liftbridge_partition::{Clock, Missing, SharedFiles, SystemClock, clean_stop, has_threads, spawn_blocking};
 use liftbridge_types::BrokerId;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::access_follower::AccessNews;
@@ -104,13 +103,18 @@ impl Broker {
     /// # Errors
     /// Fails if the metadata cannot be read or the volume cannot be used.
     pub async fn begin(config: BrokerConfig) -> Result<(Self, Start), StartError> {
-        let (node, start) = begin_node(config, Arc::new(SystemClock::new())).await?;
+        let (node, start) = begin_node(config, Arc::new(SystemClock::new()), |_| ()).await?;
         Ok((Self::of(node), start))
     }
 }
 
-/// Steps 1 to 3. Afterwards the node can be asked what it knows. It has no partition open.
-async fn begin_node(config: BrokerConfig, clock: Arc<dyn Clock>) -> Result<(Arc<Node>, Start), StartError> {
+/// Steps 1 to 3. Afterwards the node can be asked what it knows. It has no partition open. `observe` sees each change
+/// of the metadata before it is carried out.
+pub(crate) async fn begin_node(
+    config: BrokerConfig,
+    clock: Arc<dyn Clock>,
+    observe: impl Fn(&Applied) + Send + 'static,
+) -> Result<(Arc<Node>, Start), StartError> {
     let identity = on_a_thread(&config, identify).await?;
     let membership = match maybe_join(&config, &identity).await {
         Err(error @ StartError::Refused { .. }) => {
@@ -125,6 +129,11 @@ async fn begin_node(config: BrokerConfig, clock: Arc<dyn Clock>) -> Result<(Arc<
         joined => joined?,
     };
     let (deliver, applied) = mpsc::channel(DECISIONS_WAITING_MAX);
+    // The receiver is gone only if the broker is gone. Then nothing is carried out any more.
+    let deliver = move |applied| {
+        observe(&applied);
+        if has_threads() { drop(deliver.blocking_send(applied)) } else { drop(deliver.try_send(applied)) }
+    };
     let (stand, standing) = watch::channel(Standing { part: Part::Member, controller: None, alone: true });
     let for_opening = identity.clone();
     let opened = on_a_thread(&config, move |config| open_metadata(config, &for_opening, deliver, stand)).await?;
@@ -262,7 +271,7 @@ fn say_that_it_has_joined(node: &Node, founds: bool) {
 fn open_metadata(
     config: &BrokerConfig,
     identity: &Identity,
-    deliver: mpsc::Sender<Applied>,
+    deliver: impl Fn(Applied) + Send + 'static,
     stand: watch::Sender<Standing>,
 ) -> Result<Opened, StartError> {
     let volume = &*config.volume;
@@ -280,12 +289,12 @@ fn open_metadata(
     };
     let peers = Arc::clone(&config.cluster.peers);
     let ports = Ports {
-        // The receiver is gone only if the broker is gone. Then nothing is carried out any more.
-        deliver: Box::new(move |applied| drop(deliver.blocking_send(applied))),
+        deliver: Box::new(deliver),
         send: Box::new(move |to, message| peers.send_metadata(to, message.into())),
         stand: Box::new(move |standing| drop(stand.send_replace(standing.clone()))),
     };
-    let (metadata, recovery) = Metadata::open(volume, &options, ports).map_err(|error| match error.is_lasting() {
+    let open = if has_threads() { Metadata::open } else { Metadata::open_without_thread };
+    let (metadata, recovery) = open(volume, &options, ports).map_err(|error| match error.is_lasting() {
         true => StartError::Unreadable { reason: error.to_string() },
         false => StartError::Metadata { reason: error.to_string() },
     })?;
@@ -369,19 +378,16 @@ fn is_to_vote(node: &Node, voters_max: Option<usize>) -> bool {
 async fn open_streams(node: &Arc<Node>, threads_max: usize) -> Result<LogIndex, StartError> {
     let (index, streams): (LogIndex, Vec<Arc<Stream>>) = node.member.metadata.streams();
     node.replicas.host.keep_journal_entries_of(|directory| directories::is_kept(directory, &streams, &node.member.id));
-    let threads =
-        std::thread::available_parallelism().map_or(1, NonZero::get).saturating_mul(2).min(threads_max).max(1);
-    let share = streams.len().div_ceil(threads).max(1);
-    let mut opening = JoinSet::new();
-    for some in streams.chunks(share) {
-        let (node, some) = (Arc::clone(node), some.to_vec());
-        opening.spawn_blocking(move || {
-            some.iter().for_each(|stream| node.replicas.adopt(node.replicas.open_stream(stream, None)))
-        });
-    }
-    while let Some(opened) = opening.join_next().await {
-        opened
-            .map_err(|error| StartError::Storage { reason: format!("opening partitions did not finish: {error}") })?;
+    // A simulation must not depend on the processors of its machine.
+    let processors = std::thread::available_parallelism().ok().filter(|_| has_threads()).map_or(1, NonZero::get);
+    let share = streams.len().div_ceil(processors.saturating_mul(2).min(threads_max).max(1)).max(1);
+    let open = |some: &[Arc<Stream>]| {
+        let (replicas, some) = (Arc::clone(&node.replicas), some.to_vec());
+        spawn_blocking(move || some.iter().for_each(|stream| replicas.adopt(replicas.open_stream(stream, None))))
+    };
+    for opening in Vec::from_iter(streams.chunks(share).map(open)) {
+        let unfinished = |error| StartError::Storage { reason: format!("opening partitions did not finish: {error}") };
+        opening.await.map_err(unfinished)?;
     }
     Ok(index)
 }
@@ -392,7 +398,7 @@ async fn on_a_thread<T: Send + 'static>(
     work: impl FnOnce(&BrokerConfig) -> Result<T, StartError> + Send + 'static,
 ) -> Result<T, StartError> {
     let config = config.clone();
-    let done = tokio::task::spawn_blocking(move || work(&config)).await;
+    let done = spawn_blocking(move || work(&config)).await;
     done.map_err(|error| StartError::Metadata { reason: error.to_string() })?
 }
 

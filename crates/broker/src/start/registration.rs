@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use liftbridge_metadata_raft::RaftId;
-use liftbridge_partition::Missing;
+use liftbridge_partition::{Missing, spawn_blocking};
 use liftbridge_types::{BrokerIncarnation, SettingOverrides};
 
 use crate::cluster::{ClusterMember, Question, ask_whether_removed};
@@ -80,7 +80,7 @@ async fn look_for_lost(
     missing: Missing,
 ) -> Result<LostLogs, StartError> {
     let (replicas, known_logs) = (Arc::clone(replicas), Arc::clone(&identity.known_logs));
-    let looked = tokio::task::spawn_blocking(move || {
+    let looked = spawn_blocking(move || {
         let LocalReplicas { member, volume, stream_defaults, .. } = &*replicas;
         let doubts = |overrides: &SettingOverrides| missing.doubts(&stream_defaults.with_overrides(overrides));
         lost.look(&known_logs, &**volume, &member.id, member.metadata.streams(), doubts).map(|()| lost)

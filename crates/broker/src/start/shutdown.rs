@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::thread::Builder;
 use std::time::Duration;
 
-use liftbridge_partition::Completion;
+use liftbridge_partition::{Completion, has_threads};
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
@@ -79,6 +79,9 @@ async fn cut_off(node: &Arc<Node>) {
 
 /// Runs blocking work on a thread outside the runtime. A runtime would wait for its own threads when it ends.
 async fn on_a_thread(node: &Arc<Node>, ends: impl FnOnce(&Node) + Send + 'static) {
+    if !has_threads() {
+        return ends(node);
+    }
     let (done, ended) = oneshot::channel::<()>();
     let node = Arc::clone(node);
     let started = Builder::new().name("shutdown".to_owned()).spawn(move || {

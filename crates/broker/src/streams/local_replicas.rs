@@ -89,7 +89,7 @@ impl LocalReplicas {
             id: stream.id,
             name: stream.name.clone(),
             group: stream.group.clone(),
-            expects_offsets: settings.optimistic_concurrency_control,
+            policy: self.host.policy(&settings),
             partitions: known.iter().cloned().chain(stream.numbered_partitions().skip(known.len()).map(open)).collect(),
             settings,
             resuming: tokio::sync::Mutex::new(()),

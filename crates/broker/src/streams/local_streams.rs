@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use liftbridge_metadata_raft::PartitionName;
-use liftbridge_partition::{Partition, PartitionRoute};
+use liftbridge_partition::{Partition, PartitionRoute, StreamPolicy};
 use liftbridge_types::{BrokerId, LeaderEpoch, PartitionId, StreamId, StreamName, StreamSettings, Subject};
 use parking_lot::RwLock;
 use tokio::time::{Instant, timeout_at};
@@ -283,8 +283,8 @@ pub(crate) struct LocalStream {
     pub(crate) name: StreamName,
     /// Its load-balance group, if it is in one.
     pub(crate) group: Option<String>,
-    /// Whether publishers must name the offset they expect (optimistic concurrency control).
-    pub(crate) expects_offsets: bool,
+    /// What it accepts.
+    pub(crate) policy: StreamPolicy,
     /// The settings of its partitions.
     pub(crate) settings: StreamSettings,
     /// Its partitions, by number.
@@ -309,7 +309,7 @@ impl LocalStream {
             id: self.id,
             name: self.name.clone(),
             group: self.group.clone(),
-            expects_offsets: settings.optimistic_concurrency_control,
+            policy: self.policy.with_settings(&settings),
             partitions: self.partitions.clone(),
             settings,
             resuming: tokio::sync::Mutex::new(()),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::{Command, CreateStream, Part, ProposeError, Rejection};
-use liftbridge_partition::{Publish, PublishError, PublishOutcome, PublishReply};
+use liftbridge_partition::{Publish, PublishError, PublishOutcome, PublishReply, Writer};
 use liftbridge_types::{AckPolicy, LeaderEpoch, Message, PartitionId, Subject};
 use tokio::time::Instant;
 
@@ -77,7 +77,7 @@ impl Broker {
         let request = publish(route.stream.as_str(), route.partition, message, AckPolicy::All);
         let target = match self
             .target(&request.stream, request.partition)
-            .and_then(|target| target.admits(request.ack_policy).map(|()| target))
+            .and_then(|target| target.admits(Writer::Client, request.ack_policy).map(|()| target))
         {
             Ok(target) => target,
             Err(refusal) => return reply.answer(Err(refusal)),

@@ -8,9 +8,9 @@ use liftbridge_types::{Offset, ProducerEpoch, ProducerId, Sequence, Stamp, Times
 use tonic::Status;
 
 use crate::convert::acked;
-use crate::error::PublishError;
+use crate::error::{PublishError, completed, is_in_doubt, may_be_stored};
 use crate::idempotence::{Objection, PartitionProducers, ProducerInfo};
-use crate::publish::{Ack, may_be_stored};
+use crate::publish::Ack;
 
 /// A server's answer to one try of a message.
 #[derive(Debug)]
@@ -42,13 +42,14 @@ pub(crate) fn publish_answer(ack: Option<wire::Ack>, error: Option<wire::Publish
     };
     let stored = |ack| acked(ack).map_or_else(Answer::Failed, |ack| Answer::Acked { ack, is_duplicate_id });
     let Some(error) = error else { return stored(ack) };
-    let (code, message) = (error.code(), error.message);
+    let code = error.code();
+    let message = completed(error.message, &error.reason, error.in_doubt);
     Answer::Failed(match code {
         // The client has sent the message again, and the first try had stored it.
         Code::Duplicate if !is_duplicate_id => return stored(ack),
         Code::Duplicate => acked(ack).map_or_else(|error| error, |ack| PublishError::Duplicate { offset: ack.offset }),
         Code::OutOfSequence => match error.last_sequence {
-            Some(last) => return Answer::Objected(out_of_sequence(last, &message)),
+            Some(last) => return Answer::Objected(out_of_sequence(last, may_be_stored(&message))),
             None => PublishError::Internal { message },
         },
         Code::Fenced => return Answer::Objected(Objection::Fenced),
@@ -67,15 +68,15 @@ pub(crate) fn publish_answer(ack: Option<wire::Ack>, error: Option<wire::Publish
 pub(crate) fn objection(status: &Status) -> Option<Objection> {
     let trailer = |name| status.metadata().get(name)?.to_str().ok();
     match trailer(REASON)? {
-        OUT_OF_SEQUENCE => Some(out_of_sequence(trailer(LAST_SEQUENCE)?.parse().ok()?, status.message())),
+        OUT_OF_SEQUENCE => Some(out_of_sequence(trailer(LAST_SEQUENCE)?.parse().ok()?, is_in_doubt(status))),
         UNKNOWN_PRODUCER => Some(Objection::UnknownProducer),
         FENCED => Some(Objection::Fenced),
         _ => None,
     }
 }
 
-fn out_of_sequence(last: u32, text: &str) -> Objection {
-    Objection::OutOfSequence { last: Sequence::wrapping(last.into()), may_be_stored: may_be_stored(text) }
+fn out_of_sequence(last: u32, may_be_stored: bool) -> Objection {
+    Objection::OutOfSequence { last: Sequence::wrapping(last.into()), may_be_stored }
 }
 
 pub(crate) fn partition_producers(response: v1::DescribeProducersResponse) -> PartitionProducers {

@@ -6,8 +6,7 @@ use liftbridge_proto::{DETAIL, NOT_IN_GROUP, REASON};
 use thiserror::Error;
 use tonic::{Code, Status};
 
-/// The start of a server's answer with [`Code::Internal`] while it knows of no controller.
-const NO_CONTROLLER: &str = "no known metadata leader";
+use crate::error::reason::{Reason, completed_by};
 
 /// A broker refused a call, or could not be reached.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -42,6 +41,7 @@ impl CallError {
             Some(detail) => format!("{}: {}", status.message(), String::from_utf8_lossy(&detail)),
             None => describe(status),
         };
+        let message = completed_by(status, message);
         let not_in_group = status.metadata().get(REASON).is_some_and(|reason| reason == NOT_IN_GROUP);
         Self { address: address.to_owned(), code, message, never_sent, not_in_group }
     }
@@ -56,6 +56,11 @@ impl CallError {
         Self { address: address.to_string(), code, message, never_sent: true, not_in_group: false }
     }
 
+    /// Why the broker has refused, if the client knows that reason.
+    pub fn reason(&self) -> Option<Reason> {
+        Reason::of(&self.message)
+    }
+
     /// Whether the client's credentials are missing or wrong, or lack a right.
     pub fn is_denied(&self) -> bool {
         matches!(self.code, Code::Unauthenticated | Code::PermissionDenied)
@@ -65,7 +70,7 @@ impl CallError {
     pub fn retryable(&self) -> bool {
         match self.code {
             Code::Unavailable | Code::DeadlineExceeded | Code::Aborted => true,
-            Code::Internal => self.message.starts_with(NO_CONTROLLER),
+            Code::Internal => self.reason() == Some(Reason::NoController),
             _ => false,
         }
     }

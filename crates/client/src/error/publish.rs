@@ -8,16 +8,7 @@ use thiserror::Error;
 use tracing::debug;
 
 use crate::error::CallError;
-use crate::publish::may_be_stored;
-
-/// The start of a server's answer when another server leads the partition, or none. A reason may follow.
-const NOT_LEADER: &str = "Server not partition leader";
-/// A part of a server's answer when a partition has too few in-sync replicas for the ack policy `ALL`.
-const TOO_FEW_IN_SYNC: &str = " replicas are in sync, `ALL` needs ";
-/// The answer of a server that is shutting down. Another server takes over its partitions in a moment.
-const STOPPING: &str = "server is shutting down";
-/// The text for an idempotent message that had to follow one that the partition did not store.
-const BEHIND_REFUSED: &str = "message was not stored, because a message before it was not";
+use crate::error::reason::{BEHIND_REFUSED, Reason, may_be_stored};
 
 /// A message was not stored, or it is unknown whether it was.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -128,8 +119,22 @@ impl PublishError {
 
     /// Whether the message was certainly not stored, for a reason that will be over in a moment.
     pub(crate) fn is_passing(&self) -> bool {
-        let is_behind_refused = matches!(self, Self::Internal { message } if message == BEHIND_REFUSED);
+        let is_behind_refused = self.internal_reason() == Some(Reason::AfterRefused);
         matches!(self, Self::NotSent { .. }) || self.is_of_another_leader() || is_behind_refused
+    }
+
+    /// Why the message was refused, if the client knows that reason. `None` if the message may have been stored.
+    pub fn reason(&self) -> Option<Reason> {
+        match self {
+            Self::IncorrectOffset => Some(Reason::WrongOffset),
+            Self::NotSent { cause } | Self::Refused(cause) => cause.reason(),
+            Self::PermissionDenied { message } => Reason::of(message),
+            _ => self.internal_reason(),
+        }
+    }
+
+    fn internal_reason(&self) -> Option<Reason> {
+        if let Self::Internal { message } = self { Reason::of(message) } else { None }
     }
 
     /// Whether publishing the same message again may succeed. If [`PublishError::outcome_unknown`] is true as well,
@@ -156,13 +161,13 @@ impl PublishError {
     /// Whether the broker refused the message because another broker leads the partition, or will lead it soon. The
     /// message was certainly not stored.
     pub(crate) fn is_of_another_leader(&self) -> bool {
-        matches!(self, Self::Internal { message } if message.starts_with(NOT_LEADER) || message == STOPPING)
+        matches!(self.internal_reason(), Some(Reason::NotLeader | Reason::ShuttingDown))
     }
 
     /// Whether the leader refused the message because too few replicas are in sync. The message was certainly not
     /// stored, and a replica that has restarted is back within moments.
     pub(crate) fn waits_for_replicas(&self) -> bool {
-        matches!(self, Self::Internal { message } if message.contains(TOO_FEW_IN_SYNC) && !may_be_stored(message))
+        self.internal_reason() == Some(Reason::TooFewInSync)
     }
 
     /// The final error of a message that was sent more than once. A refusal only concerns the last attempt. `doubt`

@@ -11,10 +11,10 @@ use tracing::debug;
 
 use crate::cluster::{ProducersClient, Router};
 use crate::convert::{self, Answer};
-use crate::error::{CallError, PublishError};
+use crate::error::{CallError, PublishError, Reason, may_be_stored};
 use crate::idempotence::{Identity, Losses, Repair, Sequencer};
 use crate::publish::doubt::Doubt;
-use crate::publish::{Ack, Outgoing, Partitioner, may_be_stored};
+use crate::publish::{Ack, Outgoing, Partitioner};
 use crate::retry::Patience;
 
 /// How many producer ids are kept for later batches.
@@ -198,7 +198,7 @@ fn refusal(cause: CallError) -> PublishError {
     let internal = PublishError::Internal { message: message.clone() };
     match cause.code {
         _ if internal.is_of_another_leader() => internal,
-        _ if message == PublishError::IncorrectOffset.to_string() => PublishError::IncorrectOffset,
+        _ if cause.reason() == Some(Reason::WrongOffset) => PublishError::IncorrectOffset,
         Code::NotFound => PublishError::NotFound { message },
         Code::InvalidArgument => PublishError::BadRequest { message },
         Code::PermissionDenied => PublishError::PermissionDenied { message },

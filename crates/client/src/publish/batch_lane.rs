@@ -19,12 +19,12 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::{Address, Router};
-use crate::error::{CallError, PublishError};
+use crate::error::{CallError, PublishError, may_be_stored};
 use crate::idempotence::Sequencer;
 use crate::produce::{AppendCall, Appended, IDLE_TIME_MAX, SERVERS_HEADERS, Stored, Unanswered};
 use crate::publish::outgoing::id_in;
 use crate::publish::publish_stream::Unsent;
-use crate::publish::{Ack, AckFuture, may_be_stored};
+use crate::publish::{Ack, AckFuture};
 
 /// How many batches may wait for their answers. Meanwhile the next one grows. No message waits for any other reason.
 const UNDER_WAY_MAX: usize = 8;

@@ -1,5 +1,4 @@
-//! Whether a message may have been stored although its publish failed. Servers say so at the end of the error text,
-//! because the API has no code for it and the codes that they use have changed.
+//! Whether a message may have been stored although its publish failed.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,12 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use liftbridge_proto::MAY_BE_STORED;
 use tonic::{Code, Status};
 
-use crate::error::{CallError, has_source};
-
-/// Whether an error with this text means that the server may have stored the message.
-pub(crate) fn may_be_stored(text: &str) -> bool {
-    text.contains(MAY_BE_STORED)
-}
+use crate::error::{CallError, has_source, is_in_doubt};
 
 /// Remembers, while brokers are tried one after the other, whether one of them may have stored the message.
 #[derive(Debug)]
@@ -35,7 +29,7 @@ impl Doubt {
     /// Handles the failure `status` of a broker or of the connection to it. Returns the status for the router, which
     /// tries another broker only if the message may be sent again.
     pub(super) fn after_status(&self, status: Status) -> Status {
-        if !(is_broken_off(&status) || may_be_stored(status.message())) {
+        if !(is_broken_off(&status) || is_in_doubt(&status)) {
             return status;
         }
         self.arose.store(true, Ordering::Relaxed);
@@ -69,6 +63,7 @@ fn in_doubt(reason: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::may_be_stored;
 
     #[test]
     fn only_what_was_certainly_not_stored_is_tried_at_another_broker() {

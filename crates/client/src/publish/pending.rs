@@ -17,15 +17,15 @@ pub(crate) use entry::Again;
 
 use crate::cluster::Address;
 use crate::convert::{self, Answer};
-use crate::error::{CallError, PublishError};
+use crate::error::{CallError, PublishError, may_be_stored};
 use crate::idempotence::Sequencer;
+use crate::publish::Ack;
 use crate::publish::batch_lane::Taken;
 use crate::publish::outbox::{Numbered, Outbox};
 use crate::publish::pending::entry::Entry;
 use crate::publish::publish_stream::Unsent;
 use crate::publish::route::Route;
 use crate::publish::window::WindowSlot;
-use crate::publish::{Ack, may_be_stored};
 use crate::retry::shortest_try;
 
 /// What is kept of a message until it is acknowledged or given up.

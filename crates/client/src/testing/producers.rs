@@ -132,6 +132,7 @@ impl Verdict {
             code: code.into(),
             message: text.to_owned(),
             last_sequence: last.map(Sequence::get),
+            ..Default::default()
         };
         match self {
             Self::Refused(code, text, last) => (Some(wire::Ack::default()), Some(error(code, text, last))),

@@ -177,7 +177,7 @@ async fn gather(
             let may_read =
                 || names.get(reading.topic).is_some_and(|name| client.caller.may(Need::on(Action::Subscribe, name)));
             if let (Some(led), ErrorCode::NONE) = (led, reading.error) {
-                let is_allowed = led.status().high_watermark <= reading.next || may_read();
+                let is_allowed = led.readable_end() <= reading.next || may_read();
                 let before = reading.next;
                 let read = if is_allowed {
                     reading.read(led, client.number, &mut gathered).await
@@ -249,15 +249,7 @@ impl Reading {
 
     async fn read(&mut self, led: &LedPartition, connection: u64, gathered: &mut Gathered) -> Result<(), ErrorCode> {
         self.waits_for_archive = false;
-        let status = led.status();
-        // Only a leader that is certain of its log may say that an offset is not in it: the client then resets.
-        if !led.is_still_led() {
-            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-        }
-        if !(status.log_start..=status.log_end).contains(&self.next) {
-            return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
-        }
-        if self.next >= status.high_watermark || self.room == 0 || gathered.room == 0 {
+        if !led.has_more(self.next).map_err(Failure::from)? || self.room == 0 || gathered.room == 0 {
             return Ok(());
         }
         let mut read = match led.read(self.next, self.room.min(gathered.room).min(READ_BYTES_MAX), connection).await {
@@ -271,12 +263,6 @@ impl Reading {
             return Ok(());
         }
         let (stored, bytes_before) = (std::mem::take(&mut read.batches), gathered.bytes);
-        // Retention has removed the records meanwhile. The client must not skip them without a word.
-        if self.next < led.status().log_start
-            && stored.first().is_none_or(|first| first.header().base_offset > self.next)
-        {
-            return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
-        }
         for batch in stored {
             if self.room == 0 {
                 break;
@@ -327,7 +313,7 @@ impl Reading {
         if let Some(outage) =
             led.filter(|_| self.waits_for_archive && self.batches.is_empty()).and_then(LedPartition::archive_outage)
         {
-            self.error = Failure::from(ReadFailure::Storage(outage)).into();
+            self.error = Failure::from(ReadFailure::Archive(outage)).into();
         }
         let is_unreadable =
             version < ZSTD_VERSION && self.batches.iter().any(|batch| batch.head().codec == Codec::Zstd);
@@ -335,14 +321,13 @@ impl Reading {
         let data =
             PartitionData { partition_index: self.index, error_code, high_watermark: -1, ..PartitionData::default() };
         let Some(led) = led.filter(|_| error_code == ErrorCode::NONE) else { return data };
-        let (status, batches) = (led.status(), self.batches);
+        // In this order, so that the stable offset is never beyond the high watermark.
+        let (readable_end, status, batches) = (led.readable_end(), led.status(), self.batches);
         let messages = batches.iter().map(|batch| u64::from(batch.head().record_count)).sum();
         led.count_delivered(messages, batches.iter().map(|batch| batch.wire_bytes() as u64).sum());
-        let high_watermark = kafka_offset(status.high_watermark);
         PartitionData {
-            high_watermark,
-            // Without transactions, everything that is committed is stable.
-            last_stable_offset: high_watermark,
+            high_watermark: kafka_offset(status.high_watermark),
+            last_stable_offset: kafka_offset(readable_end),
             log_start_offset: kafka_offset(status.log_start),
             records: Records::Batches(batches),
             ..data

@@ -84,7 +84,7 @@ async fn find(
     let goal = match asked.timestamp {
         // The epoch of the first record is not at hand, and clients need none for it.
         EARLIEST | EARLIEST_LOCAL => return Ok(at(led.status().log_start, -1)),
-        LATEST => return caught_up.map(|()| at(led.status().high_watermark, kafka_epoch(led.epoch))),
+        LATEST => return caught_up.map(|()| at(led.readable_end(), kafka_epoch(led.epoch))),
         MAX_TIMESTAMP => TimeGoal::Latest,
         time @ 0.. => TimeGoal::AtOrAfter(time),
         _ => return Ok(Default::default()),

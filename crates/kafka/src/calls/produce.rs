@@ -4,16 +4,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_auth::Kind;
-use liftbridge_broker::{AppendBatches, PublishError, PublishOutcome};
+use liftbridge_broker::{
+    AppendBatches, CheckedBatch, KafkaRefusal, PublishError, PublishOutcome, StreamPolicy, Writer,
+};
 use liftbridge_commitlog::kafka::{KafkaBatch, KafkaBatchError, KafkaProducer, NO_TIME};
-use liftbridge_commitlog::{EncodedBatch, KafkaRules, kafka_offset, kafka_time};
+use liftbridge_commitlog::{EncodedBatch, kafka_offset, kafka_time};
 use liftbridge_gate::Delay;
 use liftbridge_kafka_codec::messages::init_producer_id;
 use liftbridge_kafka_codec::messages::produce::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, Request, Response, TopicProduceResponse,
 };
 use liftbridge_kafka_codec::{COPY_EPOCH, ErrorCode, RequestHeader};
-use liftbridge_types::{AckPolicy, Codec, MESSAGE_BYTES_LIMIT, Offset, Stamp};
+use liftbridge_types::{AckPolicy, Codec, Offset, Stamp};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -22,7 +24,6 @@ use super::produce_effort::{Effort, until};
 use super::sequences::{Place, Stored};
 use crate::failure::Failure;
 use crate::session::{Client, Closing};
-use crate::topic_configs::ProduceRules;
 use crate::topics::{check_not_reserved, topic_name};
 
 /// Older producers cannot know whether their consumers read Zstandard.
@@ -30,8 +31,6 @@ const ZSTD_VERSION: i16 = 7;
 /// The limits of the time for which a response waits for commits. Kafka's leader waits for no sync, so clients choose
 /// short times, or 0.
 const PATIENCE_MS: (i32, i32) = (1000, 5 * 60 * 1000);
-/// The most records that a refusal names.
-const RECORD_ERRORS_MAX: usize = 1000;
 /// How many refusals of one response have a text. Otherwise a small request could ask for a huge response.
 const EXPLAINED_MAX: usize = 16;
 pub(super) const NO_TRANSACTIONS: &str = "transactions are not supported: remove `transactional.id` from the producer";
@@ -39,8 +38,7 @@ pub(super) const NO_TRANSACTIONS: &str = "transactions are not supported: remove
 /// The batches for one partition, after their check.
 #[derive(Debug)]
 struct Checked {
-    /// Each with the offset that it must get.
-    batches: Vec<(EncodedBatch, Option<Offset>)>,
+    batches: Vec<CheckedBatch>,
     /// What they count for the quota.
     bytes: usize,
 }
@@ -122,20 +120,18 @@ async fn hand_over(
     effort.begin(client, topic).await?;
     let publisher =
         until(effort.end, async { Ok(client.broker().append_batches(admitted).await?) }).await?.without_others();
-    let kafka = client.broker().kafka();
-    let rules = ProduceRules::of(publisher.settings(), kafka_time(kafka.now()), kafka.message_bytes_max());
-    let Checked { batches, bytes } =
-        until(effort.end, checked_batches(client, records, &rules, version, effort)).await?;
+    let intake = Intake { policy: publisher.policy(), now: kafka_time(client.broker().kafka().now()), version };
+    let Checked { batches, bytes } = until(effort.end, intake.check(client, records, effort)).await?;
     effort.wait_for_quota(client, topic, bytes).await?;
     let mut handed = Handed {
         outcomes: Vec::new(),
         stored: None,
-        append_time: rules.records.append_time,
+        append_time: intake.policy.kafka_rules(Codec::None, intake.now).append_time,
         log_start: publisher.log_start(),
     };
-    for (batch, expected_offset) in batches {
-        let stamp = stamp_of(client, place, &batch, &mut handed)?;
-        let publishing = async { Ok(publisher.publish(batch, expected_offset, stamp).await?) };
+    for batch in batches {
+        let stamp = stamp_of(client, place, batch.encoded(), &mut handed)?;
+        let publishing = async { Ok(publisher.publish(batch, stamp).await?) };
         handed.outcomes.push(until(effort.end, publishing).await?.outcome);
     }
     Ok(handed)
@@ -164,78 +160,48 @@ fn note_refused(client: &mut Client, place: Place<'_>, mut records: Bytes) {
     }
 }
 
-/// A producer sends exactly one batch for a partition, and the bridge sends several.
-async fn checked_batches(
-    client: &mut Client,
-    mut records: Bytes,
-    rules: &ProduceRules,
+/// What decides about the batches for one partition.
+#[derive(Debug)]
+struct Intake {
+    policy: StreamPolicy,
+    /// In milliseconds since 1970.
+    now: i64,
+    /// The version of the request.
     version: i16,
-    effort: &mut Effort,
-) -> Result<Checked, Failure> {
-    let mut checked = Checked { batches: Vec::with_capacity(1), bytes: 0 };
-    loop {
-        let batch = KafkaBatch::take_from(&mut records)?;
-        // The batches of a partition pass together. The bridge would otherwise send the same ones for ever.
-        if checked.batches.is_empty() {
-            effort.allow(client, &batch)?;
-        }
-        let is_copy = batch.leader_epoch == COPY_EPOCH;
-        if let Some(reason) = rules.refusal(is_copy) {
-            return Err(Failure::new(ErrorCode::POLICY_VIOLATION, reason));
-        }
-        if batch.head().codec == Codec::Zstd && version < ZSTD_VERSION {
-            return Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE.into());
-        }
-        // The source has accepted a copy, whatever the rules of this topic are.
-        let (encoded, expected_offset) = if is_copy {
-            let as_it_is = KafkaRules {
-                needs_keys: false,
-                times: i64::MIN..=i64::MAX,
-                append_time: None,
-                message_bytes_max: MESSAGE_BYTES_LIMIT,
-                is_copy,
-            };
-            (
-                EncodedBatch::of_kafka(&batch, &as_it_is).map_err(Failure::from),
-                Some(Offset::new(batch.base_offset.cast_unsigned())),
-            )
-        } else if batch.wire_bytes() > rules.batch_bytes_max {
-            let text = format!(
-                "the batch has {} bytes, and `max.message.bytes` is {}",
-                batch.wire_bytes(),
-                rules.batch_bytes_max
-            );
-            return Err(Failure::new(ErrorCode::MESSAGE_TOO_LARGE, text));
-        } else if !records.is_empty() {
-            return Err(Failure::new(
-                ErrorCode::INVALID_RECORD,
-                "a request must have exactly one batch for each partition",
-            ));
-        } else {
-            (of_producer(&batch, rules), None)
-        };
-        let plain_bytes_max = || rules.records_with(batch.head().codec).plain_bytes_max();
-        let encoded = encoded.inspect_err(|_| effort.note_refused(client, &batch, plain_bytes_max()))?;
-        checked.bytes += effort.note_accepted(&batch, encoded.payload_bytes());
-        checked.batches.push((encoded, expected_offset));
-        if records.is_empty() {
-            return Ok(checked);
-        }
-        effort.maybe_yield().await;
-    }
 }
 
-fn of_producer(batch: &KafkaBatch, topic: &ProduceRules) -> Result<EncodedBatch, Failure> {
-    let rules = topic.records_with(batch.head().codec);
-    EncodedBatch::of_kafka(batch, &rules).map_err(|error| match error {
-        KafkaBatchError::TooLarge { limit, .. } if Some(limit) == topic.decompressed_bytes_max => {
-            Failure::new(ErrorCode::INVALID_RECORD, format!("{error}: see `max.decompressed.message.bytes`"))
+impl Intake {
+    /// A producer sends exactly one batch for a partition, and the bridge sends several.
+    async fn check(&self, client: &mut Client, mut records: Bytes, effort: &mut Effort) -> Result<Checked, Failure> {
+        let mut checked = Checked { batches: Vec::with_capacity(1), bytes: 0 };
+        loop {
+            let batch = KafkaBatch::take_from(&mut records)?;
+            // The batches of a partition pass together. The bridge would otherwise send the same ones for ever.
+            if checked.batches.is_empty() {
+                effort.allow(client, &batch)?;
+            }
+            let writer = if batch.leader_epoch == COPY_EPOCH { Writer::Mirror } else { Writer::Client };
+            let codec = batch.head().codec;
+            if codec == Codec::Zstd && self.version < ZSTD_VERSION {
+                return Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE.into());
+            }
+            if writer == Writer::Client && !records.is_empty() {
+                let text = "a request must have exactly one batch for each partition";
+                return Err(Failure::new(ErrorCode::INVALID_RECORD, text));
+            }
+            let accepted = self.policy.check_kafka(&batch, writer, self.now).inspect_err(|refusal| {
+                if matches!(refusal, KafkaRefusal::Records { .. } | KafkaRefusal::Expanded(_)) {
+                    effort.note_refused(client, &batch, self.policy.kafka_rules(codec, self.now).plain_bytes_max());
+                }
+            })?;
+            checked.bytes += effort.note_accepted(&batch, accepted.encoded().payload_bytes());
+            checked.batches.push(accepted);
+            if records.is_empty() {
+                return Ok(checked);
+            }
+            effort.maybe_yield().await;
         }
-        _ => {
-            let records = error.record_index().map(|_| rules.offences(batch, RECORD_ERRORS_MAX));
-            Failure { records: records.unwrap_or_default(), ..error.into() }
-        }
-    })
+    }
 }
 
 async fn acknowledged(handed: Result<Handed, Failure>, end: Instant) -> Result<PartitionProduceResponse, Failure> {

@@ -2,18 +2,15 @@
 
 use std::time::Duration;
 
+use liftbridge_broker::topic_config::{
+    AFTER_MAX, AFTER_MAX_DEFAULT, BATCH_BYTES_DEFAULT, BEFORE_MAX, DECOMPRESSED_BYTES_MAX, DIFFERENCE_MAX,
+    LOG_APPEND_TIME, MAX_MESSAGE_BYTES, TIMESTAMP_TYPE,
+};
 use liftbridge_types::{Codec, StreamCompression, StreamSettings, TopicConfigs, minimum_in_sync};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 pub(super) const COMPRESSION_TYPE: &str = "compression.type";
-pub(super) const DECOMPRESSED_BYTES_MAX: &str = "max.decompressed.message.bytes";
 pub(super) const LOCAL_RETENTION_MS: &str = "local.retention.ms";
-pub(super) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
-pub(super) const AFTER_MAX: &str = "message.timestamp.after.max.ms";
-pub(super) const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
-/// In Kafka 3, this stands for the two above.
-pub(super) const DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
-pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 pub(super) const MIN_IN_SYNC: &str = "min.insync.replicas";
 pub(super) const REMOTE_COPY_DISABLE: &str = "remote.log.copy.disable";
 pub(super) const REMOTE_STORAGE: &str = "remote.storage.enable";
@@ -22,10 +19,6 @@ pub(super) const RETENTION_MS: &str = "retention.ms";
 pub(super) const SEGMENT_BYTES: &str = "segment.bytes";
 pub(super) const SEGMENT_MS: &str = "segment.ms";
 
-pub(super) const LOG_APPEND_TIME: &str = "LogAppendTime";
-/// A full batch of Java's producer has this size.
-pub(super) const BATCH_BYTES_DEFAULT: usize = 1_048_588;
-pub(super) const AFTER_MAX_DEFAULT: i64 = 3_600_000;
 const FOR_EVER: &str = "9223372036854775807";
 
 /// The type of a value, with Kafka's numbers.

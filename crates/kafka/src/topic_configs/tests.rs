@@ -80,24 +80,13 @@ fn unknown_names_and_wrong_values_are_refused() {
 }
 
 #[test]
-fn a_mirror_takes_only_copies_until_it_is_ended() {
-    let takes = |overrides: &SettingOverrides| {
-        [false, true].map(|is_copy| ProduceRules::of(&settings(overrides), 0, 1).refusal(is_copy).is_none())
-    };
-    let mirror = created(&[(liftbridge_types::TopicConfigs::MIRROR, "true")]);
-    assert_eq!(takes(&mirror), [false, true]);
-    assert_eq!(takes(&altered(&mirror, |own| own.delete(liftbridge_types::TopicConfigs::MIRROR))), [true, false]);
-}
-
-#[test]
-fn a_mount_takes_no_copies_and_stays_closed_without_the_config_of_a_mirror() {
-    let mut mount = created(&[(liftbridge_types::TopicConfigs::MIRROR, "true")]);
-    mount.topic_configs.set(liftbridge_types::TopicConfigs::INFLOW, "mount");
-    for overrides in [altered(&mount, |own| own.delete(liftbridge_types::TopicConfigs::MIRROR)), mount] {
-        let rules = ProduceRules::of(&settings(&overrides), 0, 1);
-        assert!(rules.refusal(false).is_some() && rules.refusal(true).is_some());
-        assert!(settings(&overrides).topic_configs.is_mirror(), "the other doors refuse too");
-    }
+fn deleting_the_config_ends_a_mirror_and_leaves_a_mount_closed() {
+    use liftbridge_types::TopicConfigs;
+    let is_ended = |it| !settings(&altered(it, |own| own.delete(TopicConfigs::MIRROR))).topic_configs.is_mirror();
+    let mirror = created(&[(TopicConfigs::MIRROR, "true")]);
+    let mut mount = mirror.clone();
+    mount.topic_configs.set(TopicConfigs::INFLOW, "mount");
+    assert_eq!([is_ended(&mirror), is_ended(&mount)], [true, false]);
 }
 
 #[test]
@@ -137,17 +126,6 @@ fn a_level_belongs_to_the_codec_of_the_topic() {
 }
 
 #[test]
-fn the_size_of_a_record_is_limited_by_its_topic() {
-    let limit =
-        |configs, codec| ProduceRules::of(&settings(&created(configs)), 0, 1000).records_with(codec).message_bytes_max;
-    assert_eq!(limit(&[], Codec::None), 1000);
-    assert_eq!(limit(&[("max.message.bytes", "5000")], Codec::None), 5000);
-    assert_eq!(limit(&[("max.message.bytes", "2147483647")], Codec::None), MESSAGE_BYTES_LIMIT);
-    assert_eq!(limit(&[], Codec::Zstd), EXPANDED_BYTES_MAX);
-    assert_eq!(limit(&[("max.decompressed.message.bytes", "70")], Codec::Zstd), 70);
-}
-
-#[test]
 fn a_topic_of_kafka_3_keeps_its_policy_and_its_limit_on_times() {
     let old = created(&[
         ("cleanup.policy", "compact"),
@@ -156,5 +134,8 @@ fn a_topic_of_kafka_3_keeps_its_policy_and_its_limit_on_times() {
         ("message.timestamp.difference.max.ms", "70"),
     ]);
     assert!(is_only_compacted(&old, &StreamSettings::default()));
-    assert_eq!(ProduceRules::of(&settings(&old), 100, 1).records.times, 30..=170);
+    assert_eq!(
+        liftbridge_broker::StreamPolicy::new(&settings(&old), 1).kafka_rules(liftbridge_types::Codec::None, 100).times,
+        30..=170
+    );
 }

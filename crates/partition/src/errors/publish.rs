@@ -3,7 +3,8 @@
 use liftbridge_types::{InvalidMessageId, InvalidTimeToLive, Offset, PartitionId, Sequence};
 use thiserror::Error;
 
-use crate::errors::{MetadataUnavailable, NoMajority};
+use crate::classes;
+use crate::errors::{Classified, ErrorClass, MetadataUnavailable, NoMajority};
 
 /// The refusals that an acknowledgement can name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +16,7 @@ pub enum AckRefusal {
 }
 
 /// Why a message was not acknowledged: it was not stored, or the server cannot say whether it was. In the second
-/// case the text ends with "it may have been stored", by which clients recognise it.
+/// case the text ends with "it may have been stored", because older clients know it only by that.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PublishError {
     /// The request named no stream.
@@ -194,78 +195,64 @@ pub enum PublishError {
     },
 }
 
-/// What an error means for its message.
-enum Outcome {
-    /// The message was not stored, and would be refused again. Acknowledgements have a name for some of the reasons.
-    Refused(Option<AckRefusal>),
-    /// The message was not stored. The same message may be stored later, so clients publish it again.
-    RefusedForNow,
-    /// The message may have been stored. Published again, it may be stored twice.
-    Unknown,
-}
+classes!(PublishError {
+    Self::NoStream => BadName.because("no-stream"),
+    Self::StreamNotFound { .. } => NotFound.because("no-stream"),
+    Self::PartitionNotFound { .. } => NotFound.because("no-partition"),
+    Self::InvalidSubject => BadName.because("bad-subject"),
+    Self::Readonly { .. } => Readonly.because("readonly"),
+    Self::AckPolicyRequired => Invalid.because("needs-ack"),
+    Self::Resume(cause) => Unavailable.because(cause.class().reason),
+    Self::IncorrectOffset { .. } => WrongOffset.because("wrong-offset"),
+    Self::TooLarge { .. } => TooLarge.because("too-large"),
+    Self::TooManyHeaders { .. } => TooLarge.because("too-many-headers"),
+    Self::InvalidTimeToLive(_) => BadMessage.because("bad-time-to-live"),
+    Self::InvalidMessageId(_) => BadMessage.because("bad-message-id"),
+    Self::StampNeedsAll => Invalid.because("stamp-needs-all"),
+    Self::OutOfSequence { .. } => OutOfSequence.because("out-of-sequence"),
+    Self::SequenceForgotten { .. } => OutOfSequence.in_doubt("out-of-sequence"),
+    Self::Fenced => Fenced.because("fenced"),
+    Self::ProducerOfAnother => Denied.because("producer-of-another"),
+    Self::EpochNotGiven => Invalid.because("epoch-not-given"),
+    Self::EpochAhead => Unavailable.because("epoch-ahead"),
+    Self::UnknownProducer => OutOfSequence.because("unknown-producer"),
+    Self::TooManyProducers => Busy.because("too-many-producers"),
+    Self::PartlyStored => Exists.because("partly-stored"),
+    Self::NotCommitted => Busy.in_doubt("not-committed"),
+    Self::DiskFull => Storage.because("disk-full"),
+    Self::FilesExhausted => Storage.because("too-many-files"),
+    Self::Offline { .. } => Storage.because("offline"),
+    Self::TooFewInSync { .. } => Busy.because("too-few-in-sync"),
+    Self::Overloaded { .. } => Busy.because("overloaded"),
+    Self::NotLeader | Self::NoMajority(_) => NotLeader.because("not-leader"),
+    Self::AfterRefused => Unavailable.because("after-refused"),
+    Self::LeadershipMoved => NotLeader.in_doubt("leadership-moved"),
+    Self::LeaderLost => Unavailable.in_doubt("leader-lost"),
+    Self::Closed => Unavailable.in_doubt("closed"),
+    Self::WentOffline { .. } => Storage.in_doubt("offline"),
+    Self::Stopped => Unavailable.in_doubt("stopped"),
+    Self::ShuttingDown => Unavailable.because("shutting-down"),
+    Self::OthersReached { refusal } => refusal.class().kind.in_doubt("others-reached"),
+});
 
 impl PublishError {
-    fn outcome(&self) -> Outcome {
-        match self {
-            Self::IncorrectOffset { .. } => Outcome::Refused(Some(AckRefusal::IncorrectOffset)),
-            Self::TooLarge { .. } => Outcome::Refused(Some(AckRefusal::TooLarge)),
-            Self::NoStream
-            | Self::StreamNotFound { .. }
-            | Self::PartitionNotFound { .. }
-            | Self::InvalidSubject
-            | Self::Readonly { .. }
-            | Self::AckPolicyRequired
-            | Self::TooManyHeaders { .. }
-            | Self::InvalidTimeToLive(_)
-            | Self::InvalidMessageId(_)
-            | Self::StampNeedsAll
-            | Self::OutOfSequence { .. }
-            | Self::Fenced
-            | Self::ProducerOfAnother
-            | Self::EpochNotGiven
-            | Self::UnknownProducer
-            | Self::PartlyStored => Outcome::Refused(None),
-            Self::Resume(_)
-            | Self::DiskFull
-            | Self::FilesExhausted
-            | Self::Offline { .. }
-            | Self::TooFewInSync { .. }
-            | Self::Overloaded { .. }
-            | Self::NotLeader
-            | Self::AfterRefused
-            | Self::TooManyProducers
-            | Self::EpochAhead
-            | Self::NoMajority(_)
-            | Self::ShuttingDown => Outcome::RefusedForNow,
-            Self::LeadershipMoved
-            | Self::LeaderLost
-            | Self::Closed
-            | Self::WentOffline { .. }
-            | Self::Stopped
-            | Self::SequenceForgotten { .. }
-            | Self::NotCommitted
-            | Self::OthersReached { .. } => Outcome::Unknown,
-        }
-    }
-
     /// Whether the message may be stored twice if it is published again.
     pub fn may_be_stored(&self) -> bool {
-        matches!(self.outcome(), Outcome::Unknown)
+        self.class().may_be_stored
     }
 
     /// The same refusal of a message that other streams on the subject already have.
     pub fn after_others(self) -> Self {
-        match self.outcome() {
-            Outcome::RefusedForNow => Self::OthersReached { refusal: Box::new(self) },
-            Outcome::Refused(_) | Outcome::Unknown => self,
-        }
+        let ErrorClass { kind, may_be_stored, .. } = self.class();
+        if kind.passes() && !may_be_stored { Self::OthersReached { refusal: Box::new(self) } } else { self }
     }
 
     /// How an acknowledgement names the refusal; `None` = acknowledgements have no name for it.
     pub fn in_ack(&self) -> Option<AckRefusal> {
-        match self.outcome() {
-            Outcome::Refused(named) => named,
-            Outcome::RefusedForNow | Outcome::Unknown => None,
+        match self {
+            Self::IncorrectOffset { .. } => Some(AckRefusal::IncorrectOffset),
+            Self::TooLarge { .. } => Some(AckRefusal::TooLarge),
+            _ => None,
         }
     }
 }

@@ -4,17 +4,17 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use liftbridge_auth::Owner;
-use liftbridge_commitlog::{Batch, ClientTimes, LogView, ReadError, TimeGoal, TimeSearch, TimedOffset};
+use liftbridge_commitlog::{Batch, ClientTimes, LogView, TimeGoal, TimeSearch, TimedOffset};
 use liftbridge_types::{LeaderEpoch, Offset};
 use parking_lot::Mutex;
 
 use crate::archive_reads::ReadClient;
-use crate::errors::SubscribeError;
 use crate::partition::Partition;
-use crate::read::delivery::{Hidden, READ_BYTES_MODEST, tombstones_from};
+use crate::read::delivery::Form;
 use crate::read::read_budget::ReadShare;
+use crate::read::reader::{Read, ReadFailure, Reader};
+use crate::read::visibility::readable_end;
 use crate::state::StateSnapshot;
-use crate::turn::PeerEvent;
 
 /// How often a search by time begins anew because the border between the tiers has moved.
 const SEARCHES_MAX: usize = 8;
@@ -36,29 +36,12 @@ impl ReadBatches {
     }
 }
 
-/// Why a read has no result.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReadFailure {
-    /// The log is not open here.
-    #[error(transparent)]
-    Closed(#[from] SubscribeError),
-    /// The batches are damaged here, and another replica is about to lead.
-    #[error("the stored messages are being repaired")]
-    Healing,
-    /// The batches are damaged, and no replica has them.
-    #[error("offsets {0:?} are damaged on disk")]
-    Damaged(Range<Offset>),
-    /// The storage has failed.
-    #[error("{0}")]
-    Storage(String),
-}
-
 /// The notes for lookups by time, with the log and the leadership that they are about.
 pub(crate) type TimeNotes = Option<((u64, u64), Arc<Mutex<ClientTimes>>)>;
 
 impl Partition {
-    /// Committed batches from the one that has `start` on: at least one if there is any, and up to about `bytes_max`
-    /// bytes. Waits neither for new ones nor for the archive. The caller reports how far it got with
+    /// Batches from the one that has `start` on: at least one if there is any, and up to about `bytes_max` bytes. Does
+    /// not wait for new ones, nor for those that have left the disk. The caller reports how far it got with
     /// [`Self::pass_blocks`].
     pub async fn read_batches(
         self: &Arc<Self>,
@@ -68,53 +51,28 @@ impl Partition {
         owner: Option<&Owner>,
     ) -> Result<ReadBatches, ReadFailure> {
         let (seen, view) = self.readable()?;
-        let tombstones_from = tombstones_from(self.published_state(), &view);
-        let (mut end, server) = (seen.high_watermark, &self.context.server);
-        let (batches, share) = if let Some(batches) = view.read_tail(start, end, bytes_max) {
-            let share = server.read_budget.share(owner, batches.iter().map(|batch| batch.bytes().len()).sum());
-            let count = if share.is_some() { batches.len() } else { 1 };
-            (batches.into_iter().take(count).collect(), share)
-        } else {
-            let share = server.read_budget.share(owner, bytes_max);
-            let bytes = if share.is_some() { bytes_max } else { READ_BYTES_MODEST };
-            let Some(batches) = self.read_either_tier(&view, start, &mut end, bytes, client).await? else {
-                return Ok(ReadBatches { is_on_its_way: true, ..ReadBatches::default() });
+        let span = start..readable_end(&seen);
+        let mut reader = Reader::new(Arc::clone(self), view, seen.generation, owner.cloned());
+        reader.client = Some(client);
+        while !span.is_empty() {
+            let (batches, share) = match reader.read(span.clone(), Form::Stored { bytes_max }).await? {
+                Read::Chunk(chunk) => chunk.into_stored(reader.visibility())?,
+                Read::Removed(_) => return Err(ReadFailure::OutOfRange),
+                Read::OnItsWay => return Ok(ReadBatches { is_on_its_way: true, ..ReadBatches::default() }),
+                Read::Again => continue,
             };
-            (batches, share)
-        };
-        let hidden = Hidden::now(&self.context, &view, tombstones_from);
-        let visible =
-            |batch: Batch| batch.part(&(Offset::ZERO..end))?.map(|part| hidden.taken_out_of(part)).transpose();
-        let batches: Result<Vec<_>, _> = batches.into_iter().map(visible).filter_map(Result::transpose).collect();
-        Ok(ReadBatches {
-            batches: batches.map_err(|error| ReadFailure::Storage(error.to_string()))?,
-            is_on_its_way: false,
-            share,
-        })
+            // Retention has removed the first records meanwhile. The client must not skip them without a word.
+            if start < reader.log_start() && batches.first().is_none_or(|first| first.header().base_offset > start) {
+                return Err(ReadFailure::OutOfRange);
+            }
+            return Ok(ReadBatches { batches, is_on_its_way: false, share });
+        }
+        Ok(ReadBatches::default())
     }
 
-    /// Reads the files, or else the archive. Lowers `end` to the end of an archived block. `None` = it is on its way.
-    async fn read_either_tier(
-        self: &Arc<Self>,
-        view: &LogView,
-        start: Offset,
-        end: &mut Offset,
-        bytes_max: usize,
-        client: ReadClient,
-    ) -> Result<Option<Vec<Batch>>, ReadFailure> {
-        let local = match start < view.log_start() && self.archive_with(view, start).is_some() {
-            true => Ok(Vec::new()),
-            false => self.read_stored(view, start..*end, bytes_max).await,
-        };
-        // The files may have been removed during the read, and then the reader has skipped their records.
-        let is_missing =
-            start < view.log_start() || matches!(local, Err(ReadFailure::Damaged(_) | ReadFailure::Healing));
-        if !is_missing || self.archive_with(view, start).is_none() {
-            return local.map(Some);
-        }
-        let Some(block) = self.block_at_hand(view, start, client) else { return Ok(None) };
-        *end = block.offsets.end.min(*end);
-        block.take(start, false, bytes_max).map(Some).map_err(ReadFailure::Damaged)
+    /// The end of what readers get now.
+    pub fn readable_end(&self) -> Offset {
+        readable_end(&self.published_state().seen())
     }
 
     /// Batches from the local files as they are stored, with their expired records. See `ForwardReader::read`.
@@ -124,7 +82,7 @@ impl Partition {
         offsets: Range<Offset>,
         bytes_max: usize,
     ) -> Result<Vec<Batch>, ReadFailure> {
-        self.read_files(view, move |view| view.reader(offsets.start).read(offsets.end, bytes_max)).await
+        self.look_in_files(view, move |view| view.reader(offsets.start).read(offsets.end, bytes_max)).await
     }
 
     /// Finds a committed record by the time that Kafka's consumers see. Cancel safe: the next lookup goes on.
@@ -155,7 +113,7 @@ impl Partition {
             return Ok(cold);
         }
         // Only another leader can replace committed records.
-        let (about, end) = ((seen.generation, seen.leadership), seen.high_watermark);
+        let (about, end) = ((seen.generation, seen.leadership), readable_end(seen));
         let notes = {
             let mut noted = self.time_notes.lock();
             noted.take_if(|(known, _)| *known != about);
@@ -163,7 +121,7 @@ impl Partition {
         };
         loop {
             let notes = Arc::clone(&notes);
-            let step = self.read_files(view, move |view| notes.lock().search(view, goal, end));
+            let step = self.look_in_files(view, move |view| notes.lock().search(view, goal, end));
             if let TimeSearch::Done(found) = step.await? {
                 return Ok(cold.filter(|cold| found.is_none_or(|found| found.time <= cold.time)).or(found));
             }
@@ -176,47 +134,11 @@ impl Partition {
         epoch: LeaderEpoch,
     ) -> Result<(Option<LeaderEpoch>, Offset), ReadFailure> {
         let (seen, view) = self.readable()?;
-        self.read_files(&view, move |view| view.end_of_epoch(epoch, seen.log_end)).await
+        self.look_in_files(&view, move |view| view.end_of_epoch(epoch, seen.log_end)).await
     }
 
     /// The bytes of its log. 0 while the log is closed.
     pub fn stored_bytes(&self) -> u64 {
         self.readable().map_or(0, |(_, view)| view.size_bytes())
-    }
-
-    async fn read_files<T: Send + 'static>(
-        self: &Arc<Self>,
-        view: &LogView,
-        read: impl FnOnce(&LogView) -> Result<T, ReadError> + Send + 'static,
-    ) -> Result<T, ReadFailure> {
-        self.touch();
-        let (permit, view) = (self.context.server.admit_read().await, view.clone());
-        let read = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            read(&view)
-        });
-        match read.await.map_err(|error| ReadFailure::Storage(error.to_string()))? {
-            Ok(found) => Ok(found),
-            Err(error) => Err(self.on_read_error(error)),
-        }
-    }
-
-    /// Logs the error, and starts a repair if it is damage.
-    pub(crate) fn on_read_error(self: &Arc<Self>, error: ReadError) -> ReadFailure {
-        let (stream, partition) = (&self.route().stream, self.route().partition);
-        match error {
-            ReadError::Deleted => SubscribeError::NotFound.into(),
-            ReadError::Storage(error) => {
-                tracing::error!(%stream, %partition, %error, "could not read a log");
-                ReadFailure::Storage(error.to_string())
-            }
-            ReadError::Damaged { offsets, file, file_position } => {
-                self.context.server.metrics.damaged_reads.increment(1);
-                tracing::error!(%stream, %partition, start = %offsets.start, end = %offsets.end, file, file_position,
-                    "stored messages are damaged");
-                self.hear(PeerEvent::Damage { offsets: offsets.clone() });
-                if self.is_healing() { ReadFailure::Healing } else { ReadFailure::Damaged(offsets) }
-            }
-        }
     }
 }

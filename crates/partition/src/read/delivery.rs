@@ -6,15 +6,15 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
-use liftbridge_commitlog::{Batch, BatchError, LogView, Record, Records};
-use liftbridge_types::{Header, Offset, Timestamp};
+use liftbridge_commitlog::{Batch, BatchError, Record, Records};
+use liftbridge_types::{Header, Offset};
 
-use crate::context::PartitionContext;
 use crate::errors::{GoOn, SubscriptionEnd};
 use crate::read::position::ReadRange;
 use crate::read::read_budget::ReadShare;
+use crate::read::visibility::{Visibility, readable_end};
 use crate::requests::Delivery;
-use crate::state::{PublishedState, RunState, StateSnapshot};
+use crate::state::{RunState, StateSnapshot};
 
 /// Most records in one delivery.
 const DELIVERY_RECORDS_MAX: usize = 1024;
@@ -56,16 +56,16 @@ impl ReadRange {
             RunState::Released => return Step::End(SubscriptionEnd::LeadershipMoved),
             RunState::Open | RunState::Offline { .. } => {}
         }
-        let (next, readable_end) = match *self {
+        let (next, end) = match *self {
             Self::Reverse { end, lowest } => return Step::Read(lowest..end),
-            Self::Forward { next, end } => (next, end.map_or(seen.high_watermark, |end| end.min(seen.high_watermark))),
+            Self::Forward { next, end } => (next, end.unwrap_or(Offset::MAX).min(readable_end(seen))),
         };
-        if next < readable_end {
-            return Step::Read(next..readable_end);
+        if next < end {
+            return Step::Read(next..end);
         }
         match &seen.state {
             RunState::Offline { reason } => Step::End(SubscriptionEnd::Storage { reason: reason.clone() }),
-            _ if seen.readonly && seen.high_watermark == seen.log_end => Step::End(SubscriptionEnd::ReadonlyEnd),
+            _ if seen.readonly && readable_end(seen) == seen.log_end => Step::End(SubscriptionEnd::ReadonlyEnd),
             _ => Step::Wait,
         }
     }
@@ -97,57 +97,6 @@ impl ReadRange {
     }
 }
 
-/// Tells which of the stored records are not delivered.
-#[derive(Clone, Copy)]
-pub(crate) struct Hidden<'a> {
-    state: &'a PublishedState,
-    /// The log the records are in.
-    view: &'a LogView,
-    /// Records whose time to live has ended by now are hidden.
-    now: Timestamp,
-    /// [`tombstones_from`] before the read began. The reader may have values that were removed since.
-    tombstones_from: Offset,
-}
-
-/// Tombstones from this offset on are delivered even if their time has ended, because a reader may get an older record
-/// of their keys. The settings do not count: they can change between a value and its tombstone.
-pub(super) fn tombstones_from(state: &PublishedState, view: &LogView) -> Offset {
-    // Compaction has compared only the local files. Readers get the archive's copy of the records before those files,
-    // and of damaged ones.
-    let reads_archive = state.archived().is_some_and(|pointer| {
-        let local_start = view.log_start();
-        pointer.log_start(local_start) < local_start || state.has_failed().1
-    });
-    if reads_archive { Offset::ZERO } else { view.compared_end() }
-}
-
-impl<'a> Hidden<'a> {
-    /// What is hidden now from a reader that began with this result of [`tombstones_from`].
-    pub(super) fn now(context: &'a PartitionContext, view: &'a LogView, tombstones_from: Offset) -> Self {
-        Self { state: &context.published_state, view, now: context.server.now(), tombstones_from }
-    }
-
-    fn contains(self, record: &Record) -> bool {
-        let needed_from = || self.tombstones_from.min(tombstones_from(self.state, self.view));
-        self.view.has_expired(record, self.now) && !(record.is_tombstone() && record.offset >= needed_from())
-    }
-
-    /// The batch without the records that are hidden.
-    pub(super) fn taken_out_of(self, batch: Batch) -> Result<Batch, BatchError> {
-        if !batch.header().may_expire {
-            return Ok(batch);
-        }
-        let mut gone = Vec::new();
-        for record in batch.records() {
-            let record = record?;
-            if self.contains(&record) {
-                gone.push(record.offset);
-            }
-        }
-        if gone.is_empty() { Ok(batch) } else { batch.without(&gone) }
-    }
-}
-
 /// The form in which a subscriber gets records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
@@ -156,8 +105,13 @@ pub(crate) enum Form {
         /// From newest to oldest.
         reverse: bool,
     },
-    /// In whole batches.
+    /// In whole batches of the log's own format.
     Batches,
+    /// In whole batches as they are stored.
+    Stored {
+        /// How many bytes the client has room for.
+        bytes_max: usize,
+    },
 }
 
 impl Form {
@@ -166,6 +120,20 @@ impl Form {
         match self {
             Self::Records { .. } => READ_BYTES_TARGET,
             Self::Batches => READ_BATCH_BYTES_TARGET,
+            Self::Stored { bytes_max } => bytes_max,
+        }
+    }
+
+    pub(super) fn is_reverse(self) -> bool {
+        self == Self::Records { reverse: true }
+    }
+
+    /// The memory for holding these batches, and for unpacking one after the other if this form needs that.
+    pub(super) fn memory_for(self, batches: &[Batch]) -> usize {
+        let held: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
+        match self {
+            Self::Stored { .. } => held,
+            Self::Records { .. } | Self::Batches => held + batches.iter().map(Batch::unpacked_bytes).max().unwrap_or(0),
         }
     }
 }
@@ -180,7 +148,7 @@ pub(crate) struct Chunk {
     /// The batch that is being delivered.
     current: Option<Current>,
     /// The right to hold the batches in memory; `None` = the chunk holds copies of a few records.
-    _share: Option<ReadShare>,
+    share: Option<ReadShare>,
 }
 
 /// A batch that is being delivered.
@@ -232,16 +200,23 @@ impl Chunk {
         batches: Vec<Batch>,
         share: Option<ReadShare>,
     ) -> Result<Self, BatchError> {
-        let reverse = matches!(form, Form::Records { reverse: true });
-        if share.is_some() {
-            return Ok(Self { span, reverse, batches: batches.into(), current: None, _share: share });
+        let mut chunk = Self { span, reverse: form.is_reverse(), batches: VecDeque::new(), current: None, share };
+        match form {
+            _ if chunk.share.is_some() => chunk.batches = batches.into(),
+            Form::Records { reverse } => chunk.current = Some(copy_some(&chunk.span, reverse, &batches)?),
+            Form::Batches => chunk.batches.extend(batches.first().map(|it| copied_part(&chunk.span, it)).transpose()?),
+            Form::Stored { .. } => chunk.batches.extend(batches.into_iter().take(1)),
         }
-        if form == Form::Batches {
-            let first = batches.first().map(|first| copied_part(&span, first)).transpose()?;
-            return Ok(Self { span, reverse, batches: first.into_iter().collect(), current: None, _share: None });
-        }
-        let copied = copy_some(&span, reverse, &batches)?;
-        Ok(Self { span, reverse, batches: VecDeque::new(), current: Some(copied), _share: None })
+        Ok(chunk)
+    }
+
+    /// All batches as they are stored, without hidden records, and their share of the memory. The first may begin
+    /// before the offsets that were to be read.
+    pub(super) fn into_stored(self, visibility: Visibility<'_>) -> Result<(Vec<Batch>, Option<ReadShare>), BatchError> {
+        let offsets = Offset::ZERO..self.span.end;
+        let visible = |batch: Batch| batch.part(&offsets)?.map(|part| visibility.visible_part(part)).transpose();
+        let batches = self.batches.into_iter().map(visible).filter_map(Result::transpose).collect::<Result<_, _>>()?;
+        Ok((batches, self.share))
     }
 
     /// Whether it may have records before `offset`.
@@ -255,15 +230,19 @@ impl Chunk {
     }
 
     /// The next records; empty when the chunk is used up. The range moves past each batch with the batch's last
-    /// record. Records that are `hidden` are skipped.
+    /// record. Records that are hidden are skipped.
     ///
     /// # Errors
     /// When a batch holds something no writer produces, though its checksums are right.
-    pub(crate) fn deliver(&mut self, range: &mut ReadRange, hidden: Hidden<'_>) -> Result<Delivery, BatchError> {
+    pub(crate) fn deliver(
+        &mut self,
+        range: &mut ReadRange,
+        visibility: Visibility<'_>,
+    ) -> Result<Delivery, BatchError> {
         let mut delivery = Delivery::new();
         let mut bytes = 0;
         while delivery.len() < DELIVERY_RECORDS_MAX && bytes < DELIVERY_BYTES_TARGET {
-            let Some(record) = self.next_record(range, hidden)? else { break };
+            let Some(record) = self.next_record(range, visibility)? else { break };
             if self.span.contains(&record.offset) {
                 bytes += record_bytes(&record);
                 delivery.push(record);
@@ -272,7 +251,7 @@ impl Chunk {
         Ok(delivery)
     }
 
-    /// The next batches, cut to the offsets that were to be read, without `hidden` records; empty when the chunk is
+    /// The next batches, cut to the offsets that were to be read, without hidden records; empty when the chunk is
     /// used up. The range moves past them.
     ///
     /// # Errors
@@ -280,7 +259,7 @@ impl Chunk {
     pub(crate) fn deliver_batches(
         &mut self,
         range: &mut ReadRange,
-        hidden: Hidden<'_>,
+        visibility: Visibility<'_>,
     ) -> Result<Vec<Batch>, BatchError> {
         let (mut delivered, mut bytes) = (Vec::new(), 0);
         while bytes < READ_BATCH_BYTES_TARGET
@@ -288,7 +267,7 @@ impl Chunk {
         {
             let offsets = batch.header().base_offset..batch.header().end_offset();
             if let Some(part) = batch.into_native()?.part(&self.span)? {
-                let part = hidden.taken_out_of(part)?;
+                let part = visibility.visible_part(part)?;
                 if part.header().record_count > 0 {
                     // A batch that lost records is larger now if it was compressed.
                     bytes += part.bytes().len();
@@ -300,11 +279,11 @@ impl Chunk {
         Ok(delivered)
     }
 
-    fn next_record(&mut self, range: &mut ReadRange, hidden: Hidden<'_>) -> Result<Option<Record>, BatchError> {
+    fn next_record(&mut self, range: &mut ReadRange, visibility: Visibility<'_>) -> Result<Option<Record>, BatchError> {
         loop {
             if let Some(Current { offsets, records, may_expire }) = &mut self.current {
                 if let Some(record) = records.next()? {
-                    if *may_expire && hidden.contains(&record) {
+                    if *may_expire && visibility.hides(&record) {
                         continue;
                     }
                     return Ok(Some(record));

@@ -20,7 +20,7 @@ pub(crate) struct LogBounds {
     /// The end of the written records.
     pub(crate) log_end: Offset,
     /// The high watermark: the end of the committed records.
-    pub(crate) high_watermark: Offset,
+    pub(crate) readable_end: Offset,
     /// Whether no more records are appended.
     pub(crate) readonly: bool,
 }
@@ -110,8 +110,8 @@ pub(crate) fn resolve(
         });
     }
     let stop = stop_offset(stop, reverse, bounds, times)?;
-    let LogBounds { log_start, log_end, high_watermark, .. } = bounds;
-    let latest = if is_offset && start <= log_end { log_end } else { high_watermark };
+    let LogBounds { log_start, log_end, readable_end, .. } = bounds;
+    let latest = if is_offset && start <= log_end { log_end } else { readable_end };
     if let Some(stop) = stop {
         let (stop_wire, start_wire) = (to_wire(stop), to_wire(start));
         if reverse && stop > start {
@@ -123,7 +123,7 @@ pub(crate) fn resolve(
     }
     if reverse {
         let lowest = stop.unwrap_or(log_start).max(log_start);
-        return Ok(ReadRange::Reverse { end: start.next().min(high_watermark), lowest });
+        return Ok(ReadRange::Reverse { end: start.next().min(readable_end), lowest });
     }
     let next = start.min(latest).max(log_start);
     Ok(ReadRange::Forward { next, end: stop.map(Offset::next) })

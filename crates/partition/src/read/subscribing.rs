@@ -12,6 +12,7 @@ use crate::partition::Partition;
 use crate::read::both_tiers::FoundTimes;
 use crate::read::position::{LogBounds, LogByClock, ReadRange, TimeIndex, needs_lookup, resolve};
 use crate::read::subscription::Subscription;
+use crate::read::visibility::readable_end;
 use crate::requests::{StartPosition, StopPosition};
 use crate::state::{RunState, StateSnapshot};
 
@@ -97,10 +98,10 @@ impl Partition {
         seen: &StateSnapshot,
         view: &LogView,
     ) -> StartPosition {
-        if !matches!(start, StartPosition::Latest) || seen.high_watermark < seen.log_end {
+        if !matches!(start, StartPosition::Latest) || readable_end(seen) < seen.log_end {
             return start;
         }
-        let all = ReadRange::Reverse { end: seen.high_watermark, lowest: self.log_start(view) };
+        let all = ReadRange::Reverse { end: seen.log_end, lowest: self.log_start(view) };
         let newest =
             Subscription::new(Arc::clone(self), view.clone(), seen.generation, all, None).newest_offset().await;
         newest.and_then(|offset| i64::try_from(offset.get()).ok()).map_or(start, StartPosition::Offset)
@@ -136,17 +137,14 @@ impl Partition {
         bounds: LogBounds,
         view: LogView,
     ) -> Result<ReadRange, SubscribeError> {
-        self.touch();
-        let permit = self.context.server.admit_read().await;
         let (now, local) = (self.context.server.now(), view.clone());
         let start_time = if let StartPosition::Timestamp(time) = start { Some(time) } else { None };
         let stop_time = if let StopPosition::Timestamp(time) = stop { Some(time) } else { None };
-        let lookup = tokio::task::spawn_blocking(move || {
-            let (_permit, log) = (permit, LogByClock { view: &local, now });
+        let lookup = self.blocking(move || {
+            let log = LogByClock { view: &local, now };
             let first = start_time.map(|time| (time, log.first_at_or_after(time, bounds.log_end)));
             (first, stop_time.map(|time| (time, log.last_at_or_before(time, bounds.log_end))))
         });
-        // The runtime is shutting down, or the lookup panicked.
         let (first, last) =
             lookup.await.map_err(|error| SubscribeError::TimestampLookup { reason: error.to_string() })?;
         let first = match first {
@@ -161,7 +159,7 @@ impl Partition {
     }
 
     fn bounds(&self, seen: &StateSnapshot, view: &LogView) -> LogBounds {
-        let StateSnapshot { log_end, high_watermark, readonly, .. } = *seen;
-        LogBounds { log_start: self.log_start(view), log_end, high_watermark, readonly }
+        let StateSnapshot { log_end, readonly, .. } = *seen;
+        LogBounds { log_start: self.log_start(view), log_end, readable_end: readable_end(seen), readonly }
     }
 }

@@ -21,7 +21,7 @@ impl PartitionHost {
     /// Opens a partition and recovers its log if necessary. Blocks on file I/O. Never fails: if the log cannot be
     /// opened, the partition is offline and says why.
     pub fn open(self: &Arc<Self>, spec: PartitionSpec) -> Arc<Partition> {
-        let expects_offsets = spec.settings.optimistic_concurrency_control.into();
+        let policy = self.policy(&spec.settings).into();
         let context = Arc::new(PartitionContext {
             server: Arc::clone(&self.server),
             route: spec.route,
@@ -45,7 +45,7 @@ impl PartitionHost {
         let partition = Arc::new(Partition {
             host: Arc::clone(self),
             context,
-            expects_offsets,
+            policy,
             mailbox: Mutex::new(Mailbox::new(spec.paused)),
             time_notes: Mutex::default(),
             more_came: Condvar::new(),

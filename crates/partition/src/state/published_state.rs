@@ -47,6 +47,8 @@ pub struct PublishedState {
     is_replicated: AtomicBool,
     /// Whether other brokers keep the partition. It is checked for every message, unlike the rest of the state.
     is_released: AtomicBool,
+    /// How often other brokers have taken the partition over.
+    release_count: AtomicU64,
     /// When readers first met the present damage, in milliseconds of the clock's elapsed time; `u64::MAX` = no
     /// reader has met any.
     damaged_since_ms: AtomicU64,
@@ -101,6 +103,7 @@ impl PublishedState {
             group_reader_count: AtomicUsize::new(0),
             is_replicated: AtomicBool::new(false),
             is_released: AtomicBool::new(false),
+            release_count: AtomicU64::new(0),
             damaged_since_ms: AtomicU64::new(u64::MAX),
             behind_since_ms: AtomicU64::new(u64::MAX),
         }
@@ -213,6 +216,11 @@ impl PublishedState {
         self.is_released.load(Ordering::Relaxed)
     }
 
+    /// How often other brokers have taken the partition over. Each time it came back, its log began anew.
+    pub fn release_count(&self) -> u64 {
+        self.release_count.load(Ordering::Relaxed)
+    }
+
     /// Since when, in the clock's elapsed time, an in-sync follower of this leader is behind; `None` = none is.
     pub(crate) fn behind_since(&self) -> Option<Duration> {
         let since = self.behind_since_ms.load(Ordering::Relaxed);
@@ -284,6 +292,7 @@ impl PublishedState {
     /// Shows that the log was closed, or, if `readable`, that it can only be read from now on.
     pub(crate) fn show_closed(&self, state: RunState, readable: bool) {
         self.is_released.store(state == RunState::Released, Ordering::Relaxed);
+        self.release_count.fetch_add(u64::from(state == RunState::Released), Ordering::Relaxed);
         self.change(|shown| {
             shown.seen.state = state;
             if readable {

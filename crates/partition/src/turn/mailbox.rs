@@ -263,13 +263,13 @@ mod tests {
     use super::*;
     use crate::testing::request;
     use crate::turn::upkeep::Duty;
-    use crate::write::{AdmissionPermit, PublishReply, Terms};
+    use crate::write::{AdmissionPermit, PublishReply};
 
     const NO_LINGER: Lingering = Lingering { enabled: false, messages_max: 3 };
     const LINGER: Lingering = Lingering { enabled: true, messages_max: 3 };
 
     fn proposal() -> Proposal {
-        let terms = Terms { message_bytes_max: 10, batch_messages_max: 1, compares_ids: true, ..Terms::default() };
+        let terms = crate::testing::terms(&Default::default(), 10);
         let message = (request(b"0123456789"), PublishReply::unheard());
         terms.propose(&mut [message], &AdmissionPermit::none()).remove(0).into()
     }

@@ -107,7 +107,7 @@ impl<'a> Turn<'a> {
     fn gather(&mut self) {
         let Some(replica) = self.core.state.replica() else { return };
         let batch_wait = &mut replica.open.batch_wait;
-        let Some(wait) = batch_wait.next_wait() else { return };
+        let Some(wait) = batch_wait.next_wait().filter(|_| self.partition.host.workers.has_threads()) else { return };
         let until = Instant::now() + wait.patience;
         let mut mailbox = self.partition.mailbox.lock();
         mailbox.expect_more(wait.publisher_count);
@@ -119,26 +119,19 @@ impl<'a> Turn<'a> {
     /// Stores `first` and the publishes right behind it.
     fn store(&mut self, first: Proposal, rest: &mut Drain<'_, Event>, buffers: &mut Buffers) {
         self.partition.touch();
-        let concurrency_control = self.core.metadata.settings.optimistic_concurrency_control;
-        let is_mirror = concurrency_control && self.core.metadata.settings.topic_configs.is_mirror();
-        let partition = self.partition.route().partition;
+        let policy = *self.partition.policy.read();
         let refusal = self.core.state.refusal();
         let Some(leading) = self.core.state.replica().and_then(|replica| replica.leading()) else {
             first.reply.answer(Err(refusal.clone()));
             return refuse_publishes(rest, &refusal);
         };
-        let mut cycle = Cycle::new(leading, buffers, concurrency_control);
-        // Another message would take the offset of a record of the source.
-        let mut propose = |proposal: Proposal| match is_mirror && !proposal.is_copy() {
-            true => proposal.reply.answer(Err(PublishError::Readonly { partition })),
-            false => cycle.propose(proposal),
-        };
-        propose(first);
+        let mut cycle = Cycle::new(leading, buffers, policy);
+        cycle.propose(first);
         let mut message_count = 1;
         while let Some(Event::Publish(_)) = rest.as_slice().first()
             && let Some(Event::Publish(proposal)) = rest.next()
         {
-            propose(proposal);
+            cycle.propose(proposal);
             message_count += 1;
         }
         match cycle.finish() {

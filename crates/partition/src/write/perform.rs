@@ -32,6 +32,7 @@ use crate::state::{LogFailed, refusal_for, stable_end};
 use crate::write::claims::BatchClaims;
 use crate::write::commit_times::BatchTimes;
 use crate::write::pending_replies::PendingReply;
+use crate::write::policy::{CheckedBatch, StreamPolicy};
 use crate::write::proposal::{Origin, Proposal};
 use crate::write::publish_batch::Records;
 use crate::write::spans::PartitionTracer;
@@ -58,8 +59,7 @@ impl Buffers {
 pub(crate) struct Cycle<'a> {
     replica: Leading<'a>,
     buffers: &'a mut Buffers,
-    /// Whether the stream checks the offsets that publishers expect.
-    concurrency_control: bool,
+    policy: StreamPolicy,
     /// How many publishes wait for this cycle's sync.
     waiting_count: usize,
     /// Payload bytes of the batch under construction.
@@ -76,7 +76,7 @@ pub(crate) struct Cycle<'a> {
 
 impl<'a> Cycle<'a> {
     /// Creates a cycle that has done nothing yet.
-    pub(crate) fn new(replica: Leading<'a>, buffers: &'a mut Buffers, concurrency_control: bool) -> Self {
+    pub(crate) fn new(replica: Leading<'a>, buffers: &'a mut Buffers, policy: StreamPolicy) -> Self {
         // After a turn that panicked, they may hold records that were never appended.
         buffers.builder.clear();
         buffers.claims.clear();
@@ -85,7 +85,7 @@ impl<'a> Cycle<'a> {
         let mut cycle = Self {
             replica,
             buffers,
-            concurrency_control,
+            policy,
             waiting_count: 0,
             batch_payload_bytes: 0,
             origin: None,
@@ -108,6 +108,11 @@ impl<'a> Cycle<'a> {
     /// Adds the messages to the batch under construction, or refuses them. If they do not fit, appends the batch
     /// first.
     pub(crate) fn propose(&mut self, mut proposal: Proposal) {
+        if let Err(refusal) =
+            self.policy.admits_writer(proposal.records.writer(), self.replica.open.context.route.partition)
+        {
+            return proposal.reply.answer(Err(refusal));
+        }
         let order = proposal.records.order().cloned();
         proposal.records = self.as_stored(proposal.records);
         if self.replica.open.producers.window().is_zero() {
@@ -140,7 +145,7 @@ impl<'a> Cycle<'a> {
         let Proposal { records, claims, payload_bytes, ack_policy, expected_offset, reply, permit, origin } = proposal;
         let pending = PendingReply { reply, expected_offset, duplicate: None, _permit: permit };
         let id = self.replica.open.pending.insert(pending);
-        let expected_offset = if self.concurrency_control { expected(expected_offset) } else { None };
+        let expected_offset = if self.policy.expects_offsets() { expected(expected_offset) } else { None };
         let proposal = LeaderProposal { id, message_count: records.count(), ack_policy, expected_offset };
         self.replica.leader.step(self.began_at, Event::Proposed(proposal), &mut self.buffers.effects);
         let let_in = self.buffers.effects.contains(&Effect::AddToBatch { id });
@@ -157,7 +162,7 @@ impl<'a> Cycle<'a> {
                 Records::Gathered(mut records) => {
                     self.buffers.builder.append(&mut records).expect("there is room for them");
                 }
-                Records::Encoded(mut batch, _) => {
+                Records::Encoded(CheckedBatch { encoded: mut batch, .. }, _) => {
                     batch.announce_message_ids(!claims.ids.is_empty());
                     let message_count = batch.record_count();
                     self.append_with(message_count, |log, _, epoch, now| log.append_encoded(batch, epoch, now));
@@ -171,7 +176,7 @@ impl<'a> Cycle<'a> {
     fn as_stored(&self, records: Records) -> Records {
         let of_stream = self.replica.open.log.compression();
         match records {
-            Records::Encoded(batch, _)
+            Records::Encoded(CheckedBatch { encoded: batch, .. }, _)
                 if matches!(of_stream, StreamCompression::Always(own)
                     if own != Compression::NONE && own.codec() != batch.codec() && !batch.is_verbatim()) =>
             {

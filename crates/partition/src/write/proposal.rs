@@ -4,17 +4,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_commitlog::{BatchBuilder, EncodedBatchRules, RECORD_HEADERS_MAX};
+use liftbridge_commitlog::{BatchBuilder, RECORD_HEADERS_MAX};
 use liftbridge_types::{
-    ATOMIC_BYTES_MAX, AckPolicy, HEADER_COUNT_MAX, Header, Message, REPLY_HEADER, SUBJECT_HEADER, Subject,
-    TraceContext, message_id, refuses_duplicate, time_to_live,
+    AckPolicy, HEADER_COUNT_MAX, Header, Message, REPLY_HEADER, SUBJECT_HEADER, Subject, TraceContext,
+    refuses_duplicate,
 };
 
-use crate::errors::PublishError;
 use crate::producers::hashed_ids;
 use crate::requests::Publish;
 use crate::write::admission::AdmissionPermit;
 use crate::write::claims::Claims;
+use crate::write::policy::{StreamPolicy, check_stamp};
 use crate::write::publish_batch::{PublishBatch, Records};
 use crate::write::publish_reply::PublishReply;
 use crate::write::spans::PartitionTracer;
@@ -57,15 +57,12 @@ pub(crate) struct Origin {
     pub(crate) traces: Vec<TraceContext>,
 }
 
-/// What a partition accepts, whatever its state.
-#[derive(Debug, Default)]
+/// What a partition needs to know to make proposals.
+#[derive(Debug)]
 pub(crate) struct Terms<'a> {
-    /// Most bytes of one message.
-    pub(crate) message_bytes_max: usize,
+    pub(crate) policy: StreamPolicy,
     /// Most messages of one batch.
     pub(crate) batch_messages_max: usize,
-    /// Whether each message has its own offset that it must get. Then each needs a proposal of its own.
-    pub(crate) expects_offsets: bool,
     /// Whether the cluster compares message ids.
     pub(crate) compares_ids: bool,
     /// The clock's elapsed time.
@@ -87,7 +84,7 @@ impl Terms<'_> {
             let trace = self.tracer.as_ref().and_then(|tracer| tracer.publish(&request.message, reply));
             let reply = std::mem::replace(reply, PublishReply::unheard());
             let payload_bytes = request.payload_bytes();
-            match self.check(request, payload_bytes) {
+            match self.policy.check_publish(request, payload_bytes) {
                 Err(refusal) => reply.answer(Err(refusal)),
                 Ok(()) => {
                     if !proposals.last().is_some_and(|last| self.go_together(last, request, payload_bytes)) {
@@ -114,10 +111,11 @@ impl Terms<'_> {
         mut reply: PublishReply,
         permit: AdmissionPermit,
     ) -> Option<Proposal> {
-        let PublishBatch { mut batch, ack_policy, expected_offset, stamp, owner, order } = publish;
-        let traces = self.tracer.as_ref().map(|tracer| tracer.publish_batch(&batch, &mut reply)).unwrap_or_default();
-        if stamp.is_some() && ack_policy != AckPolicy::All {
-            reply.answer(Err(PublishError::StampNeedsAll));
+        let PublishBatch { batch: mut checked, ack_policy, stamp, owner, order } = publish;
+        let (batch, expected_offset) = (&mut checked.encoded, checked.expected_offset);
+        let traces = self.tracer.as_ref().map(|tracer| tracer.publish_batch(batch, &mut reply)).unwrap_or_default();
+        if let Err(refusal) = check_stamp(stamp, ack_policy) {
+            reply.answer(Err(refusal));
             return None;
         }
         // The leader sets this flag, if it compares the ids.
@@ -126,7 +124,7 @@ impl Terms<'_> {
         let is_kafka = batch.is_verbatim();
         Some(Proposal {
             payload_bytes: batch.payload_bytes(),
-            records: Records::Encoded(batch, order),
+            records: Records::Encoded(checked, order),
             claims: Claims { stamp, owner, ids, refuses_duplicate: false, is_atomic: true, is_kafka },
             ack_policy,
             expected_offset: expected_offset.map_or(-1, |offset| i64::try_from(offset.get()).unwrap_or(i64::MAX)),
@@ -136,37 +134,10 @@ impl Terms<'_> {
         })
     }
 
-    /// Returns an error if the messages cannot be stored, whatever the state of their partition.
-    fn check(&self, request: &Publish, payload_bytes: usize) -> Result<(), PublishError> {
-        if request.stamp.is_some() && request.ack_policy != AckPolicy::All {
-            return Err(PublishError::StampNeedsAll);
-        }
-        match &request.rest {
-            None => self.check_one(&request.message, payload_bytes),
-            Some(_) if payload_bytes > ATOMIC_BYTES_MAX => {
-                Err(PublishError::TooLarge { bytes: payload_bytes, limit: ATOMIC_BYTES_MAX })
-            }
-            Some(_) => request.messages().try_for_each(|message| self.check_one(message, message.payload_bytes())),
-        }
-    }
-
-    fn check_one(&self, message: &Message, payload_bytes: usize) -> Result<(), PublishError> {
-        if payload_bytes > self.message_bytes_max {
-            return Err(PublishError::TooLarge { bytes: payload_bytes, limit: self.message_bytes_max });
-        }
-        let headers = message.headers.len();
-        if headers > HEADER_COUNT_MAX {
-            return Err(PublishError::TooManyHeaders { headers, limit: HEADER_COUNT_MAX });
-        }
-        time_to_live(message.header_pairs())?;
-        message_id(message.header_pairs())?;
-        Ok(())
-    }
-
     /// Whether the message may be stored or refused together with those before it.
     fn go_together(&self, before: &GatheredProposal, request: &Publish, payload_bytes: usize) -> bool {
         let count = before.records.record_count();
-        !self.expects_offsets
+        !self.policy.expects_offsets()
             && !before.claims.is_atomic
             && request.rest.is_none()
             && before.claims.is_continued_by(count, request.stamp)
@@ -198,17 +169,12 @@ impl From<GatheredProposal> for Proposal {
 }
 
 impl Proposal {
-    /// Whether it is a batch from Kafka's protocol that names its offset. Only the bridge sends such batches.
-    pub(crate) fn is_copy(&self) -> bool {
-        matches!(&self.records, Records::Encoded(batch, _) if batch.is_verbatim()) && self.expected_offset >= 0
-    }
-
     /// A proposal for each of its messages. Only for messages that were published one by one.
     pub(crate) fn split(self) -> Vec<Self> {
         let Self { records, claims, ack_policy, expected_offset, reply, permit, mut origin, .. } = self;
         let builder = match records {
             Records::Gathered(builder) => builder,
-            Records::Encoded(batch, _) => batch.into_builder(),
+            Records::Encoded(batch, _) => batch.encoded.into_builder(),
         };
         let count = builder.record_count();
         let single = |(((records, payload_bytes), claims), reply)| {
@@ -218,12 +184,6 @@ impl Proposal {
         };
         builder.split().zip(claims.split(count)).zip(reply.split(count)).map(single).collect()
     }
-}
-
-/// What a server that accepts messages of at most this size accepts in batches of clients.
-pub(crate) fn batch_rules(message_bytes_max: usize) -> EncodedBatchRules<'static> {
-    let reserved_headers = &[SUBJECT_HEADER, REPLY_HEADER];
-    EncodedBatchRules { message_bytes_max, headers_max: HEADER_COUNT_MAX, reserved_headers }
 }
 
 impl GatheredProposal {
@@ -267,7 +227,7 @@ impl GatheredProposal {
         }
         set_own_headers(&mut message.headers, arrived_on, reply_subject);
         let pushed = self.records.push(message.key.as_deref(), &message.value, &message.headers);
-        pushed.expect("`Terms::check` refused what no batch can hold");
+        pushed.expect("the policy has refused what no batch can hold");
     }
 }
 
@@ -288,17 +248,16 @@ fn set_own_headers(headers: &mut Vec<Header>, arrived_on: Option<&Subject>, repl
 mod tests {
     use liftbridge_types::Subject;
 
+    use liftbridge_types::StreamSettings;
+
     use super::*;
+    use crate::errors::PublishError;
     use crate::testing::request;
 
-    const TERMS: Terms<'_> = Terms {
-        message_bytes_max: 5,
-        batch_messages_max: 3,
-        expects_offsets: false,
-        compares_ids: true,
-        now: Duration::ZERO,
-        tracer: None,
-    };
+    fn terms(optimistic_concurrency_control: bool) -> Terms<'static> {
+        let settings = StreamSettings { optimistic_concurrency_control, ..StreamSettings::default() };
+        Terms { batch_messages_max: 3, ..crate::testing::terms(&settings, 5) }
+    }
 
     fn header(name: &'static str, value: &'static str) -> Header {
         Header { name: Bytes::from_static(name.as_bytes()), value: Bytes::from_static(value.as_bytes()) }
@@ -331,7 +290,7 @@ mod tests {
 
     #[test]
     fn a_message_that_no_record_can_hold_is_refused() {
-        let check = |message: &Message| TERMS.check_one(message, message.payload_bytes());
+        let check = |message: &Message| terms(false).policy.check_message(message, message.payload_bytes());
         assert_eq!(check(&request(b"12345").message), Ok(()));
         assert_eq!(check(&request(b"123456").message), Err(PublishError::TooLarge { bytes: 6, limit: 5 }));
         let mut many = request(b"12345").message;
@@ -356,16 +315,16 @@ mod tests {
     #[test]
     fn messages_travel_together_as_far_as_they_are_answered_alike_and_fit_a_batch() {
         use AckPolicy::{All, Leader};
-        assert_eq!(proposed(TERMS, &[Leader, Leader, All, All, All, All, Leader]), [2, 3, 1, 1]);
-        assert_eq!(proposed(Terms { expects_offsets: true, ..TERMS }, &[All, All]), [1, 1]);
-        assert_eq!(proposed(TERMS, &[]), [0; 0]);
+        assert_eq!(proposed(terms(false), &[Leader, Leader, All, All, All, All, Leader]), [2, 3, 1, 1]);
+        assert_eq!(proposed(terms(true), &[All, All]), [1, 1]);
+        assert_eq!(proposed(terms(false), &[]), [0; 0]);
     }
 
     #[test]
     fn messages_travel_together_that_are_to_be_compressed_alike() {
         let request = |compression: &str| Publish { compression: compression.parse().unwrap(), ..request(b"1") };
         let requests = ["zstd:1", "zstd:1", "zstd:2", "none"].map(|text| (request(text), PublishReply::unheard()));
-        let proposals = TERMS.propose(&mut Vec::from(requests), &AdmissionPermit::none());
+        let proposals = terms(false).propose(&mut Vec::from(requests), &AdmissionPermit::none());
         let proposals = proposals.iter().map(|proposal| &proposal.records);
         let proposals: Vec<_> =
             proposals.map(|records| (records.compression().to_string(), records.record_count())).collect();
@@ -377,7 +336,7 @@ mod tests {
         let (replies, mut answers): (Vec<_>, Vec<_>) = (0..3).map(|_| PublishReply::one()).unzip();
         let requests = [request(b"1"), request(b"too large"), request(b"2")];
         let mut requests: Vec<_> = requests.into_iter().zip(replies).collect();
-        let proposals = TERMS.propose(&mut requests, &AdmissionPermit::none());
+        let proposals = terms(false).propose(&mut requests, &AdmissionPermit::none());
         assert!(matches!(answers[1].try_recv().unwrap(), Err(PublishError::TooLarge { .. })));
         let [proposal] = proposals.try_into().unwrap();
         proposal.reply.answer(Ok(crate::write::publish_reply::testing::acked(7)));

@@ -4,20 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use liftbridge_auth::Owner;
-use liftbridge_commitlog::{BatchBuilder, EncodedBatch};
-use liftbridge_types::{AckPolicy, Offset, Stamp};
+use liftbridge_commitlog::BatchBuilder;
+use liftbridge_types::{AckPolicy, Stamp};
 
+use crate::write::policy::{CheckedBatch, Writer};
 use crate::write::publish_reply::{PublishOutcome, PublishReply};
 
 /// A batch to store as it is.
 #[derive(Debug)]
 pub struct PublishBatch {
     /// The batch.
-    pub batch: EncodedBatch,
+    pub batch: CheckedBatch,
     /// What the answer waits for.
     pub ack_policy: AckPolicy,
-    /// The offset that the first message must get if the stream has optimistic concurrency control; `None` = any.
-    pub expected_offset: Option<Offset>,
     /// The stamp in the header of the batch, with the message that it has to follow.
     pub stamp: Option<Stamp>,
     /// Whose share of memory the producer counts towards.
@@ -58,7 +57,7 @@ pub(crate) enum Records {
     /// Messages that were published one by one. The log may store others in the same batch.
     Gathered(BatchBuilder),
     /// A batch of its own.
-    Encoded(EncodedBatch, BatchOrder),
+    Encoded(CheckedBatch, BatchOrder),
 }
 
 impl Records {
@@ -66,7 +65,15 @@ impl Records {
     pub(crate) fn count(&self) -> u32 {
         match self {
             Self::Gathered(builder) => builder.record_count(),
-            Self::Encoded(batch, _) => batch.offset_count(),
+            Self::Encoded(batch, _) => batch.encoded.offset_count(),
+        }
+    }
+
+    /// Who writes them.
+    pub(crate) fn writer(&self) -> Writer {
+        match self {
+            Self::Gathered(_) => Writer::Client,
+            Self::Encoded(batch, _) => batch.writer,
         }
     }
 
@@ -82,7 +89,7 @@ impl Records {
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Gathered(builder) => builder.bytes(),
-            Self::Encoded(batch, _) => batch.bytes(),
+            Self::Encoded(batch, _) => batch.encoded.bytes(),
         }
     }
 }

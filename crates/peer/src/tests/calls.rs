@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use liftbridge_broker::calls::{AskCommitted, AskExtent, ForKeeper, Propose};
 use liftbridge_broker::{
     BrokerLife, Command, CursorError, CursorName, FetchCursor, FoundCursor, Heartbeat, HeartbeatAnswer, Join,
     JoinAnswer, LogIndex, PartitionExtent, PeerError, Peers, PositionCorrection, ProposeAnswer, Publish, PublishError,
@@ -40,9 +41,9 @@ async fn calls_are_answered() {
     assert_eq!(a.peers.join(&b.address(), join("c")).await, Ok(posing));
     let life = BrokerLife { id: id("a"), incarnation: BrokerIncarnation::new(1) };
     let beat = Heartbeat { life, applied: LogIndex::new(1) };
-    assert_eq!(a.peers.heartbeat(&id("b"), beat).await, Ok(HeartbeatAnswer::Alive));
+    assert_eq!(a.ask(beat).await, Ok(HeartbeatAnswer::Alive));
     let remove = Command::RemoveBroker(liftbridge_broker::RemoveBroker { id: id("c"), forced: false });
-    let proposed = a.peers.propose(&id("b"), remove, Duration::from_secs(20)).await;
+    let proposed = a.ask(Propose { command: remove, patience: Duration::from_secs(20) }).await;
     assert_eq!(proposed, Ok(ProposeAnswer::Rejected(Rejection::StreamExists)));
     let correction = PositionCorrection {
         group: GroupId::new("g").unwrap(),
@@ -52,17 +53,17 @@ async fn calls_are_answered() {
         goes_on_at: Offset::new(4),
         owner: None,
     };
-    assert_eq!(a.peers.correct_position(&id("b"), correction).await, Ok(StoredPosition::Next(Offset::new(4))));
+    assert_eq!(a.ask(correction).await, Ok(StoredPosition::Next(Offset::new(4))));
     let unread = UnreadPartitions { group: GroupId::new("g").unwrap(), partitions: Vec::new() };
-    assert_eq!(a.peers.tell_unread(&id("b"), unread).await, Ok(()));
+    assert_eq!(a.ask(unread).await, Ok(()));
     let asked = (StreamId::new(7), PartitionId::default());
-    assert_eq!(a.peers.committed(&id("b"), vec![asked]).await, Ok(vec![(asked, Offset::new(1)..Offset::new(7))]));
+    assert_eq!(a.ask(AskCommitted(vec![asked])).await, Ok(vec![(asked, Offset::new(1)..Offset::new(7))]));
     let group = GroupId::new("g").unwrap();
     for (stream, log_end) in [(7, Some(Offset::new(7))), (8, None)] {
         for (group, given) in [(Some(group.clone()), Some(Offset::ZERO..Offset::new(1))), (None, None)] {
             let extent = log_end.map(|log_end| PartitionExtent { log_end, given });
-            let partition = (StreamId::new(stream), PartitionId::default());
-            assert_eq!(a.peers.extent(&id("b"), partition, group).await, Ok(extent));
+            let asked = AskExtent { stream: StreamId::new(stream), partition: PartitionId::default(), group };
+            assert_eq!(a.ask(asked).await, Ok(extent));
         }
     }
 }
@@ -75,11 +76,11 @@ async fn a_cursor_is_asked_for_at_another_server() {
     let fetch = FetchCursor { name: name.clone(), reader: None, connection_id: None };
     let found = Ok(FoundCursor { position: 3, stream: known });
     // These are more calls than may run at the same time.
-    let asked = (0..600).map(|_| a.peers.fetch_cursor(&id("b"), fetch.clone(), known, patience));
+    let asked = (0..600).map(|_| a.ask(ForKeeper { request: fetch.clone(), known, patience }));
     assert!(futures_util::future::join_all(asked).await.iter().all(|answer| *answer == Ok(found.clone())));
     let set =
         SetCursor { name, position: 1, stream: None, reset: false, member: None, connection_id: None, owner: None };
-    let refused = a.peers.set_cursor(&id("b"), set, known, patience).await;
+    let refused = a.ask(ForKeeper { request: set, known, patience }).await;
     assert_eq!(refused, Ok(Err(CursorError::NoStream)), "it answers what the other one says");
     drop(b);
 }
@@ -88,17 +89,16 @@ async fn a_cursor_is_asked_for_at_another_server() {
 async fn a_call_without_a_connection_was_not_sent_and_one_without_an_answer_may_have_happened() {
     let (a, b) = pair(Means::default()).await;
     let patience = Duration::from_millis(50);
-    let unknown = a.peers.propose(&id("b"), Command::SetFeatureLevel(2), patience).await;
+    let unknown = a.ask(Propose { command: Command::SetFeatureLevel(2), patience }).await;
     assert!(matches!(unknown, Err(PeerError::Unknown { .. })), "{unknown:?}");
-    let peers = a.peers.clone();
     let patience = Duration::from_secs(600);
-    let cut = tokio::spawn(async move { peers.propose(&id("b"), Command::SetFeatureLevel(2), patience).await });
+    let cut = tokio::spawn(a.ask(Propose { command: Command::SetFeatureLevel(2), patience }));
     let address = b.address();
     b.stop().await;
     let cut = within("the end of a cut call", cut).await.unwrap();
     a.until("b", LinkEvent::Down).await;
     assert!(matches!(cut, Err(PeerError::Unknown { .. } | PeerError::NotSent { .. })), "{cut:?}");
-    let not_sent = a.peers.propose(&id("b"), Command::SetFeatureLevel(2), patience).await;
+    let not_sent = a.ask(Propose { command: Command::SetFeatureLevel(2), patience }).await;
     assert!(matches!(not_sent, Err(PeerError::NotSent { .. })), "{not_sent:?}");
     let not_sent = a.peers.join(&address, join("a")).await;
     assert!(matches!(not_sent, Err(PeerError::NotSent { .. })), "{not_sent:?}");

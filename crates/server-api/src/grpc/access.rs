@@ -98,7 +98,7 @@ impl Access for ApiService {
 impl ApiService {
     async fn on_change_access(&self, call: Call<Change>) -> Result<PolicyChanged, Status> {
         let (caller, wire) = call.into_parts();
-        let change = AccessChange::from_wire(wire).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let change = AccessChange::from_wire(wire).map_err(|error| status::invalid(&error))?;
         let Changed { version, behind } = caller.change_access(&self.broker, change).await.map_err(status::access)?;
         Ok(PolicyChanged { version, behind: behind.iter().map(ToString::to_string).collect() })
     }

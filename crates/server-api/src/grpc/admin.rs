@@ -298,7 +298,7 @@ impl ApiService {
     ) -> Result<v1::MasterKeysResponse, Status> {
         let change = convert::keys_change(&request.into_inner()).map_err(|error| status::invalid(&error))?;
         let changed = caller.change(change, |it| self.broker.admin().master_keys(it)).await.map_err(status::refused)?;
-        changed.map(convert::keys_report).map_err(|error| Status::failed_precondition(error.to_string()))
+        changed.map(convert::keys_report).map_err(|error| status::of(&error))
     }
 
     async fn on_explain_partition(
@@ -309,7 +309,7 @@ impl ApiService {
         let admitted = ask(&caller, Need::on(Action::ExplainPartition, &wire.stream))?;
         let explained =
             self.broker.admin().explain_partition(&admitted, &wire.stream, wire.partition, wire.agreed_only).await;
-        explained.map(convert::explained_partition).map_err(|error| status::explain_partition(&error))
+        explained.map(convert::explained_partition).map_err(|error| status::of(&error))
     }
 }
 

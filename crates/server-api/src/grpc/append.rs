@@ -12,7 +12,8 @@ use futures_util::stream::{FuturesOrdered, unfold};
 use futures_util::{FutureExt, Stream, StreamExt};
 use liftbridge_auth::Action;
 use liftbridge_broker::{
-    Acked, AppendBatches, BatchPublisher, Duplicate, EncodedBatch, PublishError, PublishOutcome, PublishedBatch,
+    Acked, AppendBatches, BatchPublisher, CheckedBatch, Duplicate, EncodedBatch, PublishError, PublishOutcome,
+    PublishedBatch,
 };
 use liftbridge_gate::{Delay, Need, Pass, Refusal, RefusalKind};
 use liftbridge_listener::Counted;
@@ -92,8 +93,7 @@ fn answers_and_end(
 /// A batch that may be handed to its partition.
 struct Checked {
     publisher: Arc<BatchPublisher>,
-    batch: EncodedBatch,
-    expected_offset: Option<Offset>,
+    batch: CheckedBatch,
     stamp: Option<Stamp>,
 }
 
@@ -257,18 +257,21 @@ impl Appending {
                 Arc::clone(self.publisher.insert(begun))
             }
         };
-        let invalid = |error: &dyn Display| status::refused_for_good(Status::invalid_argument(error.to_string()));
+        let invalid = |error: &dyn Display| status::refused_for_good(status::invalid(&error));
         let checked_bytes = EncodedBatch::bytes_to_check(&batch);
-        let batch = publisher.check(batch.into()).inspect_err(|_| self.pass.count_refused(checked_bytes));
+        let batch = publisher
+            .policy()
+            .check_batch(batch.into(), expected_offset.map(Offset::new))
+            .inspect_err(|_| self.pass.count_refused(checked_bytes));
         let batch = batch.map_err(|error| invalid(&error))?;
-        let stamp = batch.producer().map(|it| it.to_stamp(after, first));
+        let stamp = batch.encoded().producer().map(|it| it.to_stamp(after, first));
         let stamp = stamp
             .transpose()
             .inspect_err(|_| self.pass.count_refused(checked_bytes))
             .map_err(|error| invalid(&error))?;
         // Empty messages take room, too.
-        self.delay = self.pass.take_turn(batch.payload_bytes().max(batch.bytes()));
-        Ok(Checked { publisher, batch, expected_offset: expected_offset.map(Offset::new), stamp })
+        self.delay = self.pass.take_turn(batch.encoded().payload_bytes().max(batch.encoded().bytes()));
+        Ok(Checked { publisher, batch, stamp })
     }
 }
 
@@ -302,12 +305,12 @@ async fn taken<F: Future + Unpin>(taking: &mut Option<F>) -> F::Output {
 
 /// Hands a batch to its partition. Returns the wait for its outcome, and its size.
 async fn hand_over(
-    Checked { publisher, batch, expected_offset, stamp }: Checked,
+    Checked { publisher, batch, stamp }: Checked,
     arrived_at: Instant,
     giving_up: CancellationToken,
 ) -> Result<(UnderWay, usize), Status> {
-    let bytes = batch.bytes();
-    let published = publisher.publish(batch, expected_offset, stamp).await;
+    let bytes = batch.encoded().bytes();
+    let published = publisher.publish(batch, stamp).await;
     let PublishedBatch { outcome, for_others } = published.map_err(|error| {
         let refusal = status::append(&error);
         request_finished(APPEND, refusal.code(), arrived_at.elapsed());
@@ -329,7 +332,7 @@ fn not_received(error: &Status) -> Status {
     // The transport calls bytes that it cannot decode an internal error. Errors of the connection have a source.
     let is_malformed = error.code() == Code::Internal && std::error::Error::source(error).is_none();
     if is_malformed || matches!(error.code(), Code::OutOfRange | Code::InvalidArgument) {
-        return status::refused_for_good(Status::invalid_argument(error.message()));
+        return status::refused_for_good(status::invalid(&error.message()));
     }
     status::not_stored_yet(Status::new(error.code(), error.message()))
 }

@@ -2,8 +2,7 @@
 
 use liftbridge_auth::Action;
 use liftbridge_broker::{
-    ArchiveCallError, Backup, BeginImport, ChangeArchive, ImportBatches, LaggingPartition, Restore, RestoreMode,
-    RestoredStream,
+    Backup, BeginImport, ChangeArchive, ImportBatches, LaggingPartition, Restore, RestoreMode, RestoredStream,
 };
 use liftbridge_gate::Need;
 use liftbridge_proto::v1;
@@ -136,12 +135,12 @@ impl ApiService {
 
     async fn on_upload_now(&self, call: Call<v1::UploadNowRequest>) -> Result<v1::UploadNowResponse, Status> {
         let changed = call.caller.change(ChangeArchive::Upload, |it| self.broker.admin().upload_now(it)).await;
-        changed.map_err(status::refused)?.map(|()| v1::UploadNowResponse {}).map_err(failed)
+        changed.map_err(status::refused)?.map(|()| v1::UploadNowResponse {}).map_err(|error| status::of(&error))
     }
 
     async fn on_sweep_archive(&self, call: Call<v1::SweepArchiveRequest>) -> Result<v1::SweepArchiveResponse, Status> {
         let changed = call.caller.change(ChangeArchive::Sweep, |it| self.broker.admin().sweep_archive(it)).await;
-        let swept = changed.map_err(status::refused)?.map_err(failed)?;
+        let swept = changed.map_err(status::refused)?.map_err(|error| status::of(&error))?;
         Ok(v1::SweepArchiveResponse {
             deleted_objects: swept.deleted_objects,
             deleted_bytes: swept.deleted_bytes,
@@ -154,7 +153,12 @@ impl ApiService {
         call: Call<v1::VerifyArchiveRequest>,
     ) -> Result<v1::VerifyArchiveResponse, Status> {
         let (caller, v1::VerifyArchiveRequest { read }) = call.into_parts();
-        let verified = self.broker.admin().verify_archive(&ask(&caller, MANAGE)?, read).await.map_err(failed)?;
+        let verified = self
+            .broker
+            .admin()
+            .verify_archive(&ask(&caller, MANAGE)?, read)
+            .await
+            .map_err(|error| status::of(&error))?;
         Ok(v1::VerifyArchiveResponse { blocks: verified.blocks, bytes: verified.bytes, faults: verified.faults })
     }
 
@@ -162,11 +166,12 @@ impl ApiService {
         let (caller, v1::CreateBackupRequest { name }) = call.into_parts();
         let change = ChangeArchive::CreateBackup(name.clone());
         let changed = caller.change(change, |it| self.broker.admin().create_backup(it, &name)).await;
-        changed.map_err(status::refused)?.map(backup).map_err(failed)
+        changed.map_err(status::refused)?.map(backup).map_err(|error| status::of(&error))
     }
 
     async fn on_list_backups(&self, call: Call<v1::ListBackupsRequest>) -> Result<v1::ListBackupsResponse, Status> {
-        let backups = self.broker.admin().list_backups(&ask(&call.caller, MANAGE)?).await.map_err(failed)?;
+        let backups =
+            self.broker.admin().list_backups(&ask(&call.caller, MANAGE)?).await.map_err(|error| status::of(&error))?;
         Ok(v1::ListBackupsResponse { backups: backups.into_iter().map(backup).collect() })
     }
 
@@ -174,12 +179,12 @@ impl ApiService {
         let (caller, v1::DeleteBackupRequest { name }) = call.into_parts();
         let change = ChangeArchive::DeleteBackup(name.clone());
         let changed = caller.change(change, |it| self.broker.admin().delete_backup(it, &name)).await;
-        changed.map_err(status::refused)?.map(|()| v1::DeleteBackupResponse {}).map_err(failed)
+        changed.map_err(status::refused)?.map(|()| v1::DeleteBackupResponse {}).map_err(|error| status::of(&error))
     }
 
     async fn on_restore(&self, call: Call<v1::RestoreRequest>) -> Result<v1::RestoreResponse, Status> {
         let (caller, wire) = call.into_parts();
-        let mode = match v1::RestoreMode::try_from(wire.mode).map_err(|_| Status::invalid_argument("unknown `mode`"))? {
+        let mode = match v1::RestoreMode::try_from(wire.mode).map_err(|_| status::invalid(&"unknown `mode`"))? {
             v1::RestoreMode::Refer => RestoreMode::Refer,
             v1::RestoreMode::Copy => RestoreMode::Copy,
             v1::RestoreMode::Adopt => RestoreMode::Adopt,
@@ -189,12 +194,12 @@ impl ApiService {
         let v1::RestoreRequest { url, cluster_id, backup, at, streams, rename, dry_run, .. } = wire;
         // The audit log has the URL, so it must not have a password or a token.
         if url.contains(['@', '?']) && !url.starts_with("file://") {
-            return Err(Status::invalid_argument("the URL of a store has no credentials: the servers use their own"));
+            return Err(status::invalid(&"the URL of a store has no credentials: the servers use their own"));
         }
         let at = at.map(Timestamp::from_nanos);
         let request = Restore { url, cluster_id, backup, at, streams, rename, mode, is_trial: dry_run };
         let changed = caller.change(request, |it| self.broker.admin().restore(it)).await;
-        let restored = changed.map_err(status::refused)?.map_err(failed)?;
+        let restored = changed.map_err(status::refused)?.map_err(|error| status::of(&error))?;
         let stream = |RestoredStream { name, partitions, messages, bytes, newest_time }| v1::RestoredStream {
             name,
             partitions,
@@ -213,10 +218,13 @@ impl ApiService {
     async fn on_begin_import(&self, call: Call<v1::BeginImportRequest>) -> Result<v1::BeginImportResponse, Status> {
         let (caller, v1::BeginImportRequest { stream, oldest_time }) = call.into_parts();
         let stream = convert::create_stream(stream.unwrap_or_default());
-        let stream = stream.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let stream = stream.map_err(|error| status::invalid(&error))?;
         let request = BeginImport { stream, oldest_time: oldest_time.map(Timestamp::from_nanos) };
         let changed = caller.change(request, |it| self.broker.admin().begin_import(it)).await;
-        changed.map_err(status::refused)?.map(|notes| v1::BeginImportResponse { notes }).map_err(failed)
+        changed
+            .map_err(status::refused)?
+            .map(|notes| v1::BeginImportResponse { notes })
+            .map_err(|error| status::of(&error))
     }
 
     async fn on_import_batches(
@@ -227,24 +235,19 @@ impl ApiService {
         let request = caller
             .admit(ImportBatches { stream, partition, batches, start: start.map(liftbridge_types::Offset::new) })
             .map_err(status::refused)?;
-        Ok(v1::ImportBatchesResponse { end: self.broker.admin().import_batches(request).await.map_err(failed)?.get() })
+        Ok(v1::ImportBatchesResponse {
+            end: self.broker.admin().import_batches(request).await.map_err(|error| status::of(&error))?.get(),
+        })
     }
 
     async fn on_finish_import(&self, call: Call<v1::FinishImportRequest>) -> Result<v1::FinishImportResponse, Status> {
         let (caller, v1::FinishImportRequest { stream }) = call.into_parts();
         let change = ChangeArchive::FinishImport(stream.clone());
         let changed = caller.change(change, |it| self.broker.admin().finish_import(it, &stream)).await;
-        changed.map_err(status::refused)?.map(|()| v1::FinishImportResponse {}).map_err(failed)
+        changed.map_err(status::refused)?.map(|()| v1::FinishImportResponse {}).map_err(|error| status::of(&error))
     }
 }
 
 fn backup(Backup { name, time, streams, messages, bytes, master_keys, remark }: Backup) -> v1::Backup {
     v1::Backup { name, time: time.as_nanos(), streams, messages, bytes, master_keys, remark }
-}
-
-fn failed(error: ArchiveCallError) -> Status {
-    match error {
-        ArchiveCallError::Refused(reason) => Status::failed_precondition(reason),
-        ArchiveCallError::Unavailable(reason) => Status::unavailable(reason),
-    }
 }

@@ -46,7 +46,7 @@ impl Auth for ApiService {
             let (login, data) = exchange.log_in().await?;
             exchange.send(SaslMessage { data, ..SaslMessage::default() });
             let verifiers = String::from_utf8_lossy(&exchange.receive().await?.data).parse();
-            let verifiers = verifiers.map_err(|error: InvalidVerifier| Status::invalid_argument(error.to_string()))?;
+            let verifiers = verifiers.map_err(|error: InvalidVerifier| status::invalid(&error))?;
             let caller = exchange.visitor.caller_for(login, None);
             caller.change_password(&broker, verifiers).await.map(drop).map_err(status::access)
         })

@@ -34,7 +34,7 @@ impl ApiService {
         let fetch = convert::fetch_assignments(&request.into_inner()).map_err(|error| status::invalid(&error))?;
         let fetch = admit(&caller, fetch)?;
         let assigned = self.broker.groups().fetch_assignments(fetch).await;
-        assigned.map(convert::group_assignment).map_err(|error| status::fetch_assignments(&error))
+        assigned.map(convert::group_assignment).map_err(|error| status::of(&error))
     }
 
     pub(super) async fn on_report_consumer_group_coordinator(

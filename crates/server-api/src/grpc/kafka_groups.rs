@@ -22,7 +22,7 @@ impl ApiService {
         let (partition, query) =
             (groups_partition.cast_signed(), group.map_or(KafkaGroupQuery::All, KafkaGroupQuery::One));
         let described = self.broker.kafka().describe_groups(&admitted, partition, query).await;
-        let groups = described.map_err(status::kafka_groups)?.into_iter();
+        let groups = described.map_err(|error| status::of(&error))?.into_iter();
         let listed = groups.filter(|group| group.id > after && may_describe(&caller, &group.id)).take(GROUPS_MAX);
         let written = |mut group: KafkaGroup| {
             group.offsets.retain(|(stream, ..)| caller.sees(Resource::stream(stream)));
@@ -42,7 +42,7 @@ impl ApiService {
             offset: offset.map(Offset::new),
         };
         let request = admit(&caller, MoveKafkaGroup { group, moves: moves.into_iter().map(moved).collect() })?;
-        self.broker.kafka().move_group(request).await.map_err(status::kafka_groups)?;
+        self.broker.kafka().move_group(request).await.map_err(|error| status::of(&error))?;
         Ok(v1::MoveKafkaGroupResponse {})
     }
 }

@@ -19,7 +19,7 @@ const NAMES_MAX: usize = 100_000;
 fn distinct(mut names: Vec<String>) -> Result<Vec<String>, Status> {
     let mut seen = HashSet::new();
     names.retain(|name| seen.len() <= NAMES_MAX && seen.insert(name.clone()));
-    let too_many = || Status::invalid_argument(format!("a request may name {NAMES_MAX} streams and as many groups"));
+    let too_many = || status::invalid(&format!("a request may name {NAMES_MAX} streams and as many groups"));
     if names.len() > NAMES_MAX { Err(too_many()) } else { Ok(names) }
 }
 
@@ -94,7 +94,7 @@ impl ApiService {
         let wire = request.into_inner();
         let admitted = ask(&caller, Need::on(Action::FetchPartitionMetadata, &wire.stream))?;
         let described = self.broker.describe_partition(&admitted, &wire.stream, wire.partition);
-        let described = described.map_err(|error| status::describe(&error))?;
+        let described = described.map_err(|error| status::of(&error))?;
         let mut metadata = convert::partition(described);
         if !wants_everything {
             let brokers = self.broker.describe_brokers(&admitted);

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use liftbridge_auth::Action;
 use liftbridge_broker::{
-    DescribedServer, DescribedServers, FinalizeUpgrade, NamedProducer, OperationError, ReleaseNames, SetMaintenance,
-    UpgradeState,
+    DescribedServer, DescribedServers, FinalizeUpgrade, NamedProducer, ReleaseNames, SetMaintenance, UpgradeState,
 };
 use liftbridge_diagnostics::ShownSetting;
 use liftbridge_gate::Need;
@@ -92,7 +91,7 @@ impl ApiService {
         call: Call<v1::FinalizeUpgradeRequest>,
     ) -> Result<v1::DescribeServersResponse, Status> {
         let changed = call.caller.change(FinalizeUpgrade, |it| self.broker.admin().finalize_upgrade(it)).await;
-        changed.map_err(status::refused)?.map(described).map_err(failed)
+        changed.map_err(status::refused)?.map(described).map_err(|error| status::of(&error))
     }
 
     async fn on_set_maintenance(
@@ -102,7 +101,7 @@ impl ApiService {
         let (caller, v1::SetMaintenanceRequest { server, on }) = call.into_parts();
         let changed =
             caller.change(SetMaintenance { server, is_on: on }, |it| self.broker.admin().set_maintenance(it)).await;
-        changed.map_err(status::refused)?.map(|()| v1::SetMaintenanceResponse {}).map_err(failed)
+        changed.map_err(status::refused)?.map(|()| v1::SetMaintenanceResponse {}).map_err(|error| status::of(&error))
     }
 
     async fn on_list_producer_names(
@@ -112,7 +111,7 @@ impl ApiService {
         let (caller, v1::ListProducerNamesRequest { after }) = call.into_parts();
         let admitted = ask(&caller, DIAGNOSE)?;
         let after = (!after.is_empty()).then(|| ProducerName::new(&after)).transpose();
-        let after = after.map_err(|error| Status::invalid_argument(format!("after: {error}")))?;
+        let after = after.map_err(|error| status::invalid(&format!("after: {error}")))?;
         let listed = |NamedProducer { opened, id, epoch, .. }| v1::ListedProducerName {
             name: opened.name.as_str().to_owned(),
             owner: opened.holder().map(|owner| owner.as_str().to_owned()).unwrap_or_default(),
@@ -131,7 +130,10 @@ impl ApiService {
         let (caller, v1::ReleaseProducerNamesRequest { name, all_of, new_user }) = call.into_parts();
         let release = ReleaseNames { name, all_of, new_user };
         let changed = caller.change(release, |it| self.broker.admin().release_producer_names(it)).await;
-        changed.map_err(status::refused)?.map(|count| v1::ReleaseProducerNamesResponse { count }).map_err(failed)
+        changed
+            .map_err(status::refused)?
+            .map(|count| v1::ReleaseProducerNamesResponse { count })
+            .map_err(|error| status::of(&error))
     }
 
     async fn on_show_settings(&self, call: Call<v1::ShowSettingsRequest>) -> Result<v1::ShowSettingsResponse, Status> {
@@ -189,14 +191,5 @@ fn described(described: DescribedServers) -> v1::DescribeServersResponse {
         feature_level: described.feature_level,
         feature_level_newest: described.newest_level(),
         servers: described.servers.into_iter().map(server).collect(),
-    }
-}
-
-fn failed(error: OperationError) -> Status {
-    match error {
-        OperationError::NoServer | OperationError::NoProducerName => Status::not_found(error.to_string()),
-        OperationError::Invalid(_) => Status::invalid_argument(error.to_string()),
-        OperationError::Level(_) | OperationError::Blocked(_) => Status::failed_precondition(error.to_string()),
-        OperationError::Metadata(_) => Status::unavailable(error.to_string()),
     }
 }

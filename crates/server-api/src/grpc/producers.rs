@@ -53,7 +53,7 @@ impl ApiService {
             let id = self.broker.new_producer(&admitted).map_err(|error| status::open_producer(&error))?;
             return Ok(v1::OpenProducerResponse { id: id.get(), epoch: 0 });
         }
-        let name = ProducerName::new(&name).map_err(|error| Status::invalid_argument(format!("producer: {error}")))?;
+        let name = ProducerName::new(&name).map_err(|error| status::invalid(&format!("producer: {error}")))?;
         // Names are few, so only a client that may publish somewhere gets one.
         let stream = self.broker.find_stream(|stream| caller.may(Need::on(Action::Publish, stream)));
         let admitted = ask(&caller, Need::on(Action::Publish, stream.as_ref().map_or("*", |it| it.as_str())))?;
@@ -84,6 +84,6 @@ impl ApiService {
         let admitted = ask(&caller, Need::on(action, &stream))?;
         let query = id.map_or(ProducersQuery::Latest(LISTED_MAX), ProducersQuery::One);
         let described = self.broker.describe_producers(&admitted, (&stream, partition), query).await;
-        described.map(convert::described_producers).map_err(|error| status::describe_producers(&error))
+        described.map(convert::described_producers).map_err(|error| status::of(&error))
     }
 }

@@ -116,10 +116,7 @@ pub(super) async fn in_time<T>(has_deadline: bool, outcome: impl Future<Output =
     if has_deadline {
         return Ok(outcome.await);
     }
-    tokio::time::timeout(ACK_WAIT_MAX, outcome).await.map_err(|_| {
-        let after = duration_text(ACK_WAIT_MAX);
-        Status::deadline_exceeded(format!("the message was not acknowledged within {after}: it may have been stored"))
-    })
+    tokio::time::timeout(ACK_WAIT_MAX, outcome).await.map_err(|_| status::unacknowledged(&duration_text(ACK_WAIT_MAX)))
 }
 
 /// Returns a refusal that is already known, because the server did not need the partition's log for it. A publisher

@@ -234,7 +234,7 @@ impl Answers {
 /// The status of a call that ends because the server stops. It tells the client how many messages were accepted, so
 /// that the client can send the others to another server.
 fn stopping(taken: u64) -> Status {
-    let mut status = Status::unavailable("server is shutting down");
+    let mut status = status::publish(&liftbridge_broker::PublishError::ShuttingDown);
     status.metadata_mut().insert(MESSAGES_TAKEN, taken.into());
     status
 }

@@ -85,7 +85,7 @@ impl ApiService {
         let subscribe = convert::subscribe(request.into_inner()).map_err(|error| status::invalid(&error))?;
         if subscribe.reverse || subscribe.group.is_some() {
             let text = "batches are read forward and without a consumer group: use Subscribe";
-            return Err(Status::invalid_argument(text));
+            return Err(status::invalid(&text));
         }
         let (guard, subscribe) = DeliveryGuard::admit(&caller, subscribe)?;
         let subscription = self.broker.subscribe(subscribe).await.map_err(|error| status::subscribe(&error))?;

@@ -134,7 +134,11 @@ async fn create_with_default_replicas(client: &Client, name: &str, stream: NewSt
     let mut count = if is_alone { 1 } else { REPLICAS_DEFAULT };
     loop {
         match client.create_stream(stream.clone().replication_factor(ReplicationFactor::Count(count))).await {
-            Err(CreateStreamError::Call(error)) if count > 1 && error.message.contains(", cluster size ") => count -= 1,
+            Err(CreateStreamError::Call(error))
+                if count > 1 && error.reason() == Some(liftbridge_client::Reason::TooManyReplicas) =>
+            {
+                count -= 1
+            }
             created => return Ok(created.map(|()| count)?),
         }
     }

@@ -15,20 +15,18 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use liftbridge_metadata_raft::{Command, FEATURE_LEVEL, Heartbeat, HeartbeatAnswer, SetReadonly};
+use liftbridge_metadata_raft::{Command, FEATURE_LEVEL, SetReadonly};
 use liftbridge_partition::{NoMajority, PartitionLinks, PartitionMessage};
-use liftbridge_types::{GroupId, StreamId, Timestamp};
+use liftbridge_types::Timestamp;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
 use super::*;
 use crate::cluster_config::ClusterConfig;
-use crate::peers::{
-    Join, JoinAnswer, PartitionExtent, PeerCall, PeerError, PeerInbox, Peers, PositionCorrection, ProposeAnswer,
-    StoredPosition, UnreadPartitions,
-};
-use crate::read::{CursorError, FetchCursor, FoundCursor, SetCursor};
+use crate::peers::calls::{Answer, Call};
+use crate::peers::{Join, JoinAnswer, PeerError, PeerFuture, PeerInbox, Peers};
+use crate::read::{CursorError, FetchCursor};
 
 /// The network that connects all servers. The address of a server is its id.
 #[derive(Default)]
@@ -138,15 +136,7 @@ impl Peers for Wire {
         }
     }
 
-    fn propose(&self, to: &BrokerId, command: Command, patience: Duration) -> PeerCall<'_, ProposeAnswer> {
-        let inbox = self.to(to);
-        Box::pin(async move {
-            let answer = tokio::time::timeout(patience, inbox?.propose(command)).await;
-            answer.map_err(|_| PeerError::Unknown { peer: "it".to_owned(), reason: "late".to_owned() })
-        })
-    }
-
-    fn join(&self, address: &str, request: Join) -> PeerCall<'_, JoinAnswer> {
+    fn join(&self, address: &str, request: Join) -> PeerFuture<'_, JoinAnswer> {
         let inbox = self.to(&BrokerId::new(address).unwrap());
         if inbox.is_err() {
             self.network.asked_in_vain.notify_one();
@@ -154,93 +144,13 @@ impl Peers for Wire {
         Box::pin(async move { Ok(inbox?.join(request).await) })
     }
 
-    fn heartbeat(&self, to: &BrokerId, heartbeat: Heartbeat) -> PeerCall<'_, HeartbeatAnswer> {
-        let inbox = self.to(to);
-        Box::pin(async move { Ok(inbox?.heartbeat(heartbeat).await) })
-    }
-
-    fn extent(
-        &self,
-        to: &BrokerId,
-        partition: (StreamId, PartitionId),
-        group: Option<GroupId>,
-    ) -> PeerCall<'_, Option<PartitionExtent>> {
-        let inbox = self.to(to);
-        Box::pin(async move { Ok(inbox?.extent(partition, group.as_ref())) })
-    }
-
-    fn correct_position(&self, to: &BrokerId, correction: PositionCorrection) -> PeerCall<'_, StoredPosition> {
-        let inbox = self.to(to);
-        Box::pin(async move { Ok(inbox?.correct_position(correction).await) })
-    }
-
-    fn set_cursor(
-        &self,
-        to: &BrokerId,
-        set: SetCursor,
-        known: Option<StreamId>,
-        _patience: Duration,
-    ) -> PeerCall<'_, Result<(), CursorError>> {
-        let inbox = self.to(to);
-        Box::pin(async move { Ok(inbox?.set_cursor(set, known).await) })
-    }
-
-    fn fetch_cursor(
-        &self,
-        to: &BrokerId,
-        fetch: FetchCursor,
-        known: Option<StreamId>,
-        _patience: Duration,
-    ) -> PeerCall<'_, Result<FoundCursor, CursorError>> {
-        let inbox = self.to(to);
-        Box::pin(async move { Ok(inbox?.fetch_cursor(fetch, known).await) })
-    }
-
-    fn fetch(
-        &self,
-        to: &BrokerId,
-        _owner: Option<liftbridge_auth::Owner>,
-        fetch: crate::Fetch,
-        _: Duration,
-    ) -> PeerCall<'_, Result<crate::Fetched, crate::FetchError>> {
-        let inbox = self.to(to);
-        Box::pin(async move { Ok(inbox?.fetch(fetch).await) })
-    }
-
-    fn tell_unread(&self, to: &BrokerId, unread: UnreadPartitions) -> PeerCall<'_, ()> {
-        let inbox = self.to(to);
+    fn call(&self, to: &BrokerId, call: Call) -> PeerFuture<'_, Answer> {
+        let (inbox, peer) = (self.to(to), to.to_string());
         Box::pin(async move {
-            inbox?.on_unread(unread);
-            Ok(())
+            let answer = tokio::time::timeout(call.patience(), inbox?.answer(call)).await;
+            let answer = answer.map_err(|_| PeerError::Unknown { peer: peer.clone(), reason: "late".to_owned() })?;
+            answer.ok_or(PeerError::NotSent { peer, reason: "gone".to_owned() })
         })
-    }
-
-    fn access_standing(&self, to: &BrokerId, version_min: u64) -> PeerCall<'_, crate::AccessStanding> {
-        let inbox = self.to(to);
-        Box::pin(async move { Ok(inbox?.access_standing(version_min).await) })
-    }
-
-    fn committed(&self, to: &BrokerId, asked: Vec<(StreamId, PartitionId)>) -> PeerCall<'_, crate::CommittedRanges> {
-        Box::pin(std::future::ready(self.to(to).map(|inbox| inbox.committed(asked))))
-    }
-
-    fn group_streams(&self, to: &BrokerId) -> PeerCall<'_, Vec<crate::GroupStream>> {
-        let inbox = self.to(to);
-        Box::pin(async move { Ok(inbox?.group_streams().await) })
-    }
-
-    fn change_kafka_offsets(
-        &self,
-        to: &BrokerId,
-        changes: crate::KafkaOffsetChanges,
-    ) -> PeerCall<'_, Result<(), crate::KafkaGroupsError>> {
-        let inbox = self.to(to);
-        Box::pin(async move { Ok(inbox?.change_kafka_offsets(changes).await) })
-    }
-
-    fn report(&self, to: &BrokerId, with_use: bool) -> PeerCall<'_, Option<crate::ServerReport>> {
-        let inbox = self.to(to);
-        Box::pin(async move { Ok(inbox?.report(with_use).await) })
     }
 
     fn publish(&self, to: &BrokerId, request: Publish, reply: PublishReply) {

@@ -15,7 +15,7 @@ pub(super) async fn remove_orphans(replicas: &Arc<LocalReplicas>, index: LogInde
     let streams = replicas.streams.all();
     let live: BTreeSet<StreamId> = streams.iter().map(|stream| stream.id).collect();
     let volume = Arc::clone(&replicas.volume);
-    let removed = tokio::task::spawn_blocking(move || {
+    let removed = liftbridge_partition::spawn_blocking(move || {
         for stream in streams {
             let kept = stream.replicas().map(|replica| replica.route().partition).collect();
             if let Err(error) = directories::remove_vacated(&*volume, stream.id, &stream.name, &kept) {

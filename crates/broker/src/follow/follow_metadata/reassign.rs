@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use liftbridge_metadata_raft::{Partition as AgreedPartition, ReassignedPartitions, Stream};
-use liftbridge_partition::Completion;
+use liftbridge_partition::{Completion, spawn_blocking};
 use liftbridge_types::BrokerId;
 
 use super::alter::alter;
@@ -82,7 +82,7 @@ async fn place(
     if agreed.replicas.contains(&node.member.id) {
         let (opener, of, route, as_agreed) =
             (Arc::clone(node), Arc::clone(stream), Arc::clone(partition.route()), agreed.clone());
-        let opened = tokio::task::spawn_blocking(move || opener.replicas.open_replica(&of, &route, &as_agreed)).await;
+        let opened = spawn_blocking(move || opener.replicas.open_replica(&of, &route, &as_agreed)).await;
         match opened {
             Ok(replica) => partition.keep(replica),
             Err(error) => tracing::error!(%error, "a replica was not opened"),

@@ -13,6 +13,7 @@ use super::of_groups::CATCHING_UP_PATIENCE;
 use super::{CursorError, CursorName, FetchCursor, FoundCursor, SetCursor};
 use crate::broker::CursorCalls;
 use crate::peers::PeerError;
+use crate::peers::calls::ForKeeper;
 use crate::streams::CURSORS;
 
 /// How long to wait for the leader's answer, unless the client gives less time. The leader itself gives up earlier.
@@ -39,7 +40,8 @@ impl CursorCalls<'_> {
             return self.set_cursor_here(set, Asked::Keeper).await;
         };
         let known = self.stream_of(&set.name);
-        let answered = self.node.member.peers.set_cursor(&keeper, set, known, self.time_for_keeper()).await;
+        let call = ForKeeper { request: set, known, patience: self.time_for_keeper() };
+        let answered = self.node.member.peers.ask(&keeper, call).await;
         answered.unwrap_or_else(|error| Err(unanswered(partition, &error)))
     }
 
@@ -53,7 +55,8 @@ impl CursorCalls<'_> {
             return self.fetch_cursor_here(fetch, Asked::Keeper).await;
         };
         let known = self.stream_of(&fetch.name);
-        let answered = self.node.member.peers.fetch_cursor(&keeper, fetch, known, self.time_for_keeper()).await;
+        let call = ForKeeper { request: fetch, known, patience: self.time_for_keeper() };
+        let answered = self.node.member.peers.ask(&keeper, call).await;
         answered.unwrap_or_else(|error| Err(unanswered(partition, &error)))
     }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use liftbridge_metadata_raft::LogIndex;
-use liftbridge_partition::{MetadataUnavailable, PublishError};
+use liftbridge_partition::{ErrorClass, ErrorKind, MetadataUnavailable, PublishError, classes};
 use liftbridge_types::{ConsumerId, Offset, PartitionId};
 use thiserror::Error;
 
@@ -135,4 +135,33 @@ pub enum CursorError {
     /// The server is stopping.
     #[error("server is shutting down")]
     ShuttingDown,
+}
+
+classes!(CursorError, metadata Resume {
+    Self::NoStream => Internal.because("no-cursors"),
+    Self::NotLeader { .. } => NotLeader.because("not-leader"),
+    Self::Late { .. } | Self::NoAnswer { .. } | Self::Behind { .. } => Unavailable.because("late"),
+    Self::Unreadable { .. } => Internal.because("unreadable"),
+    Self::DataLoss { .. } => Damaged.because("data-loss"),
+    Self::NoPartition { .. } => NotFound.because("no-partition"),
+    Self::Full { .. } => Full.because("too-many-cursors"),
+    Self::GroupHasMembers { .. } => WrongState.because("has-members"),
+    // After another kind, the Go client would try again for a while.
+    Self::GroupStays { .. } => Exists.because("group-stays"),
+    Self::FromBeforeMove { .. } => Exists.because("group-moved"),
+    Self::NotGiven { .. } => OutOfRange.because("not-given"),
+    Self::NotInGroup { .. } => WrongState.because("not-in-group"),
+    Self::BeyondEnd { .. } => OutOfRange.because("beyond-end"),
+    Self::Publish(cause) => of_record(cause.class()),
+    Self::ShuttingDown => Unavailable.because("shutting-down"),
+});
+
+/// The class of a cursor whose record was not acknowledged. Setting a cursor again does no harm.
+fn of_record(ErrorClass { kind, reason, may_be_stored }: ErrorClass) -> ErrorClass {
+    let kind = match kind {
+        ErrorKind::NotLeader | ErrorKind::Readonly if !may_be_stored => kind,
+        _ if kind.passes() => ErrorKind::Unavailable,
+        _ => ErrorKind::Internal,
+    };
+    kind.because(reason)
 }

@@ -21,7 +21,7 @@ use super::circumstances::Circumstances;
 use super::errors::CursorError;
 use super::group_place::next_behind;
 use super::record::{Cursor, Replay};
-use crate::peers::PartitionExtent;
+use crate::peers::calls::PartitionExtent;
 use crate::requests::GroupReader;
 
 /// The new position of a group for which `set` commits one; `None` = the position does not change.

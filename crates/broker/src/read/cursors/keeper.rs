@@ -26,7 +26,7 @@ use super::index::CursorIndex;
 use super::record::{Cursor, Replay, message};
 use super::replaying::{ConnectionId, Replaying};
 use super::{CursorName, SetCursor};
-use crate::peers::{PartitionExtent, PositionCorrection};
+use crate::peers::calls::{PartitionExtent, PositionCorrection};
 use crate::requests::GroupReader;
 use crate::shared_tables::TableUse;
 

@@ -18,7 +18,8 @@ use super::group_place::GroupPlace;
 use super::partition::PATIENCE;
 use super::{CursorError, CursorHome, CursorName, SetCursor};
 use crate::broker::CursorCalls;
-use crate::peers::{PartitionExtent, PositionCorrection, StoredPosition};
+use crate::peers::calls::{AskExtent, PartitionExtent, PositionCorrection, StoredPosition};
+
 use crate::streams::{CURSORS, LocalStream};
 
 /// The extent of a partition that does not exist.
@@ -136,7 +137,7 @@ impl CursorCalls<'_> {
         match self.keeper_of(&name) {
             Some((keeper, _)) if keeper == self.node.member.id => self.correct_position_here(correction).await,
             Some((keeper, _)) => {
-                self.node.member.peers.correct_position(&keeper, correction).await.unwrap_or(StoredPosition::Unknown)
+                self.node.member.peers.ask(&keeper, correction).await.unwrap_or(StoredPosition::Unknown)
             }
             None => StoredPosition::Unknown,
         }
@@ -187,7 +188,14 @@ impl CursorCalls<'_> {
         let Some(partition) = stream.partition(id) else { return Some(NOTHING) };
         match partition.leader()? {
             leader if leader == self.node.member.id => self.node.led_extent((stream.id, id), group.as_ref()),
-            leader => self.node.member.peers.extent(&leader, (stream.id, id), group).await.ok().flatten(),
+            leader => self
+                .node
+                .member
+                .peers
+                .ask(&leader, AskExtent { stream: stream.id, partition: id, group })
+                .await
+                .ok()
+                .flatten(),
         }
     }
 }

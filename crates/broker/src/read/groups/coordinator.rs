@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::errors::FetchAssignmentsError;
 use super::liveness::{Liveness, Silent};
 use super::requests::{FetchAssignments, GroupAssignment};
-use crate::peers::UnreadPartitions;
+use crate::peers::calls::UnreadPartitions;
 
 /// How many times in a timeout the coordinator looks for silent members.
 const LOOKS_PER_TIMEOUT: u32 = 10;

@@ -1,7 +1,7 @@
 //! Why a consumer group refuses a request.
 
 use liftbridge_metadata_raft::Rejection;
-use liftbridge_partition::MetadataUnavailable;
+use liftbridge_partition::{MetadataUnavailable, classes};
 use liftbridge_types::{BrokerId, ConsumerId, GroupEpoch, GroupId};
 use thiserror::Error;
 
@@ -32,6 +32,14 @@ pub enum JoinGroupError {
     Metadata(MetadataUnavailable),
 }
 
+classes!(JoinGroupError, metadata Metadata {
+    Self::AlreadyInGroup => WrongState.because("already-in-group"),
+    Self::StreamNotFound => WrongState.because("no-stream"),
+    Self::GroupNotFound => NotFound.because("no-group"),
+    Self::Full => Full.because("too-many-members"),
+    Self::Refused(_) => WrongState.because("rejected"),
+});
+
 /// Why a consumer did not leave.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum LeaveGroupError {
@@ -48,6 +56,12 @@ pub enum LeaveGroupError {
     #[error("{0}")]
     Metadata(MetadataUnavailable),
 }
+
+classes!(LeaveGroupError, metadata Metadata {
+    Self::GroupNotFound => NotFound.because("no-group"),
+    Self::NotInGroup => WrongState.because("not-in-group"),
+    Self::Refused(_) => WrongState.because("rejected"),
+});
 
 /// Why a consumer did not get its assignment.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -68,6 +82,14 @@ pub enum FetchAssignmentsError {
     #[error("server is shutting down")]
     ShuttingDown,
 }
+
+classes!(FetchAssignmentsError {
+    Self::GroupNotFound => NotFound.because("no-group"),
+    Self::NotCoordinator => NotLeader.because("not-coordinator"),
+    Self::OtherEpoch => WrongState.because("other-epoch"),
+    Self::NotInGroup => WrongState.because("not-in-group"),
+    Self::ShuttingDown => Unavailable.because("shutting-down"),
+});
 
 /// Why a report about a coordinator does not count.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -112,6 +134,14 @@ pub enum ReportCoordinatorError {
     #[error("{0}")]
     Metadata(MetadataUnavailable),
 }
+
+classes!(ReportCoordinatorError, metadata Metadata {
+    Self::GroupNotFound { .. } => WrongState.because("no-group"),
+    Self::OtherCoordinator { .. } => WrongState.because("other-epoch"),
+    Self::NotInGroup { .. } => WrongState.because("not-in-group"),
+    Self::NoCoordinator => WrongState.because("no-coordinator"),
+    Self::Refused(_) => WrongState.because("rejected"),
+});
 
 impl From<NotAgreed> for JoinGroupError {
     fn from(error: NotAgreed) -> Self {

@@ -10,7 +10,7 @@ use liftbridge_types::{Offset, PartitionId, StreamId};
 
 use super::CATCHING_UP_PATIENCE;
 use crate::broker::GroupCalls;
-use crate::peers::{PositionCorrection, StoredPosition};
+use crate::peers::calls::{PositionCorrection, StoredPosition};
 use crate::requests::GroupReader;
 use crate::streams::LocalStream;
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use liftbridge_types::{GroupId, PartitionId, StreamId};
 
 use crate::node::Node;
-use crate::peers::UnreadPartitions;
+use crate::peers::calls::UnreadPartitions;
 
 /// How many times in a consumer's timeout the leader looks for partitions that are not read.
 const LOOKS_PER_TIMEOUT: u32 = 3;
@@ -91,7 +91,7 @@ async fn tell(node: &Node, unread: UnreadPartitions) {
         "partitions are not read by the consumers that they are assigned to, and are assigned to them anew");
     if coordinator == node.member.id {
         node.coordinator.hear_of_unread(unread);
-    } else if let Err(error) = node.member.peers.tell_unread(&coordinator, unread).await {
+    } else if let Err(error) = node.member.peers.ask(&coordinator, unread).await {
         tracing::debug!(%error, "a coordinator was not told which partitions are not read");
     }
 }

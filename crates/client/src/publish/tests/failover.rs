@@ -82,7 +82,7 @@ async fn a_refusal_that_comes_after_the_ack_of_a_later_message_is_final() {
     let refusal = wire::PublishAsyncError {
         code: AsyncCode::Internal.into(),
         message: NOT_LEADER_TEXT.to_owned(),
-        last_sequence: None,
+        ..Default::default()
     };
     let refusal = wire::PublishResponse { correlation_id: "1".to_owned(), async_error: Some(refusal), ack: None };
     assert!(pending.resolve(refusal).leads_elsewhere);

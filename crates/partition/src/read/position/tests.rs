@@ -34,11 +34,11 @@ fn one(offset: u64) -> Range<Offset> {
     Offset::new(offset)..Offset::new(offset + 1)
 }
 
-fn log(log_start: u64, high_watermark: u64, log_end: u64) -> LogBounds {
+fn log(log_start: u64, readable_end: u64, log_end: u64) -> LogBounds {
     LogBounds {
         log_start: Offset::new(log_start),
         log_end: Offset::new(log_end),
-        high_watermark: Offset::new(high_watermark),
+        readable_end: Offset::new(readable_end),
         readonly: false,
     }
 }

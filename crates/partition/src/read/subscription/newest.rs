@@ -18,7 +18,7 @@ impl Subscription {
         let ReadRange::Reverse { end, .. } = self.range else { return None };
         let last = end.previous()?;
         // Usually the last batch is in memory, and has a record at each of its offsets.
-        let tail = self.view.read_tail(last, end, 1).unwrap_or_default();
+        let tail = self.reader.view.read_tail(last, end, 1).unwrap_or_default();
         if tail.first().map(|batch| batch.header()).is_some_and(|header| {
             !header.may_expire && u64::from(header.record_count) == header.end_offset().since(header.base_offset)
         }) {

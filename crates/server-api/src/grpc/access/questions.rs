@@ -25,7 +25,7 @@ impl ApiService {
         let (caller, v1::ListPolicyRequest { to, affecting, skip }) = call.into_parts();
         let (version, rules) = caller.visible_rules().map_err(status::refused)?;
         let target = (!to.is_empty()).then(|| to.parse::<Target>()).transpose();
-        let target = target.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let target = target.map_err(|error| status::invalid(&error))?;
         let resource = (!affecting.is_empty()).then(|| resource(&affecting)).transpose()?;
         let is_wanted = |rule: &&Rule| {
             target.as_ref().is_none_or(|target| rule.target == *target) && resource.is_none_or(|it| rule.reaches(it))
@@ -42,8 +42,7 @@ impl ApiService {
         let (caller, wire) = call.into_parts();
         let resource = resource(&wire.resource)?;
         let action = Action::named(&wire.action).filter(|action| action.kinds().contains(&resource.kind));
-        let action =
-            action.ok_or_else(|| Status::invalid_argument("`action` must be one action on that kind of resource"))?;
+        let action = action.ok_or_else(|| status::invalid(&"`action` must be one action on that kind of resource"))?;
         let other = wire.client.map(|v1::AccessClient { name, mut groups }| {
             groups.truncate(GROUPS_MAX);
             Identity { groups: groups.into(), ..client_named(name.as_deref()) }
@@ -132,7 +131,7 @@ impl ApiService {
         let v1::QuotaHolder { user, client, address } = wire.client.unwrap_or_default();
         // For a network, its first address stands.
         let address = address.map(|text| text.split('/').next().unwrap_or_default().parse::<IpAddr>()).transpose();
-        let address = address.map_err(|_| Status::invalid_argument("`address` is no IP address"))?;
+        let address = address.map_err(|_| status::invalid(&"`address` is no IP address"))?;
         let quotas = caller.explain_quotas(&client_named(user.as_deref()), client.as_deref(), address);
         Ok(v1::ExplainQuotaResponse {
             quotas: quotas.map_err(status::refused)?.iter().map(convert::applied_limit).collect(),
@@ -141,8 +140,7 @@ impl ApiService {
 }
 
 fn resource(text: &str) -> Result<Resource<'_>, Status> {
-    let malformed =
-        || Status::invalid_argument("a resource is `stream:NAME`, `group:NAME`, `subject:NAME` or `cluster`");
+    let malformed = || status::invalid(&"a resource is `stream:NAME`, `group:NAME`, `subject:NAME` or `cluster`");
     Resource::parse(text).ok_or_else(malformed)
 }
 

@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_refusal_has_an_empty_ack_for_older_clients() {
-        let error = api::PublishAsyncError { code: 2, message: "no such partition".to_owned(), last_sequence: None };
+        let error = api::PublishAsyncError { code: 2, message: "no such partition".to_owned(), ..Default::default() };
         let refused = Answer::Refused { error: error.clone(), correlation_id: CorrelationId::from_slice(b"7") };
         let expected = api::PublishResponse {
             ack: Some(api::Ack::default()),

@@ -175,7 +175,7 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
 fn not_received(status: Status, taken: u64) -> IntakeEnd {
     match status.code() {
         Code::OutOfRange | Code::InvalidArgument => {
-            let mut told = Status::invalid_argument(status.message());
+            let mut told = status::invalid(&status.message());
             told.metadata_mut().insert(MESSAGES_TAKEN, taken.into());
             IntakeEnd::Invalid(told)
         }

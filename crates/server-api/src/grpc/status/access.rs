@@ -1,8 +1,6 @@
 //! The status of what the gate refuses. None is `RESOURCE_EXHAUSTED`: existing clients take that for the end of a
 //! read-only stream, or for a message that is too large.
 
-use liftbridge_auth::RejectionKind;
-use liftbridge_broker::ChangeAccessError;
 use liftbridge_gate::{AccessError, Refusal, RefusalKind};
 use tonic::{Code, Status};
 
@@ -16,7 +14,7 @@ pub(crate) fn refused(refusal: Refusal) -> Status {
         RefusalKind::Denied => Code::PermissionDenied,
         RefusalKind::Unavailable => Code::Unavailable,
     };
-    let mut status = Status::new(code, refusal.to_string());
+    let mut status = super::status(code, refusal.to_string(), refusal.reason());
     if let Refusal::Throttled { wait, .. } = refusal {
         status.metadata_mut().insert(RETRY_PUSHBACK, u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).into());
     }
@@ -25,19 +23,9 @@ pub(crate) fn refused(refusal: Refusal) -> Status {
 
 /// The status of rules, users or quotas that were not changed.
 pub(crate) fn access(error: AccessError) -> Status {
-    let code = match &error {
-        AccessError::Refused(refusal) => return refused(refusal.clone()),
-        AccessError::NotAgreed(ChangeAccessError::Metadata(reason)) => {
-            return super::metadata("Failed to change access", reason);
-        }
-        AccessError::NotAgreed(ChangeAccessError::OldServers(_) | ChangeAccessError::NewAction(_))
-        | AccessError::NoAdministrator => Code::FailedPrecondition,
-        AccessError::NotAgreed(ChangeAccessError::Rejected(rejection)) => match rejection.kind {
-            RejectionKind::NotFound => Code::NotFound,
-            RejectionKind::Exists => Code::AlreadyExists,
-            RejectionKind::Outdated => Code::Aborted,
-            RejectionKind::TooMany => Code::FailedPrecondition,
-        },
-    };
-    Status::new(code, error.to_string())
+    match error {
+        AccessError::Refused(refusal) => refused(refusal),
+        AccessError::NotAgreed(error) => super::of_change("Failed to change access", &error),
+        AccessError::NoAdministrator => super::status(Code::FailedPrecondition, error.to_string(), "no-administrator"),
+    }
 }

@@ -3,6 +3,7 @@
 use liftbridge_broker::testing::{assert_recorded, metadata_errors, publish_errors};
 use liftbridge_broker::*;
 use liftbridge_commitlog::InvalidMasterKey;
+use liftbridge_proto::api::PublishAsyncError;
 use liftbridge_types::{BrokerId, ConsumerId, GroupEpoch, GroupId, Offset, PartitionId};
 use tonic::Status;
 
@@ -50,11 +51,12 @@ const NO_KEY: InvalidMasterKey = InvalidMasterKey::Size { bytes: 0 };
 fn each_refusal_of_a_message_keeps_its_answers() {
     let lines = publish_errors().into_iter().flat_map(|error| {
         let pipelined = status::publish_async(&error);
+        let PublishAsyncError { message, last_sequence, reason, in_doubt, .. } = &pipelined;
         let beside_status = format!("{:?} {}", status::nack(&error), status::of_stamp(&error).is_some());
         [
             format!("Publish | {}", line(&status::publish(&error))),
             format!("  Append | {}", line(&status::append(&error))),
-            format!("  PublishAsync | {:?} | {} | {:?}", pipelined.code(), pipelined.message, pipelined.last_sequence),
+            format!("  PublishAsync | {:?} | {message} | {last_sequence:?} {reason} {in_doubt}", pipelined.code()),
             format!("  as an ack or an error of a stamp | {beside_status}"),
             format!("  SetCursor | {:?}", status::cursor(&error.into()).code()),
         ]
@@ -90,6 +92,8 @@ fn each_refusal_of_a_change_of_streams_keeps_its_status() {
     };
     lines.add_change("DeleteStream", status::delete_stream, ChangeStreamError::Metadata, change());
     lines.add_change("PauseStream", status::pause_stream, ChangeStreamError::Metadata, change());
+    lines.add_change("AlterStream", status::alter_stream, ChangeStreamError::Metadata, Vec::new());
+    lines.add_change("SetStreamReadonly", status::set_stream_readonly, ChangeStreamError::Metadata, Vec::new());
     let add = {
         use AddPartitionsError as E;
         vec![E::Reserved, E::NotFound, E::Count(REJECTED), E::Level(level()), E::DiskFull { place: text() }]
@@ -108,11 +112,11 @@ fn each_refusal_of_a_change_of_streams_keeps_its_status() {
 #[test]
 fn each_refusal_of_an_operator_keeps_its_status() {
     let mut lines = Lines::default();
-    lines.add("FetchPartitionMetadata", status::describe, [DescribeError::NotFound, DescribeError::NotLeader]);
+    lines.add("FetchPartitionMetadata", status::of, [DescribeError::NotFound, DescribeError::NotLeader]);
     let remove = vec![RemoveMemberError::NotFound { id: text() }, RemoveMemberError::Refused(REJECTED)];
     lines.add_change("RemoveMember", status::remove_member, RemoveMemberError::Metadata, remove);
     let explain = [ExplainError::NotFound, ExplainError::NotLeader { leader: server(), address: Some(text()) }];
-    lines.add("ExplainPartition", status::explain_partition, explain);
+    lines.add("ExplainPartition", status::of, explain);
     let replicas = || vec![server()];
     let prefer =
         vec![PreferLeaderError::NotFound, PreferLeaderError::NoReplica { leader: text(), replicas: replicas() }];
@@ -137,7 +141,7 @@ fn each_refusal_of_an_operator_keeps_its_status() {
     lines.add_change("OpenProducer", status::open_producer, OpenProducerError::Metadata, open);
     let producers =
         [DescribeProducersError::NotFound, DescribeProducersError::NotLeader, DescribeProducersError::Paused];
-    lines.add("DescribeProducers", status::describe_producers, producers);
+    lines.add("DescribeProducers", status::of, producers);
     assert_recorded("tests/refusals/operating.txt", lines.0);
 }
 
@@ -186,6 +190,15 @@ fn each_refusal_and_end_of_a_subscription_keeps_its_status() {
 }
 
 #[test]
+fn a_missing_majority_is_explained_beside_the_text_that_clients_wait_on() {
+    let why = Some(NoMajority { missing: vec![server()] });
+    let status = status::create_stream(&CreateStreamError::Metadata(MetadataUnavailable::NoLeader { why }));
+    let detail = status.metadata().get_bin(liftbridge_proto::DETAIL).unwrap().to_bytes().unwrap();
+    assert_eq!(status.message(), "no known metadata leader");
+    assert_eq!(detail, "the cluster has no majority, `b` cannot be reached");
+}
+
+#[test]
 fn each_refusal_of_a_cursor_keeps_its_status() {
     use CursorError as E;
     let partition = PartitionId::default();
@@ -226,7 +239,7 @@ fn each_refusal_of_a_group_keeps_its_status() {
         use FetchAssignmentsError as E;
         [E::GroupNotFound, E::NotCoordinator, E::OtherEpoch, E::NotInGroup, E::ShuttingDown]
     };
-    lines.add("FetchConsumerGroupAssignments", status::fetch_assignments, fetch);
+    lines.add("FetchConsumerGroupAssignments", status::of, fetch);
     let report = {
         use ReportCoordinatorError as E;
         let group = || GroupId::new("g").unwrap();
@@ -242,6 +255,6 @@ fn each_refusal_of_a_group_keeps_its_status() {
         let passing = [E::NotLeader, E::Loading, E::NoCoordinator];
         [passing, [E::OldCoordinator, E::HasMembers, E::Full], [E::NoPartition, E::IllegalId, E::Taken]].concat()
     };
-    lines.add("MoveKafkaGroup", |error| status::kafka_groups(*error), kafka);
+    lines.add("MoveKafkaGroup", status::of, kafka);
     assert_recorded("tests/refusals/groups.txt", lines.0);
 }

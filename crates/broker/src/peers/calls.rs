@@ -1,0 +1,221 @@
+//! The calls between the servers of a cluster. Each is a type with one row in the table at the end, one arm in
+//! `cluster/inbox`, and its wire form in `liftbridge-peer`.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use liftbridge_auth::Owner;
+use liftbridge_metadata_raft::{Command, Heartbeat, HeartbeatAnswer, LogIndex, Rejection};
+use liftbridge_types::{GroupId, Offset, PartitionId, StreamId};
+
+use crate::access_follower::AccessStanding;
+use crate::kafka_groups::{KafkaGroupsError, KafkaOffsetChanges};
+use crate::read::{CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, SetCursor};
+use crate::reports::{CommittedRanges, GroupStream, ServerReport};
+
+/// How long a change of rules waits for the other servers to use it.
+pub const ACCESS_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Asks the controller to propose a command.
+#[derive(Clone, Debug)]
+pub struct Propose {
+    /// The command.
+    pub command: Command,
+    /// How long the caller waits.
+    pub patience: Duration,
+}
+
+/// Asks a partition's leader for the end of its log. The answer is `None` if the server does not lead it.
+#[derive(Clone, Debug)]
+pub struct AskExtent {
+    /// The stream.
+    pub stream: StreamId,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The group whose reader the answer describes, too.
+    pub group: Option<GroupId>,
+}
+
+/// A client's request about a cursor, for the server that keeps the cursor. The client's server has checked its
+/// rights.
+#[derive(Clone, Debug)]
+pub struct ForKeeper<R> {
+    /// The request.
+    pub request: R,
+    /// The id of the stream that has the cursor's stream name on the client's server.
+    pub known: Option<StreamId>,
+    /// How long the caller waits.
+    pub patience: Duration,
+}
+
+/// A client's read, for the partition's leader. The client's server has checked its rights.
+#[derive(Clone, Debug)]
+pub struct ForLeader {
+    /// The read.
+    pub fetch: Fetch,
+    /// Whose share of the calls to that server it takes.
+    pub owner: Option<Owner>,
+    /// How long the caller waits.
+    pub patience: Duration,
+}
+
+/// Asks a server what it decides access by. It answers when it uses this version, or after [`ACCESS_PATIENCE`].
+#[derive(Clone, Copy, Debug)]
+pub struct AskStanding {
+    /// The version of the rules.
+    pub version_min: u64,
+}
+
+/// Asks a server for its report. The answer is `None` if its release has no reports.
+#[derive(Clone, Copy, Debug)]
+pub struct AskReport {
+    /// Whether the report lists streams and groups, too.
+    pub with_use: bool,
+}
+
+/// Asks a server for the committed messages of those of these partitions that it leads.
+#[derive(Clone, Debug)]
+pub struct AskCommitted(pub Vec<(StreamId, PartitionId)>);
+
+/// Asks a server in which streams it keeps positions of consumer groups. An older release names none.
+#[derive(Clone, Copy, Debug)]
+pub struct AskGroupStreams;
+
+/// The result of a command that another server proposed for this one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProposeAnswer {
+    /// The command was committed at this index.
+    Agreed(LogIndex),
+    /// The command was committed, but the metadata rejected it.
+    Rejected(Rejection),
+    /// The server that was asked is not the controller. It proposed nothing.
+    NotController,
+    /// Nothing was proposed: too many proposals wait, the command is too large, or the metadata log failed.
+    Refused {
+        /// The reason.
+        reason: String,
+    },
+    /// The command was proposed, and it is not known whether it was committed.
+    Unknown,
+}
+
+/// The end of a partition's log, as its leader knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionExtent {
+    /// The offset of the next message.
+    pub log_end: Offset,
+    /// The messages given to the member that currently reads the partition for a consumer group; `None` = no member
+    /// reads it.
+    pub given: Option<Range<Offset>>,
+}
+
+/// A consumer group begins to read a partition, or begins again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PositionCorrection {
+    /// The group.
+    pub group: GroupId,
+    /// The stream's id. A new stream of the same name has another one.
+    pub stream: StreamId,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The end of the partition's log, if the group's position is beyond it. Then a stored position beyond it is
+    /// moved back.
+    pub log_end: Option<Offset>,
+    /// The message that the group processes next if its stored position was moved back, or if none is stored.
+    pub goes_on_at: Offset,
+    /// The owner of the position, if it is new.
+    pub owner: Option<Owner>,
+}
+
+/// Partitions assigned to members of a consumer group that do not read them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnreadPartitions {
+    /// The group.
+    pub group: GroupId,
+    /// The partitions, each with its stream's id.
+    pub partitions: Vec<(StreamId, PartitionId)>,
+}
+
+/// The stored position of a consumer group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoredPosition {
+    /// The group processes this message next.
+    Next(Offset),
+    /// No position is stored.
+    Nowhere,
+    /// The server that was asked does not keep the position, or could not store it.
+    Unknown,
+}
+
+/// A request to another server.
+pub trait PeerCall: Into<Call> + Send + 'static {
+    /// What that server answers.
+    type Answer: Send + 'static;
+
+    /// Its own answer. `None` for the answer to another call.
+    fn answer_in(answer: Answer) -> Option<Self::Answer>;
+}
+
+macro_rules! calls {
+    ($($name:ident($call:ty) -> $answer:ty, |$it:pat_param| $patience:expr;)*) => {
+        /// Any call.
+        #[derive(Clone, Debug)]
+        #[allow(missing_docs, reason = "each has the documentation of its type")]
+        pub enum Call {
+            $($name($call),)*
+        }
+
+        /// The answer to the [`Call`] of the same name.
+        #[derive(Debug)]
+        #[allow(missing_docs, reason = "each has the documentation of its call")]
+        pub enum Answer {
+            $($name($answer),)*
+        }
+
+        impl Call {
+            /// How long the caller waits for the answer.
+            pub fn patience(&self) -> Duration {
+                match self {
+                    $(Self::$name($it) => $patience,)*
+                }
+            }
+        }
+
+        $(impl From<$call> for Call {
+            fn from(call: $call) -> Self {
+                Self::$name(call)
+            }
+        }
+
+        impl PeerCall for $call {
+            type Answer = $answer;
+
+            fn answer_in(answer: Answer) -> Option<$answer> {
+                if let Answer::$name(answer) = answer { Some(answer) } else { None }
+            }
+        })*
+    };
+}
+
+/// For what the other server has in memory.
+const MOMENT: Duration = Duration::from_millis(500);
+/// For an answer for which the other server may measure the lag of groups.
+const SURVEY: Duration = Duration::from_secs(3);
+
+calls! {
+    Propose(Propose) -> ProposeAnswer, |call| call.patience;
+    Heartbeat(Heartbeat) -> HeartbeatAnswer, |_| Duration::from_secs(1);
+    Extent(AskExtent) -> Option<PartitionExtent>, |_| MOMENT;
+    // The position has to be stored.
+    CorrectPosition(PositionCorrection) -> StoredPosition, |_| Duration::from_secs(5);
+    SetCursor(ForKeeper<SetCursor>) -> Result<(), CursorError>, |call| call.patience;
+    FetchCursor(ForKeeper<FetchCursor>) -> Result<FoundCursor, CursorError>, |call| call.patience;
+    Fetch(ForLeader) -> Result<Fetched, FetchError>, |call| call.patience;
+    Unread(UnreadPartitions) -> (), |_| MOMENT;
+    Standing(AskStanding) -> AccessStanding, |_| ACCESS_PATIENCE;
+    Report(AskReport) -> Option<ServerReport>, |_| SURVEY;
+    Committed(AskCommitted) -> CommittedRanges, |_| SURVEY;
+    GroupStreams(AskGroupStreams) -> Vec<GroupStream>, |_| SURVEY;
+    // The groups are loaded first, and then the offsets are committed.
+    KafkaOffsets(KafkaOffsetChanges) -> Result<(), KafkaGroupsError>, |_| Duration::from_secs(8);
+}

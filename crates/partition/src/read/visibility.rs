@@ -1,0 +1,64 @@
+//! The one rule of what readers see, at every door and from every tier: how far they may read, and which of the
+//! records up to there are hidden.
+
+use liftbridge_commitlog::{Batch, BatchError, LogView, Record};
+use liftbridge_types::{Offset, Timestamp};
+
+use crate::context::PartitionContext;
+use crate::state::{PublishedState, StateSnapshot};
+
+/// The end of what readers get. Later records may still be replaced by another leader.
+pub(super) fn readable_end(seen: &StateSnapshot) -> Offset {
+    seen.high_watermark
+}
+
+/// Tells which of the records before the [`readable_end`] a reader gets.
+#[derive(Clone, Copy)]
+pub(crate) struct Visibility<'a> {
+    state: &'a PublishedState,
+    /// The log the records are in.
+    view: &'a LogView,
+    /// Records whose time to live has ended by now are hidden.
+    now: Timestamp,
+    /// [`tombstones_from`] before the read began. The reader may have values that were removed since.
+    tombstones_from: Offset,
+}
+
+/// Tombstones from this offset on are delivered even if their time has ended, because a reader may get an older record
+/// of their keys. The settings do not count: they can change between a value and its tombstone.
+pub(super) fn tombstones_from(state: &PublishedState, view: &LogView) -> Offset {
+    // Compaction has compared only the local files. Readers get the archive's copy of the records before those files,
+    // and of damaged ones.
+    let reads_archive = state.archived().is_some_and(|pointer| {
+        let local_start = view.log_start();
+        pointer.log_start(local_start) < local_start || state.has_failed().1
+    });
+    if reads_archive { Offset::ZERO } else { view.compared_end() }
+}
+
+impl<'a> Visibility<'a> {
+    /// What is visible now to a reader that began with this result of [`tombstones_from`].
+    pub(super) fn now(context: &'a PartitionContext, view: &'a LogView, tombstones_from: Offset) -> Self {
+        Self { state: &context.published_state, view, now: context.server.now(), tombstones_from }
+    }
+
+    pub(super) fn hides(self, record: &Record) -> bool {
+        let needed_from = || self.tombstones_from.min(tombstones_from(self.state, self.view));
+        self.view.has_expired(record, self.now) && !(record.is_tombstone() && record.offset >= needed_from())
+    }
+
+    /// The batch without the records that are hidden.
+    pub(super) fn visible_part(self, batch: Batch) -> Result<Batch, BatchError> {
+        if !batch.header().may_expire {
+            return Ok(batch);
+        }
+        let mut gone = Vec::new();
+        for record in batch.records() {
+            let record = record?;
+            if self.hides(&record) {
+                gone.push(record.offset);
+            }
+        }
+        if gone.is_empty() { Ok(batch) } else { batch.without(&gone) }
+    }
+}

@@ -1,0 +1,154 @@
+//! What a stream accepts. Every check of a message or a batch is here, and no door can miss one: a partition checks
+//! single messages itself, and takes only batches that its policy has made a [`CheckedBatch`].
+
+mod kafka;
+#[cfg(test)]
+mod tests;
+
+use liftbridge_commitlog::{Batch, EncodedBatch, EncodedBatchError, EncodedBatchRules};
+use liftbridge_types::{
+    ATOMIC_BYTES_MAX, AckPolicy, HEADER_COUNT_MAX, Message, Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, Stamp,
+    StreamSettings, message_id, time_to_live,
+};
+
+use crate::errors::PublishError;
+use crate::requests::Publish;
+use kafka::KafkaLimits;
+pub use kafka::{KafkaRefusal, topic_config};
+
+/// Who writes a batch. A stream has one kind of writer at a time: another message would take the offset of a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Writer {
+    /// A publisher of new messages.
+    Client,
+    /// A client that copies another cluster's topic with its offsets.
+    Mirror,
+    /// The servers, while they restore, import or mount the stream.
+    Inflow,
+}
+
+/// A batch that a stream accepts.
+#[derive(Debug)]
+pub struct CheckedBatch {
+    pub(super) encoded: EncodedBatch,
+    pub(super) writer: Writer,
+    /// The offset that its first message must get, if the stream [expects offsets](StreamPolicy::expects_offsets).
+    pub(super) expected_offset: Option<Offset>,
+}
+
+impl CheckedBatch {
+    /// Its bytes.
+    pub fn encoded(&self) -> &EncodedBatch {
+        &self.encoded
+    }
+
+    /// Who writes it.
+    pub fn writer(&self) -> Writer {
+        self.writer
+    }
+}
+
+/// The rules of one stream, made from its settings whenever they change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StreamPolicy {
+    writer: Writer,
+    has_concurrency_control: bool,
+    message_bytes_max: usize,
+    kafka: KafkaLimits,
+}
+
+impl StreamPolicy {
+    /// The policy of a stream on a server that accepts messages of at most this size.
+    pub fn new(settings: &StreamSettings, message_bytes_max: usize) -> Self {
+        let writer = match &settings.topic_configs {
+            configs if configs.has_inflow() => Writer::Inflow,
+            configs if configs.is_mirror() => Writer::Mirror,
+            _ => Writer::Client,
+        };
+        let has_concurrency_control = settings.optimistic_concurrency_control;
+        Self { writer, has_concurrency_control, message_bytes_max, kafka: KafkaLimits::of(settings) }
+    }
+
+    /// The policy after a change of the settings.
+    #[must_use]
+    pub fn with_settings(&self, settings: &StreamSettings) -> Self {
+        Self::new(settings, self.message_bytes_max)
+    }
+
+    /// Whether a message is stored only at the offset that its writer names.
+    pub fn expects_offsets(&self) -> bool {
+        self.has_concurrency_control || self.writer != Writer::Client
+    }
+
+    /// Checks who writes, and how. This is cheap, so a server also asks before it hands a message to other streams.
+    ///
+    /// # Errors
+    /// When the partition takes nothing from this writer, or nothing without an acknowledgement.
+    pub fn admits(&self, writer: Writer, ack_policy: AckPolicy, partition: PartitionId) -> Result<(), PublishError> {
+        self.admits_writer(writer, partition)?;
+        if self.expects_offsets() && ack_policy == AckPolicy::None {
+            return Err(PublishError::AckPolicyRequired);
+        }
+        Ok(())
+    }
+
+    /// The partition asks this in the turn that stores a message, because the writer may have changed meanwhile.
+    pub(crate) fn admits_writer(&self, writer: Writer, partition: PartitionId) -> Result<(), PublishError> {
+        if writer == self.writer { Ok(()) } else { Err(PublishError::Readonly { partition }) }
+    }
+
+    /// Checks messages that were published one by one. `payload_bytes` is the size of them all.
+    pub(super) fn check_publish(&self, request: &Publish, payload_bytes: usize) -> Result<(), PublishError> {
+        check_stamp(request.stamp, request.ack_policy)?;
+        match &request.rest {
+            None => self.check_message(&request.message, payload_bytes),
+            Some(_) if payload_bytes > ATOMIC_BYTES_MAX => {
+                Err(PublishError::TooLarge { bytes: payload_bytes, limit: ATOMIC_BYTES_MAX })
+            }
+            Some(_) => request.messages().try_for_each(|message| self.check_message(message, message.payload_bytes())),
+        }
+    }
+
+    pub(super) fn check_message(&self, message: &Message, payload_bytes: usize) -> Result<(), PublishError> {
+        if payload_bytes > self.message_bytes_max {
+            return Err(PublishError::TooLarge { bytes: payload_bytes, limit: self.message_bytes_max });
+        }
+        let headers = message.headers.len();
+        if headers > HEADER_COUNT_MAX {
+            return Err(PublishError::TooManyHeaders { headers, limit: HEADER_COUNT_MAX });
+        }
+        time_to_live(message.header_pairs())?;
+        message_id(message.header_pairs())?;
+        Ok(())
+    }
+
+    /// Checks a batch that a client has encoded in the log's own format.
+    ///
+    /// # Errors
+    /// See [`EncodedBatchError`].
+    pub fn check_batch(
+        &self,
+        batch: Vec<u8>,
+        expected_offset: Option<Offset>,
+    ) -> Result<CheckedBatch, EncodedBatchError> {
+        let rules = EncodedBatchRules {
+            message_bytes_max: self.message_bytes_max,
+            headers_max: HEADER_COUNT_MAX,
+            reserved_headers: &[SUBJECT_HEADER, REPLY_HEADER],
+        };
+        Ok(CheckedBatch { encoded: EncodedBatch::check(batch, &rules)?, writer: Writer::Client, expected_offset })
+    }
+
+    /// Checks a batch from a backup or an import. Its source has accepted it, whatever the rules of this stream are.
+    ///
+    /// # Errors
+    /// When the batch is malformed.
+    pub fn check_inflow(batch: &Batch) -> Result<CheckedBatch, EncodedBatchError> {
+        let expected_offset = Some(batch.header().base_offset);
+        Ok(CheckedBatch { encoded: EncodedBatch::copy_of(batch.bytes())?, writer: Writer::Inflow, expected_offset })
+    }
+}
+
+pub(super) fn check_stamp(stamp: Option<Stamp>, ack_policy: AckPolicy) -> Result<(), PublishError> {
+    if stamp.is_some() && ack_policy != AckPolicy::All { Err(PublishError::StampNeedsAll) } else { Ok(()) }
+}

@@ -1,0 +1,151 @@
+//! What a stream accepts in Kafka's format. Its topic configs decide, as they do in Kafka.
+
+use liftbridge_commitlog::kafka::{KafkaBatch, KafkaBatchError};
+use liftbridge_commitlog::{EncodedBatch, KafkaRules};
+use liftbridge_types::{Codec, MESSAGE_BYTES_LIMIT, Offset, StreamSettings};
+use thiserror::Error;
+
+use super::{CheckedBatch, StreamPolicy, Writer};
+
+/// The topic configs that limit batches, and their defaults.
+#[allow(missing_docs, reason = "Kafka's manual explains them")]
+pub mod topic_config {
+    pub const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+    pub const BATCH_BYTES_DEFAULT: usize = 1_048_588;
+    pub const DECOMPRESSED_BYTES_MAX: &str = "max.decompressed.message.bytes";
+    pub const AFTER_MAX: &str = "message.timestamp.after.max.ms";
+    pub const AFTER_MAX_DEFAULT: i64 = 3_600_000;
+    pub const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
+    /// Kafka 3 has it in place of the limits before and after.
+    pub const DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
+    pub const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+    pub const LOG_APPEND_TIME: &str = "LogAppendTime";
+}
+
+/// Kafka limits only the compressed size of a record. Here a record may expand to what gRPC clients can read, which
+/// take 4 MiB by default. A larger one would stop them for good, so its topic has to allow it.
+pub(super) const EXPANDED_BYTES_MAX: usize = 4_000_000;
+/// The most records that a refusal names.
+const OFFENCES_MAX: usize = 1000;
+
+/// Why a stream does not take a batch in Kafka's format.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum KafkaRefusal {
+    /// The stream takes nothing from this writer.
+    #[error("{0}")]
+    Writer(&'static str),
+    /// The batch is too large as it was sent.
+    #[error("the batch has {bytes} bytes, and `max.message.bytes` is {limit}")]
+    BatchTooLarge {
+        /// Its size.
+        bytes: usize,
+        /// The limit.
+        limit: usize,
+    },
+    /// A record of a compressed batch exceeds the limit of its topic.
+    #[error("{0}: see `max.decompressed.message.bytes`")]
+    Expanded(KafkaBatchError),
+    /// The batch or a record is wrong.
+    #[error("{first}")]
+    Records {
+        /// The first fault.
+        first: KafkaBatchError,
+        /// The records that lack a key or have a wrong time.
+        offences: Vec<KafkaBatchError>,
+    },
+}
+
+/// The topic configs as numbers. Times are milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct KafkaLimits {
+    batch_bytes_max: Option<usize>,
+    decompressed_bytes_max: Option<usize>,
+    before_max: Option<i64>,
+    after_max: i64,
+    has_append_time: bool,
+    needs_keys: bool,
+}
+
+impl KafkaLimits {
+    pub(super) fn of(settings: &StreamSettings) -> Self {
+        use topic_config as config;
+        let configs = &settings.topic_configs;
+        let time_limit = |name| configs.get(name).or(configs.get(config::DIFFERENCE_MAX));
+        Self {
+            batch_bytes_max: configs.get(config::MAX_MESSAGE_BYTES),
+            decompressed_bytes_max: configs.get(config::DECOMPRESSED_BYTES_MAX),
+            before_max: time_limit(config::BEFORE_MAX),
+            after_max: time_limit(config::AFTER_MAX).unwrap_or(config::AFTER_MAX_DEFAULT),
+            has_append_time: configs
+                .get::<String>(config::TIMESTAMP_TYPE)
+                .is_some_and(|it| it == config::LOG_APPEND_TIME),
+            needs_keys: settings.compact_enabled,
+        }
+    }
+}
+
+impl StreamPolicy {
+    /// Checks a batch in Kafka's format. `now` is in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// See [`KafkaRefusal`].
+    pub fn check_kafka(&self, batch: &KafkaBatch, writer: Writer, now: i64) -> Result<CheckedBatch, KafkaRefusal> {
+        self.refusal_of(writer).map_or(Ok(()), |text| Err(KafkaRefusal::Writer(text)))?;
+        let limit = self.kafka.batch_bytes_max.unwrap_or(topic_config::BATCH_BYTES_DEFAULT);
+        if writer == Writer::Client && batch.wire_bytes() > limit {
+            return Err(KafkaRefusal::BatchTooLarge { bytes: batch.wire_bytes(), limit });
+        }
+        let rules = self.kafka_rules(batch.head().codec, now);
+        let encoded = EncodedBatch::of_kafka(batch, &rules).map_err(|first| match first {
+            KafkaBatchError::TooLarge { limit, .. } if Some(limit) == self.kafka.decompressed_bytes_max => {
+                KafkaRefusal::Expanded(first)
+            }
+            _ => {
+                let offences = first.record_index().map(|_| rules.offences(batch, OFFENCES_MAX)).unwrap_or_default();
+                KafkaRefusal::Records { first, offences }
+            }
+        })?;
+        let expected_offset = rules.is_copy.then(|| Offset::new(batch.base_offset.cast_unsigned()));
+        Ok(CheckedBatch { encoded, writer, expected_offset })
+    }
+
+    /// The rules for the records of a batch with this codec.
+    pub fn kafka_rules(&self, codec: Codec, now: i64) -> KafkaRules {
+        if self.writer != Writer::Client {
+            // The source has accepted a copy, whatever the rules of this topic are.
+            let times = i64::MIN..=i64::MAX;
+            let message_bytes_max = MESSAGE_BYTES_LIMIT;
+            return KafkaRules { message_bytes_max, needs_keys: false, times, append_time: None, is_copy: true };
+        }
+        let limits = &self.kafka;
+        // As in Kafka, the limit of a topic wins over that of the server.
+        let plain_max = limits.batch_bytes_max.unwrap_or(0).min(MESSAGE_BYTES_LIMIT).max(self.message_bytes_max);
+        let message_bytes_max = match limits.decompressed_bytes_max {
+            _ if codec == Codec::None => plain_max,
+            Some(own) => own.min(MESSAGE_BYTES_LIMIT),
+            None => plain_max.max(EXPANDED_BYTES_MAX),
+        };
+        let first = limits.before_max.map_or(i64::MIN, |before| now.saturating_sub(before));
+        KafkaRules {
+            message_bytes_max,
+            needs_keys: limits.needs_keys,
+            times: first..=now.saturating_add(limits.after_max),
+            append_time: limits.has_append_time.then_some(now),
+            is_copy: false,
+        }
+    }
+
+    pub(super) fn refusal_of(&self, writer: Writer) -> Option<&'static str> {
+        match (self.writer, writer) {
+            (Writer::Inflow, _) => Some("the topic is read-only: it is a mount, or is being restored or imported"),
+            (Writer::Mirror, Writer::Mirror) => None,
+            (Writer::Mirror, _) => {
+                Some("the topic is a mirror: end that with `liftbridge-admin bridge --finish` before producing to it")
+            }
+            (Writer::Client, Writer::Client) => self
+                .has_concurrency_control
+                .then_some("the stream has optimistic concurrency control, which Kafka's producers cannot use"),
+            (Writer::Client, _) => Some("the topic is no mirror any more"),
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! The wire form of each call between servers.
+
+use std::time::Duration;
+
+use liftbridge_auth::Owner;
+use liftbridge_broker::calls::{
+    AskCommitted, AskExtent, AskGroupStreams, AskReport, AskStanding, ForKeeper, ForLeader, PeerCall, Propose,
+};
+use liftbridge_broker::{
+    AccessStanding, Command, FetchCursor, FetchError, Heartbeat, HeartbeatAnswer, KafkaGroupsError, KafkaOffsetChanges,
+    PositionCorrection, ProposeAnswer, SetCursor, UnreadPartitions,
+};
+use liftbridge_proto::v1;
+use liftbridge_types::{BrokerId, GroupId, PartitionId, StreamId};
+
+use crate::convert::{self, Malformed};
+
+/// Gives `$with` the table of calls: the name in `Call` and `Answer`, the RPC, and the type of the call.
+macro_rules! rpcs {
+    ($with:ident) => {
+        $with! {
+            Propose propose: Propose;
+            Heartbeat heartbeat: Heartbeat;
+            Extent log_end: AskExtent;
+            CorrectPosition correct_position: PositionCorrection;
+            SetCursor set_cursor: ForKeeper<SetCursor>;
+            FetchCursor fetch_cursor: ForKeeper<FetchCursor>;
+            Fetch fetch: ForLeader;
+            Unread tell_unread: UnreadPartitions;
+            Standing fetch_access_standing: AskStanding;
+            Report report: AskReport;
+            Committed fetch_committed: AskCommitted;
+            GroupStreams fetch_group_streams: AskGroupStreams;
+            KafkaOffsets change_kafka_offsets: KafkaOffsetChanges;
+        }
+    };
+}
+pub(crate) use rpcs;
+
+/// The calling server measures the time of a call, so the called one has no use for its patience.
+const NO_PATIENCE: Duration = Duration::ZERO;
+
+/// Whose part of a connection's calls a call takes. Clients cannot take the part of the cluster.
+pub(crate) enum Share<'a, A> {
+    Cluster,
+    /// It waits for its turn among the calls for clients.
+    Clients,
+    /// A read, which may last. If its owner has too many, the function makes the answer.
+    Reads(Option<&'a Owner>, fn(&liftbridge_pool::Full) -> A),
+}
+
+/// A call as protobuf.
+pub(crate) trait WireCall: PeerCall + Sync {
+    type Request;
+    type Response;
+
+    /// Whether the call ends when the called server begins to stop. Other calls are short, and get their answer.
+    const IS_LONG: bool = false;
+
+    fn to_wire(self) -> Self::Request;
+    fn from_wire(from: &BrokerId, wire: Self::Request) -> Result<Self, Malformed>;
+    fn wire_answer(answer: Self::Answer) -> Self::Response;
+    fn answer(wire: Self::Response) -> Result<Self::Answer, Malformed>;
+
+    fn share(&self) -> Share<'_, Self::Answer> {
+        Share::Cluster
+    }
+
+    /// The answer of a server that has no broker, or does not understand the call. Without one the caller does not
+    /// learn that nothing was done.
+    fn not_done(_malformed: Option<Malformed>) -> Option<Self::Answer> {
+        None
+    }
+
+    /// The answer that stands for a server whose release lacks the call.
+    fn of_older_server() -> Option<Self::Answer> {
+        None
+    }
+}
+
+/// The messages of a call, and four conversions: call and answer to the wire, then both from the wire.
+macro_rules! wire {
+    ($request:ident -> $response:ident;
+        |$call:pat_param| $to_wire:expr; |$answer:pat_param| $wire_answer:expr;
+        |$from:pat_param, $wire:pat_param| $from_wire:expr; |$answered:pat_param| $read_answer:expr;
+    ) => {
+        type Request = v1::$request;
+        type Response = v1::$response;
+
+        fn to_wire(self) -> v1::$request {
+            let $call = self;
+            $to_wire
+        }
+
+        fn wire_answer($answer: Self::Answer) -> v1::$response {
+            $wire_answer
+        }
+
+        fn from_wire($from: &BrokerId, $wire: v1::$request) -> Result<Self, Malformed> {
+            $from_wire
+        }
+
+        fn answer($answered: v1::$response) -> Result<Self::Answer, Malformed> {
+            $read_answer
+        }
+    };
+}
+
+impl WireCall for Propose {
+    wire! { ProposeRequest -> ProposeAnswer;
+        |call| v1::ProposeRequest { command: call.command.encode().into() };
+        |answer| convert::wire_propose_answer(answer);
+        |_, wire| match Command::decode(&wire.command) {
+            Ok(command) => Ok(Self { command, patience: NO_PATIENCE }),
+            Err(_) => Err(Malformed { field: "command" }),
+        };
+        |wire| Ok(convert::propose_answer(wire));
+    }
+
+    fn not_done(malformed: Option<Malformed>) -> Option<ProposeAnswer> {
+        let refused =
+            |it| ProposeAnswer::Refused { reason: format!("the controller may be of an older release: {it}") };
+        Some(malformed.map_or(ProposeAnswer::NotController, refused))
+    }
+}
+
+impl WireCall for Heartbeat {
+    wire! { HeartbeatRequest -> HeartbeatAnswer;
+        |beat| convert::wire_heartbeat(&beat);
+        |answer| convert::wire_heartbeat_answer(answer);
+        |from, wire| convert::heartbeat(from, &wire);
+        |wire| convert::heartbeat_answer(&wire);
+    }
+
+    fn not_done(_: Option<Malformed>) -> Option<HeartbeatAnswer> {
+        Some(HeartbeatAnswer::NotController)
+    }
+}
+
+impl WireCall for AskExtent {
+    wire! { LogEndRequest -> LogEndAnswer;
+        |Self { stream, partition, group }| {
+            let group = group.map(|group| group.as_str().to_owned()).unwrap_or_default();
+            v1::LogEndRequest { stream_id: stream.get(), partition: partition.get(), group }
+        };
+        |extent| convert::wire_extent(extent.as_ref());
+        |_, wire| {
+            let partition = PartitionId::new(wire.partition).ok_or(Malformed { field: "partition" })?;
+            Ok(Self { stream: StreamId::new(wire.stream_id), partition, group: GroupId::new(&wire.group).ok() })
+        };
+        |wire| Ok(convert::extent(&wire));
+    }
+}
+
+impl WireCall for PositionCorrection {
+    wire! { CorrectPositionRequest -> CorrectPositionAnswer;
+        |correction| convert::wire_position_correction(&correction);
+        |position| convert::wire_stored_position(position);
+        |_, wire| convert::position_correction(&wire);
+        |wire| Ok(convert::stored_position(&wire));
+    }
+}
+
+impl WireCall for ForKeeper<SetCursor> {
+    wire! { ForwardedSetCursor -> SetCursorAnswer;
+        |call| convert::wire_set_cursor(call.request, call.known);
+        |outcome| convert::wire_set_cursor_answer(outcome);
+        |_, wire| convert::set_cursor(wire).map(|(request, known)| Self { request, known, patience: NO_PATIENCE });
+        |wire| convert::set_cursor_answer(wire);
+    }
+
+    fn share(&self) -> Share<'_, Self::Answer> {
+        Share::Clients
+    }
+}
+
+impl WireCall for ForKeeper<FetchCursor> {
+    wire! { ForwardedFetchCursor -> FetchCursorAnswer;
+        |call| convert::wire_fetch_cursor(call.request, call.known);
+        |outcome| convert::wire_fetch_cursor_answer(outcome);
+        |_, wire| convert::fetch_cursor(wire).map(|(request, known)| Self { request, known, patience: NO_PATIENCE });
+        |wire| convert::fetch_cursor_answer(wire);
+    }
+
+    fn share(&self) -> Share<'_, Self::Answer> {
+        Share::Clients
+    }
+}
+
+impl WireCall for ForLeader {
+    const IS_LONG: bool = true;
+
+    wire! { FetchRequest -> FetchAnswer;
+        |call| convert::wire_fetch(&call.fetch);
+        |answer| convert::wire_fetch_answer(answer);
+        |_, wire| convert::fetch(&wire).map(|fetch| Self { fetch, owner: None, patience: NO_PATIENCE });
+        |wire| Ok(convert::fetch_answer(wire));
+    }
+
+    fn share(&self) -> Share<'_, Self::Answer> {
+        Share::Reads(self.owner.as_ref(), |full| Err(FetchError::unavailable(full)))
+    }
+}
+
+impl WireCall for UnreadPartitions {
+    wire! { UnreadPartitions -> UnreadAnswer;
+        |unread| convert::wire_unread(&unread);
+        |()| v1::UnreadAnswer {};
+        |_, wire| convert::unread(&wire);
+        |_| Ok(());
+    }
+}
+
+impl WireCall for AskStanding {
+    wire! { AccessStandingRequest -> AccessStanding;
+        |Self { version_min }| v1::AccessStandingRequest { version_min };
+        |AccessStanding { version, policy_file, audit_trouble }| {
+            v1::AccessStanding { version, policy_file, audit_trouble }
+        };
+        |_, wire| Ok(Self { version_min: wire.version_min });
+        |v1::AccessStanding { version, policy_file, audit_trouble }| {
+            Ok(AccessStanding { version, policy_file, audit_trouble })
+        };
+    }
+}
+
+impl WireCall for AskReport {
+    wire! { ReportRequest -> ServerReport;
+        |Self { with_use }| v1::ReportRequest { with_use };
+        |report| report.map(convert::wire_report).unwrap_or_default();
+        |_, wire| Ok(Self { with_use: wire.with_use });
+        |wire| Ok(Some(convert::report(wire)));
+    }
+
+    fn of_older_server() -> Option<Self::Answer> {
+        Some(None)
+    }
+}
+
+impl WireCall for AskCommitted {
+    wire! { CommittedRequest -> CommittedAnswer;
+        |Self(asked)| v1::CommittedRequest { partitions: asked.into_iter().map(convert::wire_asked).collect() };
+        |ranges| convert::wire_committed(ranges);
+        |_, wire| Ok(Self(wire.partitions.into_iter().filter_map(convert::asked).collect()));
+        |wire| Ok(convert::committed(wire));
+    }
+}
+
+impl WireCall for AskGroupStreams {
+    wire! { GroupStreamsRequest -> GroupStreamsAnswer;
+        |_| v1::GroupStreamsRequest {};
+        |streams| convert::wire_group_streams(streams);
+        |_, _| Ok(Self);
+        |wire| Ok(convert::group_streams(wire));
+    }
+
+    fn of_older_server() -> Option<Self::Answer> {
+        Some(Vec::new())
+    }
+}
+
+impl WireCall for KafkaOffsetChanges {
+    wire! { KafkaOffsetChanges -> KafkaOffsetChangesAnswer;
+        |changes| convert::wire_offset_changes(changes);
+        |changed| convert::wire_offsets_changed(changed);
+        |_, wire| Ok(convert::offset_changes(wire));
+        |wire| Ok(convert::offsets_changed(wire));
+    }
+
+    fn of_older_server() -> Option<Self::Answer> {
+        Some(Err(KafkaGroupsError::OldCoordinator))
+    }
+}

@@ -103,6 +103,11 @@ const LAYERS: &[Layer] = &[
         never: &["tonic", "prost", "axum", "raft"],
     },
     Layer {
+        name: "liftbridge-log-tools",
+        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-commitlog"]),
+        never: &["tokio", "tonic", "raft", "clap"],
+    },
+    Layer {
         name: "liftbridge-go-directory",
         may_use: MayUse::Only(&["liftbridge-types", "liftbridge-commitlog"]),
         never: &["tokio", "tonic", "raft"],
@@ -301,6 +306,8 @@ const LAYERS: &[Layer] = &[
             "liftbridge-auth",
             "liftbridge-audit",
             "liftbridge-kafka-bridge",
+            "liftbridge-log-tools",
+            "liftbridge-policy-file",
             // `publish` reads CSV as the HTTP API does.
             "liftbridge-ingest-formats",
             // An import can write an archive without a server.

@@ -9,7 +9,7 @@ use liftbridge_client::{
     MoveReplicasError, Offset, PartitionInfoError, PartitionName, PreferLeaderError, PublishError, Reason,
     RemoveMemberError, RouteError, SubscribeError, TrimError,
 };
-use liftbridge_commitlog::{AppendError, DirectoryLockError, KeyFileError, LogError, OpenError, ReadError};
+use liftbridge_log_tools::ToolError;
 use thiserror::Error;
 
 use crate::output::printable;
@@ -30,6 +30,7 @@ const EXIT_UNREACHABLE: u8 = 3;
 
 const READONLY_ADVICE: &str = "`liftbridge-admin streams set-readonly STREAM --off` makes it writable, unless it is a \
                                mount, an import or a restore: `partitions explain STREAM 0` says so";
+const KEY_ADVICE: &str = "--key-file names the file with the master keys; --stored-as says where a copy was made";
 
 /// Every error of a command.
 #[derive(Debug, Error)]
@@ -142,19 +143,7 @@ pub(crate) enum Failure {
     #[error("{place}: {reason}")]
     BadInput { place: String, reason: String },
     #[error(transparent)]
-    Log(#[from] LogError),
-    #[error(transparent)]
-    OpenLog(#[from] OpenError),
-    #[error(transparent)]
-    ReadLog(#[from] ReadError),
-    #[error(transparent)]
-    WriteLog(#[from] AppendError),
-    #[error(transparent)]
-    LogKeys(#[from] KeyFileError),
-    #[error(transparent)]
-    Lock(#[from] DirectoryLockError),
-    #[error("`{}` holds no log files; name the directory of one partition, such as DATA/streams/7-orders/0", path.display())]
-    NoLogFiles { path: PathBuf },
+    LogTool(#[from] ToolError),
     #[error("`{}` is damaged, in {ranges} places", path.display())]
     Damaged { path: PathBuf, ranges: usize },
     #[error("messages of `{}` cannot be read", path.display())]
@@ -297,10 +286,9 @@ impl Failure {
                 Some("this command does that by itself")
             }
             Self::NotAcknowledged { first, .. } => publish_advice(first),
-            Self::LogKeys(KeyFileError::Key { .. }) | Self::OpenLog(OpenError::Key(_)) | Self::Locked { .. } => {
-                Some("--key-file names the file with the master keys; --stored-as says where a copy was made")
-            }
-            Self::Lock(DirectoryLockError::InUse { .. }) => Some("stop the server first"),
+            Self::LogTool(error) if error.lacks_key() => Some(KEY_ADVICE),
+            Self::Locked { .. } => Some(KEY_ADVICE),
+            Self::LogTool(error) if error.is_in_use() => Some("stop the server first"),
             Self::Lost { .. } => Some(
                 "a server gets them from the other replicas when it is started; only where there are none, --write makes readers pass them",
             ),

@@ -1,6 +1,6 @@
 //! The Liftbridge command line, as a library for the programs `liftbridge-admin` and `liftbridge`. It contains the
 //! arguments, the output and the exit codes. It talks to clusters through `liftbridge-client` and reads data
-//! directories through `liftbridge-commitlog`.
+//! directories through `liftbridge-log-tools`.
 
 // `output` escapes what these macros would print unchanged.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
@@ -10,7 +10,6 @@ mod commands;
 mod confirmation;
 mod connection;
 mod credentials;
-mod exported_csv;
 mod failure;
 mod message_columns;
 mod message_view;

@@ -5,8 +5,9 @@ use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use liftbridge_client::{AckPolicy, Offset, PartitionId, Start, Stop, Timestamp};
+pub(crate) use liftbridge_ingest_formats::time_text;
 pub(crate) use liftbridge_types::parse_size as size;
-use liftbridge_types::{InvalidDuration, InvalidSize, InvalidTime, TimeText, WrittenTime, parse_duration, parse_time};
+use liftbridge_types::{InvalidDuration, InvalidSize, InvalidTime, WrittenTime, parse_duration, parse_time};
 
 use crate::output::printable;
 
@@ -150,14 +151,6 @@ pub(crate) fn timestamp(text: &str) -> Result<Timestamp, InvalidTime> {
 pub(crate) fn now() -> Timestamp {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp::from_nanos(i64::try_from(since_epoch.as_nanos()).unwrap_or(i64::MAX))
-}
-
-/// A time in RFC 3339, to the nanosecond. For times before 1970, the plain number of nanoseconds.
-pub(crate) fn time_text(time: Timestamp) -> String {
-    if time < Timestamp::EPOCH {
-        return time.to_string();
-    }
-    String::from_utf8_lossy(TimeText::from(time).as_bytes()).into_owned()
 }
 
 #[cfg(test)]

@@ -29,6 +29,8 @@ pub enum GoError {
     NoCheckpoint(PathBuf),
     #[error("offset {offset} in `{}` cannot be stored: {reason}", path.display())]
     Unfit { path: PathBuf, offset: u64, reason: String },
+    #[error("stream `{stream}`: {reason}; leave it out with --streams")]
+    UnfitStream { stream: String, reason: String },
 }
 
 impl GoError {

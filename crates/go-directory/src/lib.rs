@@ -2,6 +2,7 @@
 //!
 //! [`GoCluster::open`] finds the streams and their settings. [`GoCluster::partition`] chooses the best copy of a
 //! partition, and [`GoPartition::batches`] turns its messages into batches with the same offsets and times.
+//! A [`Source`] does both for all partitions of a stream.
 
 mod bolt;
 mod cluster;
@@ -11,6 +12,7 @@ mod log_file;
 mod metadata;
 mod partition;
 mod raft_log;
+mod source;
 #[cfg(test)]
 mod tests;
 
@@ -18,3 +20,4 @@ pub use cluster::{GoCluster, GoCursor, GoStream};
 pub use encryption::GoKey;
 pub use error::GoError;
 pub use partition::{Batches, GoPartition, Reading, Tally};
+pub use source::Source;

@@ -1,7 +1,8 @@
 //! Turns the bytes of a request into messages: CSV, InfluxDB line protocol, MessagePack, JSON and plain bytes.
 //!
 //! The crate is synchronous, and knows neither HTTP nor the broker. The caller pushes pieces of any size into a
-//! [`Parser`] and takes rows out. The rows do not depend on where the pieces end.
+//! [`Parser`] and takes rows out. The rows do not depend on where the pieces end. [`Lines`] and [`CsvFile`] read
+//! from a file or a pipe instead.
 //!
 //! - No value changes. Text that is not certainly a number stays text, and digits are copied, not computed.
 //! - A row that cannot be kept is a [`BadRow`], which names the place and the reason.
@@ -22,6 +23,7 @@
 mod bad_row;
 mod csv;
 mod decompress;
+mod file;
 mod format;
 mod json;
 mod json_message;
@@ -41,6 +43,9 @@ mod text_decoder;
 pub use bad_row::{BadRow, Place, Reach};
 pub use csv::{Cells, ColumnType, ColumnTypes, CsvOptions, HeaderRow, OptionNames, Quotes};
 pub use decompress::{ContentEncoding, DecompressError, Decompressor};
+pub use file::{
+    CsvFile, CsvReading, ExportedMessage, FileError, FileMessage, LINE_BYTES_MAX, Lines, Notice, time_text,
+};
 pub use format::Format;
 pub use json::JsonOptions;
 pub use json_message::JsonMessage;

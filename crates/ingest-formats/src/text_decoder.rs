@@ -11,7 +11,7 @@ const UTF_32_MARK: &[u8] = b"\xff\xfe\0\0";
 
 /// A character set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Charset(&'static Encoding);
+pub struct Charset(pub(crate) &'static Encoding);
 
 impl Charset {
     /// The character set with this label, such as `windows-1252`. Labels are those that browsers know.
@@ -88,11 +88,20 @@ fn convert(decoder: &mut Decoder, mut piece: &[u8], is_last: bool, text: &mut Ve
     }
 }
 
-/// Why a body that begins like this is not text. It recognizes the files that senders often take for text.
+/// Why a body that begins like this is not text.
 pub(crate) fn why_no_text(start: &[u8]) -> Option<&'static str> {
+    match start {
+        [0x1f, 0x8b, ..] => Some("the body is compressed: send `Content-Encoding: gzip`"),
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => Some("the body is compressed: send `Content-Encoding: zstd`"),
+        _ => why_file_is_no_text(start),
+    }
+}
+
+/// Why a file that begins like this is not text. It recognizes the files that people often take for text.
+pub(crate) fn why_file_is_no_text(start: &[u8]) -> Option<&'static str> {
     const KINDS: [(&[u8], &str); 5] = [
-        (b"\x1f\x8b", "the body is compressed: send `Content-Encoding: gzip`"),
-        (b"\x28\xb5\x2f\xfd", "the body is compressed: send `Content-Encoding: zstd`"),
+        (b"\x1f\x8b", "this is compressed: unpack it first, as with gunzip"),
+        (b"\x28\xb5\x2f\xfd", "this is compressed: unpack it first, as with unzstd"),
         (b"PK\x03\x04", "this is a workbook or an archive: save the sheet as CSV, or unpack the file first"),
         (b"\xd0\xcf\x11\xe0", "this is a workbook: save the sheet as CSV first"),
         (UTF_32_MARK, "this is UTF-32: save it as UTF-8 first"),

@@ -3,6 +3,7 @@
 use crate::model::Model;
 use crate::patterns::{Function, Patterns};
 use crate::source::{PolicyFileError, Source, shown};
+use crate::syntax::{self, BadQuote, Field};
 
 const WARNINGS_MAX: usize = 100;
 
@@ -73,48 +74,28 @@ impl Lines {
     }
 }
 
-/// Splits a line as Go's CSV reader does, but without the spaces before commas. There is at least one field.
-fn fields(line: &str, warnings: &mut Vec<String>) -> Result<Vec<String>, String> {
-    let mut fields = Vec::new();
-    let mut rest = line;
-    loop {
-        let (field, after) = match rest.strip_prefix('"') {
-            Some(inner) => quoted(inner).ok_or("a field has no closing quote")?,
-            None => {
-                let (raw, after) = rest.split_at(rest.find(',').unwrap_or(rest.len()));
-                if raw.contains('"') {
-                    return Err("a field contains a quote: put the field in quotes, and double that quote".to_owned());
-                }
-                let field = raw.trim_end();
-                if field != raw {
-                    warnings.push(format!(
-                        "the space after `{}` is ignored; the Go server kept it and never matched this line",
-                        shown(field)
-                    ));
-                }
-                (field.to_owned(), after)
+/// The fields of a line, without the spaces before commas. There is at least one.
+fn fields(line: &str, warnings: &mut Vec<String>) -> Result<Vec<String>, &'static str> {
+    let text = |field| match field {
+        Ok(Field::Plain(raw)) => {
+            let field = raw.trim_end();
+            if field != raw {
+                warnings.push(format!(
+                    "the space after `{}` is ignored; the Go server kept it and never matched this line",
+                    shown(field)
+                ));
             }
-        };
-        if field != field.trim() {
-            warnings.push(format!("the spaces within the quotes are part of the name `{}`", shown(&field)));
+            Ok(field.to_owned())
         }
-        fields.push(field);
-        match after.strip_prefix(',') {
-            Some(next) => rest = next.trim_start(),
-            None if after.is_empty() => return Ok(fields),
-            None => return Err("a comma must follow the closing quote of a field".to_owned()),
+        Ok(Field::Quoted(field)) => {
+            if field != field.trim() {
+                warnings.push(format!("the spaces within the quotes are part of the name `{}`", shown(&field)));
+            }
+            Ok(field)
         }
-    }
-}
-
-/// The text up to the closing quote, and what follows the quote.
-fn quoted(mut rest: &str) -> Option<(String, &str)> {
-    let mut field = String::new();
-    loop {
-        let (text, after) = rest.split_once('"')?;
-        field += text;
-        let Some(more) = after.strip_prefix('"') else { return Some((field, after)) };
-        field.push('"');
-        rest = more;
-    }
+        Err(BadQuote::Unclosed) => Err("a field has no closing quote"),
+        Err(BadQuote::InPlainField) => Err("a field contains a quote: put the field in quotes, and double that quote"),
+        Err(BadQuote::BeforeText) => Err("a comma must follow the closing quote of a field"),
+    };
+    syntax::fields(line).map(text).collect()
 }

@@ -7,6 +7,7 @@ use casbin::{DefaultModel, Model as _};
 use crate::matcher::Matcher;
 use crate::patterns::Patterns;
 use crate::source::{PolicyFileError, Source, shown};
+use crate::syntax::{continued, without_comment};
 
 const SECTIONS: [(&str, char); 5] = [
     ("request_definition", 'r'),
@@ -90,7 +91,7 @@ impl Model {
 fn entries(source: &Source) -> Result<BTreeMap<String, (usize, String)>, PolicyFileError> {
     let mut entries = BTreeMap::new();
     let mut letter = None;
-    let mut lines = source.lines().map(|(number, line)| (number, line.split(['#', ';']).next().unwrap_or("").trim()));
+    let mut lines = source.lines().map(|(number, line)| (number, without_comment(line)));
     while let Some((number, line)) = lines.next() {
         if line.is_empty() {
             continue;
@@ -100,12 +101,7 @@ fn entries(source: &Source) -> Result<BTreeMap<String, (usize, String)>, PolicyF
             letter = Some(SECTIONS.iter().find(|(section, _)| *section == name).ok_or_else(unknown)?.1);
             continue;
         }
-        let mut whole = line.to_owned();
-        while whole.ends_with('\\') {
-            whole.pop();
-            whole.push(' ');
-            whole += lines.next().map_or("", |(_, line)| line);
-        }
+        let whole = continued(line, " ", &mut lines);
         let is_key = |key: &str| {
             letter.and_then(|letter| key.strip_prefix(letter)).is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()))
         };

@@ -2,19 +2,18 @@
 
 mod into_archive;
 mod into_cluster;
-mod source;
 
 use std::path::PathBuf;
 
-use liftbridge_go_directory::{GoCluster, GoCursor, GoKey, GoPartition, Tally};
+use liftbridge_go_directory::{GoCluster, GoCursor, GoKey, GoPartition, Reading, Source, Tally};
 use liftbridge_types::{Offset, matches_name};
 use serde::Serialize;
 
-use super::log::KEY_VARIABLE;
+use super::log::key_in_environment;
 use crate::arguments::ConnectionArguments;
 use crate::failure::Failure;
 use crate::output::{Output, printable, table};
-use source::Source;
+use crate::values;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ImportArguments {
@@ -66,8 +65,7 @@ pub(crate) async fn run(
     connection: &ConnectionArguments,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let key_bytes =
-        std::env::var_os(KEY_VARIABLE).filter(|key| !key.is_empty()).map(std::ffi::OsString::into_encoded_bytes);
+    let key_bytes = key_in_environment();
     let key = key_bytes.as_deref().map(GoKey::new).transpose()?;
     let cluster = GoCluster::open(&arguments.directories)?;
     if let Some(unused) =
@@ -78,10 +76,12 @@ pub(crate) async fn run(
     let is_wanted =
         |name: &str| arguments.streams.is_empty() || arguments.streams.iter().any(|it| matches_name(it, name));
     let mut report = Report { done: !arguments.dry_run, ..Report::default() };
+    let (is_encrypted, committed_only, now) = (arguments.encrypted, arguments.committed_only, Some(values::now()));
+    let reading = Reading { key, is_encrypted, committed_only, now, ..Reading::default() };
     let wanted = cluster.streams().filter(|stream| is_wanted(&stream.name));
-    let sources = wanted.map(|stream| Source::survey(&cluster, stream, key.as_ref(), arguments, &mut report.notes));
+    let sources = wanted.map(|stream| Source::survey(&cluster, stream, &reading, &mut report.notes));
     let sources = sources.collect::<Result<Vec<_>, _>>()?;
-    let (mut cursors, notes) = cluster.cursors(key.as_ref())?;
+    let (mut cursors, notes) = cluster.cursors(reading.key.as_ref())?;
     cursors.retain(|cursor| has_partition(&sources, cursor));
     report.notes.extend(notes);
     report.cursors = cursors.len();
@@ -95,7 +95,7 @@ pub(crate) async fn run(
 
 fn has_partition(sources: &[Source], cursor: &GoCursor) -> bool {
     let source = sources.binary_search_by_key(&cursor.stream.as_str(), |source| source.name.as_str());
-    source.is_ok_and(|found| usize::try_from(cursor.partition).is_ok_and(|it| it < sources[found].partitions.len()))
+    source.is_ok_and(|found| sources[found].has_partition(cursor.partition))
 }
 
 fn read_only(sources: &[Source], report: &mut Report) -> Result<(), Failure> {

@@ -1,29 +1,23 @@
 //! `log`: commands that read the files of partitions without a server. Only `repair` changes files. The other
 //! commands also work while a server is running, but their output then only describes one moment.
 
-mod directory;
+mod arguments;
 mod dump;
 mod export;
-mod journal;
-mod keys;
-mod moment;
 mod repair;
+mod shown;
 mod stats;
 #[cfg(test)]
-mod testing;
-#[cfg(test)]
 mod tests;
-mod undisturbed;
 mod unread;
 mod verify;
-mod walk;
 
 use clap::Subcommand;
 
 use crate::arguments::ConnectionArguments;
 use crate::failure::Failure;
 use crate::output::Output;
-pub(super) use keys::{KEY_VARIABLE, VARIABLE_KEY_ID};
+pub(super) use arguments::key_in_environment;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {

@@ -2,11 +2,8 @@
 //! sends them and counts the acks.
 
 mod csv_arguments;
-mod csv_records;
 pub(crate) mod delivery;
 mod input;
-mod lines;
-mod saved_text;
 mod unacknowledged;
 
 use std::path::PathBuf;
@@ -16,14 +13,14 @@ use clap::ArgGroup;
 use liftbridge_client::{
     AckPolicy, Client, ClientBuilder, Compression, Outgoing, PartitionId, Partitioner, RoundRobin, StreamSetting,
 };
-use liftbridge_types::message_id;
+use liftbridge_ingest_formats::{Charset, FileMessage};
+use liftbridge_types::{Message, message_id};
 
 use crate::arguments::ConnectionArguments;
 use crate::commands::partitions;
 use crate::commands::publish::csv_arguments::CsvArguments;
 use crate::commands::publish::delivery::Delivery;
-use crate::commands::publish::input::{Entry, Input};
-use crate::commands::publish::saved_text::NamedEncoding;
+use crate::commands::publish::input::Input;
 use crate::commands::publish::unacknowledged::Unacknowledged;
 use crate::failure::Failure;
 use crate::output::{Output, note};
@@ -54,8 +51,8 @@ pub(crate) struct PublishArguments {
     csv: CsvArguments,
     /// Encoding of a file that is neither UTF-8 nor marked as UTF-16, as in windows-1252. Messages are published in
     /// UTF-8.
-    #[arg(long, alias = "charset", conflicts_with = "message", value_name = "NAME")]
-    encoding: Option<NamedEncoding>,
+    #[arg(long, alias = "charset", conflicts_with = "message", value_parser = input::encoding, value_name = "NAME")]
+    encoding: Option<Charset>,
     /// Key of every message.
     #[arg(long)]
     key: Option<String>,
@@ -165,9 +162,9 @@ pub(crate) fn usage(program: &str) -> String {
 impl PublishArguments {
     async fn publish_all(&self, input: &mut Input, delivery: &mut Delivery) -> Result<(), Failure> {
         let turns = RoundRobin::new();
-        while let Some(entry) = input.next().await? {
-            let (value_bytes, line) = (entry.value.len(), entry.line);
-            if !delivery.send_line(self.message_from(entry, &turns), value_bytes, line).await? {
+        while let Some(FileMessage { message, line, .. }) = input.next().await? {
+            let value_bytes = message.value.len();
+            if !delivery.send_line(self.message_from(message, &turns), value_bytes, line).await? {
                 break;
             }
         }
@@ -179,7 +176,7 @@ impl PublishArguments {
         self.csv.id_column.is_some() || message_id(headers) != Ok(None)
     }
 
-    fn message_from(&self, entry: Entry, turns: &RoundRobin) -> Outgoing {
+    fn message_from(&self, entry: Message, turns: &RoundRobin) -> Outgoing {
         let key = entry.key.or_else(|| self.key.clone().map(Into::into));
         let partitioner = match self.partition {
             Some(partition) => Partitioner::Fixed(partition),

@@ -42,7 +42,7 @@ impl Cells {
     }
 
     /// A row of an export, with a cell for each name in its header.
-    pub fn export_row(self, cells: &[&str]) -> String {
+    pub(crate) fn export_row(self, cells: &[&str]) -> String {
         let has_marks = self == Self::Marked && cells.iter().any(|cell| needs_mark(cell));
         self.row_with_quotes(cells, cells.len().checked_sub(MESSAGE_COLUMNS).filter(|_| has_marks))
     }

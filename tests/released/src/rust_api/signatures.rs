@@ -82,7 +82,7 @@ impl Signatures<'_> {
 
     pub(super) fn path(self, path: &Path) -> String {
         let name = self.0.paths.get(&path.id).map_or_else(|| path.path.clone(), |item| short_name(&item.path));
-        name + &self.arguments(path.args.as_deref())
+        name + self.arguments(path.args.as_deref()).as_str()
     }
 
     fn arguments(self, arguments: Option<&GenericArgs>) -> String {
@@ -131,7 +131,7 @@ impl Signatures<'_> {
             GenericParamDefKind::Type { is_synthetic: true, .. } => None,
             GenericParamDefKind::Type { bounds, default, .. } => {
                 let default = default.as_ref().map(|type_| format!(" = {}", self.type_(type_)));
-                Some(bounded(name, &self.bounds(bounds)) + &default.unwrap_or_default())
+                Some(bounded(name, &self.bounds(bounds)) + default.unwrap_or_default().as_str())
             }
             GenericParamDefKind::Lifetime { outlives } => Some(bounded(name, &outlives.join(" + "))),
             GenericParamDefKind::Const { type_, .. } => Some(format!("const {name}: {}", self.type_(type_))),

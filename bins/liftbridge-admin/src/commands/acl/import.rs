@@ -1,19 +1,13 @@
 //! `acl import`: turns Casbin files into rules and roles. No client gets a right that the files do not give it.
 
-mod conversion;
-mod model;
-#[cfg(test)]
-mod tests;
-
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use liftbridge_auth::{CHANGED_RULES_MAX, Member, Rule, Target};
 use liftbridge_client::{Access, AccessChanged};
+use liftbridge_policy_file::{Conversion, ConvertibleModel, Unconverted};
 use serde::Serialize;
 
-use self::conversion::{Conversion, Unconverted};
-use self::model::Model;
 use super::list::{RuleView, rule_table};
 use crate::arguments::ConnectionArguments;
 use crate::commands::changed::{lines, warn_of_servers_behind};
@@ -60,8 +54,9 @@ pub(super) async fn run(
     connection: &ConnectionArguments,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let model = Model::read(&text_of(&arguments.model)?);
-    let model = model.map_err(|reason| Failure::BadInput { place: arguments.model.display().to_string(), reason })?;
+    let model = ConvertibleModel::read(&text_of(&arguments.model)?);
+    let place = arguments.model.display().to_string();
+    let model = model.map_err(|error| Failure::BadInput { place, reason: error.to_string() })?;
     let conversion = Conversion::of(&model, &text_of(&arguments.policy)?);
     let obstacle = conversion.obstacle(arguments.skip_unconverted);
     let changed = match obstacle.is_none() && !arguments.dry_run {
@@ -83,7 +78,7 @@ pub(super) async fn run(
     };
     output.result(&view, || format!("{}\n\n{}", rule_table(&rules), view.text()))?;
     changed.iter().for_each(warn_of_servers_behind);
-    obstacle.map_or(Ok(()), |reason| Err(Failure::NotImported { reason }))
+    obstacle.map_or(Ok(()), |obstacle| Err(Failure::NotImported { reason: obstacle.to_string() }))
 }
 
 impl ImportView<'_> {

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use liftbridge_commitlog::{KeyRing, MasterKey};
-use liftbridge_go_directory::GoCursor;
+use liftbridge_go_directory::{GoCursor, Source};
+use liftbridge_log_tools::VARIABLE_KEY_ID;
 use liftbridge_metadata_raft::{
     ArchiveLocation, Catalogue, CataloguedCursor, CataloguedStream, CreateStream, ReplicaCount,
 };
@@ -13,8 +14,6 @@ use liftbridge_tiered_storage::{Archives, Extension, Packer};
 use liftbridge_types::{ArchivePointer, ArchiveWriter, BrokerIncarnation, StreamId};
 
 use super::Report;
-use super::source::Source;
-use crate::commands::log::VARIABLE_KEY_ID;
 use crate::failure::Failure;
 use crate::values;
 

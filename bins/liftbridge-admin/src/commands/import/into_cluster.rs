@@ -2,10 +2,9 @@
 
 use bytes::BytesMut;
 use liftbridge_client::{Client, NewStream, Offset, PartitionId, ReplicationFactor, group_of_cursor};
-use liftbridge_go_directory::{GoCursor, GoPartition, Tally};
+use liftbridge_go_directory::{GoCursor, GoPartition, Source, Tally};
 
 use super::Report;
-use super::source::Source;
 use crate::failure::Failure;
 
 const REQUEST_BYTES: usize = 1 << 20;

@@ -3,12 +3,11 @@
 use liftbridge_client::Offset;
 use liftbridge_commitlog::scan::ScanItem;
 use liftbridge_commitlog::{Batch, BatchHeader};
+use liftbridge_log_tools::{FoundLog, Walk};
 use serde::Serialize;
 
-use crate::commands::log::directory::{DirectoryArgument, FoundLog, PartitionArgument};
-use crate::commands::log::keys::KeyArguments;
+use crate::commands::log::arguments::{DirectoryArgument, KeyArguments, PartitionArgument};
 use crate::commands::log::unread::Unread;
-use crate::commands::log::walk::Walk;
 use crate::failure::Failure;
 use crate::message_columns::MessageColumns;
 use crate::message_view::MessageView;
@@ -81,14 +80,15 @@ struct DamageView<'a> {
 }
 
 pub(super) fn run(arguments: &DumpArguments, output: &mut Output) -> Result<(), Failure> {
-    let is_one_log = arguments.directory.is_one_log()?;
+    let (search, keys) = (arguments.directory.search(arguments.partition.partition), arguments.keys.sources());
+    let is_one_log = search.is_one_log()?;
     let mut unread = Unread::new(is_one_log);
-    for (number, log) in arguments.directory.partitions(Some(&arguments.partition))?.iter().enumerate() {
+    for (number, log) in search.partitions()?.iter().enumerate() {
         if !is_one_log && output.format() == Format::Table {
             let distance = if number > 0 { "\n" } else { "" };
             output.line(&format!("{distance}{}, in `{}`:", log.title(), log.directory.display()))?;
         }
-        let walk = Walk::new(&log.directory, Some(&arguments.keys), Offset::new(arguments.from_offset));
+        let walk = Walk::new(&log.directory, &keys, Offset::new(arguments.from_offset));
         let columns = MessageColumns::default();
         let mut dump = Dump { log, batches_only: arguments.batches, columns, output };
         let damaged = unread.found(walk.run(|file, item| dump.write(file, item)))?;
@@ -98,7 +98,7 @@ pub(super) fn run(arguments: &DumpArguments, output: &mut Output) -> Result<(), 
     match unread {
         Unread { damaged: 1.., broken_off: 0, .. } => {
             let ranges = usize::try_from(unread.damaged).unwrap_or(usize::MAX);
-            Err(Failure::Damaged { path: arguments.directory.directory.clone(), ranges })
+            Err(Failure::Damaged { path: search.directory, ranges })
         }
         unread => unread.result(),
     }

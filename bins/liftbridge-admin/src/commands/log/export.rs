@@ -2,23 +2,18 @@
 //! again.
 
 mod form;
-#[cfg(test)]
-mod tests;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
-use std::path::Path;
 
 use clap::ArgGroup;
 use indicatif::ProgressBar;
-use liftbridge_client::{AckPolicy, Offset, Outgoing, PartitionId, Partitioner, Start, Stop, Timestamp};
-use liftbridge_commitlog::{ForwardReader, LogError, LogView, ReadError, Record, TimeLookupError};
+use liftbridge_client::{AckPolicy, Outgoing, PartitionId, Partitioner, Start, Stop};
+use liftbridge_commitlog::Record;
 use liftbridge_ingest_formats::Cells;
+use liftbridge_log_tools::{FoundLog, KeySources, LogName, Messages, OpenedLog, Point, Selection, ToolError};
 
 use crate::arguments::ConnectionArguments;
-use crate::commands::log::directory::{DirectoryArgument, FoundLog, LogName, rehearse};
-use crate::commands::log::keys::KeyArguments;
-use crate::commands::log::moment::Moment;
+use crate::commands::log::arguments::{DirectoryArgument, KeyArguments};
 use crate::commands::log::unread::Unread;
 use crate::commands::publish::delivery::Delivery;
 use crate::failure::{self, Failure};
@@ -26,9 +21,6 @@ use crate::output::Output;
 use crate::progress;
 use crate::values;
 use form::Form;
-
-/// The bytes of batches that are read at once.
-const READ_BYTES: usize = 1024 * 1024;
 
 #[derive(Debug, clap::Args)]
 #[command(group = ArgGroup::new("target").args(["form", "publish"]))]
@@ -65,8 +57,9 @@ pub(super) async fn run(
     connection: &ConnectionArguments,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let logs = arguments.directory.partitions(None)?;
-    let mut unread = Unread::new(arguments.directory.is_one_log()?);
+    let search = arguments.directory.search(None);
+    let logs = search.partitions()?;
+    let mut unread = Unread::new(search.is_one_log()?);
     match &arguments.publish {
         Some(stream) => arguments.publish(stream, &logs, &mut unread, connection, output).await?,
         None => arguments.write(&logs, &mut unread, output)?,
@@ -76,49 +69,37 @@ pub(super) async fn run(
 
 impl ExportArguments {
     fn write(&self, logs: &[FoundLog], unread: &mut Unread, output: &mut Output) -> Result<(), Failure> {
-        let has_names = !self.directory.is_one_log()?;
+        let (has_names, keys) = (!unread.is_one_log, self.keys.sources());
         let cells = if self.exact { Cells::Exact } else { Cells::Marked };
         self.form.write_header(has_names, output)?;
         for log in logs {
-            let Some(mut messages) = unread.found(Messages::of(self, &log.directory))? else { continue };
-            while let Some(record) = unread.found(messages.next())?.flatten() {
-                self.form.write(&record, has_names.then_some(&log.name), cells, output)?;
+            let Some(mut messages) = unread.found(self.open(log, &keys))? else { continue };
+            while let Some(record) = messages.next(unread)? {
+                self.form.write(record, has_names.then_some(&log.name), cells, output)?;
             }
             output.flush()?;
-            unread.damaged += messages.finish();
         }
         Ok(())
     }
 
-    /// Opens the log as it is now.
-    fn open<'a>(&self, directory: &'a Path) -> Result<(Moment<'a>, LogView), Failure> {
-        let moment = Moment::now(directory)?;
-        let rehearsal = rehearse(directory)?;
-        if rehearsal.is_encrypted() {
-            let keys = self.keys.keys(directory)?;
-            // Without any key, the error names the key that the first file needs.
-            rehearsal.unlock(&keys.unwrap_or_default())?;
-        }
-        Ok((moment, rehearsal.view()))
-    }
-
-    /// The requested offsets. Times in the request select messages by the same rules as in subscriptions.
-    fn offsets(&self, view: &LogView, now: Timestamp) -> Result<Range<Offset>, Failure> {
-        let end = view.log_end();
-        let start = match self.from {
-            Start::Earliest => view.log_start(),
-            Start::Offset(offset) => offset.max(view.log_start()),
-            Start::Time(time) => first_at(view, time, end, now)?,
+    fn open<'a>(&self, log: &'a FoundLog, keys: &'a KeySources) -> Result<Reading<'a>, Failure> {
+        let log = OpenedLog::open(&log.directory, keys)?;
+        let from = match self.from {
+            Start::Earliest => None,
+            Start::Offset(offset) => Some(Point::Offset(offset)),
+            Start::Time(time) => Some(Point::Time(time)),
             Start::Latest | Start::NewOnly => {
-                return Err(Failure::Usage("`--from` is earliest, offset:N or time:… here".to_owned()));
+                return Err(Failure::usage("`--from` is earliest, offset:N or time:… here"));
             }
         };
-        let stop = match self.to {
-            Stop::Offset(last) => last.next().min(end),
-            Stop::Time(time) => behind(view, time, end, now)?,
-            Stop::Latest | Stop::OnCancel => end,
+        let to = match self.to {
+            Stop::Offset(offset) => Some(Point::Offset(offset)),
+            Stop::Time(time) => Some(Point::Time(time)),
+            Stop::Latest | Stop::OnCancel => None,
         };
-        Ok(start..stop.max(start))
+        // The stream that is published to may already have a value for a key that was deleted here.
+        let messages = log.messages(Selection { from, to, has_remains: self.publish.is_some() }, values::now())?;
+        Ok(Reading { bar: progress::messages(Some(messages.offset_count())), messages })
     }
 
     async fn publish(
@@ -149,11 +130,10 @@ impl ExportArguments {
         unread: &mut Unread,
         delivery: &mut Delivery,
     ) -> Result<(), Failure> {
+        let keys = self.keys.sources();
         for log in logs {
-            let Some(mut messages) = unread.found(Messages::of(self, &log.directory))? else { continue };
-            let is_all_taken = self.publish_all(&mut messages, unread, delivery).await?;
-            unread.damaged += messages.finish();
-            if !is_all_taken {
+            let Some(mut messages) = unread.found(self.open(log, &keys))? else { continue };
+            if !self.publish_all(&mut messages, unread, delivery).await? {
                 break;
             }
         }
@@ -163,11 +143,11 @@ impl ExportArguments {
     /// Publishes the messages. Returns `false` if it makes no sense to send more.
     async fn publish_all(
         &self,
-        messages: &mut Messages<'_>,
+        messages: &mut Reading<'_>,
         unread: &mut Unread,
         delivery: &mut Delivery,
     ) -> Result<bool, Failure> {
-        while let Some(record) = unread.found(messages.next())?.flatten() {
+        while let Some(record) = messages.next(unread)? {
             let partitioner = match self.partition {
                 Some(partition) => Partitioner::Fixed(partition),
                 None if record.key.is_some() => Partitioner::ByKey,
@@ -192,85 +172,20 @@ impl ExportArguments {
     }
 }
 
-/// The offset of the first message stored at `time` or later. If a damaged range before it may contain that message,
-/// the start of that range.
-fn first_at(view: &LogView, time: Timestamp, end: Offset, now: Timestamp) -> Result<Offset, Failure> {
-    match view.first_at_or_after_by_clock(time, end, now) {
-        Ok(found) => Ok(found.map_or(end, |offsets| offsets.start)),
-        Err(TimeLookupError::Read(error)) => Err(error.into()),
-        Err(TimeLookupError::BeforeBeginning | TimeLookupError::Empty) => Ok(end),
-    }
-}
-
-/// The offset after the last message stored at `time` or earlier. If a damaged range after it may contain that
-/// message, the end of that range.
-fn behind(view: &LogView, time: Timestamp, end: Offset, now: Timestamp) -> Result<Offset, Failure> {
-    match view.last_at_or_before_by_clock(time, end, now) {
-        Ok(found) => Ok(found.end),
-        Err(TimeLookupError::Read(error)) => Err(error.into()),
-        Err(TimeLookupError::BeforeBeginning | TimeLookupError::Empty) => Ok(view.log_start()),
-    }
-}
-
-/// The messages of a log in order. Damaged ranges are reported in their place and skipped.
-struct Messages<'a> {
-    arguments: &'a ExportArguments,
-    directory: &'a Path,
-    /// The files that the reader has opened.
-    moment: Moment<'a>,
-    reader: ForwardReader,
-    offsets: Range<Offset>,
-    /// The records that were read but not returned yet. The next one is last.
-    read: Vec<Record>,
-    damaged: u64,
+/// The messages of a log, and a progress bar that disappears with them.
+struct Reading<'a> {
+    messages: Messages<'a>,
     bar: ProgressBar,
 }
 
-impl<'a> Messages<'a> {
-    fn of(arguments: &'a ExportArguments, directory: &'a Path) -> Result<Self, Failure> {
-        let (moment, view) = arguments.open(directory)?;
-        let offsets = arguments.offsets(&view, values::now())?;
-        let bar = progress::messages(Some(offsets.end.since(offsets.start)));
-        let reader = view.reader(offsets.start);
-        Ok(Self { arguments, directory, moment, reader, offsets, read: Vec::new(), damaged: 0, bar })
-    }
-
-    fn next(&mut self) -> Result<Option<Record>, Failure> {
-        while self.read.is_empty() && self.reader.next_offset() < self.offsets.end {
-            let from = self.reader.next_offset();
-            match self.reader.read(self.offsets.end, READ_BYTES) {
-                Ok(batches) if batches.is_empty() => break,
-                Ok(batches) => {
-                    let records = batches.iter().flat_map(|batch| batch.records()).map_while(Result::ok);
-                    // After a restart, the reader finds some records again that were already returned.
-                    let offsets = from..self.offsets.end;
-                    // A record that only marks the deletion of a key is needed when messages are published again,
-                    // because the stream may already have a value for that key.
-                    let is_shown = |record: &Record| self.arguments.publish.is_some() || !record.is_remains();
-                    let is_wanted = |record: &Record| offsets.contains(&record.offset) && is_shown(record);
-                    self.read = records.filter(is_wanted).collect();
-                    self.read.reverse();
-                    self.bar.set_position(self.reader.next_offset().since(self.offsets.start));
-                }
-                Err(ReadError::Damaged { file, .. } | ReadError::Storage(LogError { file, .. }))
-                    if self.moment.has_changed(&file)? =>
-                {
-                    let (moment, view) = self.arguments.open(self.directory)?;
-                    (self.moment, self.reader) = (moment, view.reader(from));
-                }
-                Err(error @ ReadError::Damaged { .. }) => {
-                    self.damaged += 1;
-                    failure::tell(&error.into());
-                }
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(self.read.pop())
-    }
-
-    /// Returns the number of damaged ranges.
-    fn finish(self) -> u64 {
-        self.bar.finish_and_clear();
-        self.damaged
+impl Reading<'_> {
+    /// The next message. Damaged ranges are reported in their place.
+    fn next(&mut self, unread: &mut Unread) -> Result<Option<Record>, Failure> {
+        let next = self.messages.next_record(|damage| {
+            unread.damaged += 1;
+            failure::tell(&ToolError::from(damage).into());
+        });
+        self.bar.set_position(self.messages.read_count());
+        Ok(unread.found(next)?.flatten())
     }
 }

@@ -6,12 +6,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
-use liftbridge_commitlog::{BatchBuilder, CommitLog, DiskVolume, Journal, JournalOptions, LogOptions};
+use liftbridge_commitlog::{
+    BatchBuilder, CommitLog, DiskVolume, Journal, JournalOptions, KeyRing, LogKeys, LogOptions, MasterKey, Volume,
+};
 use liftbridge_types::{LeaderEpoch, Timestamp};
 use tempfile::TempDir;
 
 use super::*;
-use crate::commands::log::directory::{rehearse, storage};
 use crate::output::Format;
 
 const FILE: &str = "00000000000000000000.log";
@@ -62,7 +63,7 @@ async fn check_refused(files: &[(&str, &[u8])], place: &str, expected: &str) {
     let before = files_below(directory.path());
     for command in COMMANDS {
         match run_in(&directory.path().join(place), command).await {
-            Err(Failure::BadInput { reason, .. }) => assert!(reason.contains(expected), "{command:?}: {reason}"),
+            Err(Failure::LogTool(error)) => assert!(error.to_string().contains(expected), "{command:?}: {error}"),
             other => panic!("{command:?}: {other:?}"),
         }
         assert!(files_below(directory.path()) == before, "{command:?} changed something");
@@ -93,7 +94,7 @@ async fn files_of_other_programs_are_refused_and_stay_as_they_are() {
 /// Creates the log of a partition with one message. If `torn`, the last bytes of the message are missing.
 fn make_log(directory: &Path, torn: bool) {
     fs::create_dir_all(directory).unwrap();
-    let (mut log, _) = CommitLog::open(storage(directory).unwrap(), LogOptions::default()).unwrap();
+    let (mut log, _) = CommitLog::open(DiskVolume::new(directory).directory(""), LogOptions::default()).unwrap();
     let mut builder = BatchBuilder::new();
     builder.push(None, b"value", &[]).unwrap();
     log.append(&mut builder, LeaderEpoch::new(1), Timestamp::EPOCH).unwrap();
@@ -144,9 +145,55 @@ async fn messages_that_only_the_journal_has_are_found_and_only_a_repair_writes_t
     for command in looks {
         run_in(data.path(), command).await.unwrap();
     }
-    assert_eq!(rehearse(&data.path().join(PARTITION)).unwrap().files()[0].bytes, whole.len() as u64);
+    assert_eq!(liftbridge_log_tools::verify(&data.path().join(PARTITION), &drop).unwrap().bytes, whole.len() as u64);
     assert_eq!(files_below(data.path()), before);
     run_in(data.path(), write).await.unwrap();
     assert_eq!(fs::read(&file).unwrap(), whole);
     assert!(files_below(&data.path().join("journal")).is_empty());
+}
+
+/// Creates a partition with two messages, of which the first is damaged.
+fn make_rotten(directory: &Path, keys: Option<LogKeys>) {
+    fs::create_dir_all(directory).unwrap();
+    let options = LogOptions { encryption: keys.is_some(), ..LogOptions::default() };
+    let (mut log, _) = CommitLog::open_with_keys(DiskVolume::new(directory).directory(""), options, keys).unwrap();
+    for _ in 0..2 {
+        let mut builder = BatchBuilder::new();
+        builder.push(None, b"value", &[]).unwrap();
+        log.append(&mut builder, LeaderEpoch::new(1), Timestamp::EPOCH).unwrap();
+    }
+    log.park(log.log_end()).unwrap();
+    let path = directory.join(FILE);
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[50] ^= 1;
+    fs::write(&path, bytes).unwrap();
+}
+
+#[tokio::test]
+async fn partitions_without_their_key_are_named_and_keep_no_other_from_being_repaired() {
+    let data = tempfile::tempdir().unwrap();
+    let [locked, plain] = ["streams/1-a/0", "streams/2-b/0"].map(|place| data.path().join(place));
+    let ring = KeyRing::new(vec![MasterKey::new("ours", &[7; 32]).unwrap()]).unwrap();
+    make_rotten(&locked, Some(LogKeys { ring, place: "streams/1-a/0".into() }));
+    make_rotten(&plain, None);
+    match run_in(data.path(), &["repair", "--write", "--yes"]).await {
+        Err(Failure::Locked { partitions, .. }) => assert_eq!(partitions, format!("`{}`", locked.display())),
+        other => panic!("{other:?}"),
+    }
+    let is_repaired = |directory: &Path| {
+        let mut files = fs::read_dir(directory).unwrap().map(|file| file.unwrap().path());
+        files.any(|path| path.extension().is_some_and(|extension| extension == "damaged"))
+    };
+    assert!(is_repaired(&plain) && !is_repaired(&locked));
+}
+
+#[tokio::test]
+async fn only_damage_in_the_chosen_partitions_fails_a_verification() {
+    let data = tempfile::tempdir().unwrap();
+    make_log(&data.path().join("streams/7-orders/0"), false);
+    make_rotten(&data.path().join("streams/9-orders-eu/3"), None);
+    for command in [&["verify"][..], &["verify", "--partition", "3"]] {
+        assert!(matches!(run_in(data.path(), command).await, Err(Failure::Damaged { ranges: 1, .. })));
+    }
+    run_in(data.path(), &["verify", "--stream", "orders"]).await.unwrap();
 }

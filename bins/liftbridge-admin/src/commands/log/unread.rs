@@ -6,7 +6,7 @@ use crate::failure::{self, Failure};
 #[derive(Debug)]
 pub(super) struct Unread {
     /// Whether there is only one log. Then its error is the result of the command.
-    is_one_log: bool,
+    pub(super) is_one_log: bool,
     /// Number of damaged ranges.
     pub(super) damaged: u64,
     /// Number of logs that could not be read to their end.
@@ -21,8 +21,8 @@ impl Unread {
 
     /// Returns the result of reading a log. If it is an error, reports it and returns `None`, so that the command
     /// continues.
-    pub(super) fn found<T>(&mut self, found: Result<T, Failure>) -> Result<Option<T>, Failure> {
-        match found {
+    pub(super) fn found<T>(&mut self, found: Result<T, impl Into<Failure>>) -> Result<Option<T>, Failure> {
+        match found.map_err(Into::into) {
             Err(error) if !self.is_one_log && !matches!(error, Failure::Output(_)) => {
                 failure::tell(&error);
                 self.broken_off += 1;

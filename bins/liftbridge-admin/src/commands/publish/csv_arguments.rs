@@ -1,10 +1,9 @@
 //! The flags of `publish --csv`. They mean the same as the parameters of the HTTP API.
 
 use liftbridge_ingest_formats::{
-    Charset, ColumnType, ColumnTypes, CsvOptions, HeaderRow, Layout, OptionNames, Options, Quotes,
+    Charset, ColumnType, ColumnTypes, CsvOptions, CsvReading, HeaderRow, LINE_BYTES_MAX, Layout, OptionNames, Options,
+    Quotes,
 };
-
-use crate::commands::publish::lines::LINE_BYTES_MAX;
 
 const FLAGS: OptionNames = OptionNames {
     skip: "--header-line",
@@ -29,7 +28,7 @@ pub(super) struct CsvArguments {
     json_rows: bool,
     /// The CSV is from `log export`: publish its messages, with their keys and headers. They get new offsets and times.
     #[arg(long, requires = "csv", conflicts_with_all = ["json_rows", "key_column", "id_column", "key"])]
-    pub(super) exported: bool,
+    exported: bool,
     /// Take the key of each CSV record from this column. A record with an empty key is bad.
     #[arg(long, alias = "key-field", requires = "csv", conflicts_with = "key", value_name = "NAME")]
     key_column: Option<String>,
@@ -65,8 +64,8 @@ pub(super) struct CsvArguments {
 }
 
 impl CsvArguments {
-    pub(super) fn skips_bad_rows(&self) -> bool {
-        self.bad_rows.as_deref() == Some("skip")
+    pub(super) fn reading(&self, is_file: bool) -> CsvReading {
+        CsvReading { is_file, skips_bad_rows: self.bad_rows.as_deref() == Some("skip"), is_exported: self.exported }
     }
 
     pub(super) fn options(&self, charset: Option<Charset>) -> Options {

@@ -5,16 +5,15 @@ use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::thread;
 
-use bytes::Bytes;
-use liftbridge_types::Header;
+use liftbridge_commitlog::Record;
+use liftbridge_ingest_formats::{BadRow, Charset, CsvFile, FileError, FileMessage, Lines, Notice, Place};
+use liftbridge_types::{Message, Offset};
 use tokio::sync::mpsc;
 
 use crate::commands::publish::PublishArguments;
-use crate::commands::publish::csv_records::{CsvRecords, Reading};
-use crate::commands::publish::lines::Lines;
-use crate::commands::publish::saved_text::{NamedEncoding, SavedText};
-use crate::failure::Failure;
-use crate::output::note;
+use crate::failure::{self, Failure};
+use crate::output::{note, printable};
+use crate::values;
 
 /// The most messages that are read ahead.
 const READ_AHEAD_MAX: usize = 1024;
@@ -22,26 +21,10 @@ const READ_AHEAD_MAX: usize = 1024;
 /// The file name that means standard input.
 const STANDARD_INPUT: &str = "-";
 
-/// A message to publish.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Entry {
-    pub(super) key: Option<Bytes>,
-    pub(super) headers: Vec<Header>,
-    pub(super) value: Bytes,
-    /// The line in which the message begins. `None` if the message is from the command line.
-    pub(super) line: Option<u64>,
-}
-
-impl Entry {
-    fn plain(value: Bytes, line: Option<u64>) -> Self {
-        Self { key: None, headers: Vec::new(), value, line }
-    }
-}
-
 /// The messages to publish, in order.
 #[derive(Debug)]
 pub(super) struct Input {
-    entries: mpsc::Receiver<Result<Entry, Failure>>,
+    entries: mpsc::Receiver<Result<FileMessage, Failure>>,
 }
 
 impl Input {
@@ -55,36 +38,37 @@ impl Input {
             }
             (None, _) => (Box::new(io::stdin()), PathBuf::from("standard input"), false),
         };
-        if arguments.csv.csv {
-            let options = arguments.csv.options(arguments.encoding.and_then(NamedEncoding::charset));
-            let (skips_bad_rows, is_exported) = (arguments.csv.skips_bad_rows(), arguments.csv.exported);
-            let reading = Reading { place, is_file, skips_bad_rows, is_exported, tells: true };
-            // A file is read twice, so that a bad row stores nothing and the mended file can be published whole.
-            if is_file {
-                let (file, _) = open_file(&reading.place)?;
-                let mut rehearsal = CsvRecords::new(file, options.clone(), Reading { tells: false, ..reading.clone() });
-                rehearsal.try_for_each(|entry| entry.map(drop))?;
-            }
-            return Self::from_iterator(CsvRecords::new(source, options, reading));
+        if !arguments.csv.csv {
+            let lines = Lines::open(BufReader::new(source), arguments.encoding, is_file);
+            return Self::from_iterator(lines.map_err(|error| refusal(&place, error))?, place);
         }
-        let text = SavedText::open(BufReader::new(source), arguments.encoding, is_file);
-        let lines = Lines::new(text.map_err(|source| Failure::ReadFile { path: place.clone(), source })?, place);
-        lines.check_text()?;
-        Self::from_iterator(lines.zip(1..).map(|(line, number)| Ok(Entry::plain(line?.into(), Some(number)))))
+        let (options, reading) = (arguments.csv.options(arguments.encoding), arguments.csv.reading(is_file));
+        // A file is read twice, so that a bad row stores nothing and the mended file can be published whole.
+        if is_file {
+            let mut rehearsal = CsvFile::new(open_file(&place)?.0, options.clone(), reading, drop);
+            rehearsal.try_for_each(|entry| entry.map(drop)).map_err(|error| refusal(&place, error))?;
+        }
+        let name = place.clone();
+        Self::from_iterator(CsvFile::new(source, options, reading, move |notice| tell(&name, notice)), place)
     }
 
     fn of_one(message: &str) -> Self {
         let (sender, entries) = mpsc::channel(1);
+        let message = Message { key: None, value: message.to_owned().into(), headers: Vec::new() };
         // The queue has room for one message.
-        let _ = sender.try_send(Ok(Entry::plain(message.to_owned().into(), None)));
+        let _ = sender.try_send(Ok(FileMessage { message, line: None, stored_at: None }));
         Self { entries }
     }
 
-    fn from_iterator(source: impl Iterator<Item = Result<Entry, Failure>> + Send + 'static) -> Result<Self, Failure> {
+    fn from_iterator(
+        source: impl Iterator<Item = Result<FileMessage, FileError>> + Send + 'static,
+        place: PathBuf,
+    ) -> Result<Self, Failure> {
         let (sender, entries) = mpsc::channel(READ_AHEAD_MAX);
         let read = move || {
             let mut is_empty = true;
-            for entry in source {
+            for entry in source.filter_map(|entry| entry.map(unless_expired).transpose()) {
+                let entry = entry.map_err(|error| refusal(&place, error));
                 let failed = entry.is_err();
                 if sender.blocking_send(entry).is_err() || failed {
                     return;
@@ -100,7 +84,7 @@ impl Input {
     }
 
     /// The next message. `None` after the last one.
-    pub(super) async fn next(&mut self) -> Result<Option<Entry>, Failure> {
+    pub(super) async fn next(&mut self) -> Result<Option<FileMessage>, Failure> {
         self.entries.recv().await.transpose()
     }
 }
@@ -113,4 +97,43 @@ fn open_file(path: &Path) -> Result<(File, bool), Failure> {
         Ok((file, is_regular))
     };
     open().map_err(|source| Failure::ReadFile { path: path.to_owned(), source })
+}
+
+/// An exported message keeps only the rest of its time to live. It must not be stored again when that is over.
+fn unless_expired(entry: FileMessage) -> Option<FileMessage> {
+    let Some(time) = entry.stored_at else { return Some(entry) };
+    let Message { key, value, headers } = entry.message;
+    let record = Record { offset: Offset::ZERO, time, key, value, headers };
+    let Record { key, value, headers, .. } = record.to_store_anew(values::now())?;
+    Some(FileMessage { message: Message { key, value, headers }, ..entry })
+}
+
+/// Reads the name of an encoding.
+pub(super) fn encoding(label: &str) -> Result<Charset, &'static str> {
+    Charset::named(label).ok_or("no known encoding; common ones are utf-8, utf-16le, windows-1252 and latin1")
+}
+
+fn tell(place: &Path, notice: Notice) {
+    match notice {
+        Notice::Header { line, names } => {
+            note!("header in line {line}, not published: {}", printable(&names.join(", ")))
+        }
+        Notice::Skipped(bad) => failure::warn(&format!("skipped {}", refusal(place, bad.into()))),
+        Notice::RepeatedHeaders(count) => note!("rows that repeat the header, not published: {count}"),
+        Notice::KeptMarks(count) => failure::warn(&format!(
+            "cells that look marked and have kept their `'`: {count}. That is right for an export with --exact. If \
+             another program has saved the file, publish the export itself"
+        )),
+    }
+}
+
+pub(super) fn refusal(file: &Path, error: FileError) -> Failure {
+    match error {
+        FileError::Read(source) => Failure::ReadFile { path: file.to_owned(), source },
+        FileError::Bad(BadRow { place, column, reason, .. }) => {
+            let line = if let Place::Line(line) = place { line } else { 1 };
+            let column = column.map(|name| format!(", column `{name}`")).unwrap_or_default();
+            Failure::BadInput { place: format!("{}, line {line}{column}", file.display()), reason }
+        }
+    }
 }

@@ -1,18 +1,11 @@
-//! Tests for how input is split into messages, and which input is refused.
+//! Tests for what the flags of CSV do, and which input is refused.
 
-use std::io::Cursor;
+use std::path::Path;
 
 use bytes::Bytes;
+use liftbridge_ingest_formats::CsvFile;
 
-use super::csv_records::{CsvRecords, Reading};
-use super::lines::{LINE_BYTES_MAX, Lines};
-use super::saved_text::SavedText;
 use super::*;
-
-fn lines(text: &[u8]) -> Lines {
-    let text = SavedText::open(Cursor::new(text.to_vec()), None, true).unwrap();
-    Lines::new(text, PathBuf::from("test"))
-}
 
 #[derive(clap::Parser)]
 struct Line {
@@ -24,20 +17,14 @@ fn arguments(flags: &[&str]) -> PublishArguments {
     <Line as clap::Parser>::try_parse_from([&["publish", "weather"], flags].concat()).unwrap().publish
 }
 
-fn records<'a>(text: &'a [u8], flags: &[&str]) -> CsvRecords<&'a [u8]> {
+fn records<'a>(text: &'a [u8], flags: &[&str]) -> impl Iterator<Item = Result<FileMessage, Failure>> + use<'a> {
     let csv = arguments(&[&["--stdin", "--csv"], flags].concat()).csv;
-    let reading = Reading {
-        place: "test".into(),
-        is_file: true,
-        skips_bad_rows: csv.skips_bad_rows(),
-        is_exported: csv.exported,
-        tells: false,
-    };
-    CsvRecords::new(text, csv.options(None), reading)
+    let file = CsvFile::new(text, csv.options(None), csv.reading(true), drop);
+    file.map(|entry| entry.map_err(|error| input::refusal(Path::new("test"), error)))
 }
 
 fn values_of(text: &str, flags: &[&str]) -> Vec<Bytes> {
-    records(text.as_bytes(), flags).map(|entry| entry.unwrap().value).collect()
+    records(text.as_bytes(), flags).map(|entry| entry.unwrap().message.value).collect()
 }
 
 fn keyed_by(key_column: Option<&str>) -> Vec<&str> {
@@ -45,15 +32,9 @@ fn keyed_by(key_column: Option<&str>) -> Vec<&str> {
 }
 
 #[track_caller]
-fn check_lines(text: &[u8], expected: &[&[u8]]) {
-    let found: Vec<_> = lines(text).map(Result::unwrap).collect();
-    assert_eq!(found, expected);
-}
-
-#[track_caller]
 fn check_csv(text: impl AsRef<[u8]>, key_column: Option<&str>, expected: &[(Option<&str>, &str)]) {
     let records = records(text.as_ref(), &keyed_by(key_column));
-    let found: Vec<_> = records.map(Result::unwrap).map(|entry| (entry.key, entry.value)).collect();
+    let found: Vec<_> = records.map(Result::unwrap).map(|entry| (entry.message.key, entry.message.value)).collect();
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     let expected: Vec<_> = expected.iter().map(|&(key, value)| (key.map(bytes), bytes(value))).collect();
     assert_eq!(found, expected);
@@ -63,22 +44,6 @@ fn check_csv(text: impl AsRef<[u8]>, key_column: Option<&str>, expected: &[(Opti
 fn check_csv_error(text: impl AsRef<[u8]>, key_column: Option<&str>, expected: &str) {
     let error = records(text.as_ref(), &keyed_by(key_column)).collect::<Result<Vec<_>, _>>().unwrap_err();
     assert!(error.to_string().contains(expected), "{error}");
-}
-
-#[test]
-fn lines_are_any_bytes_without_their_ends() {
-    check_lines(b"", &[]);
-    check_lines(b"a\nb", &[b"a", b"b"]);
-    check_lines(b"a\r\n\n\xff\n", &[b"a", b"", b"\xff"]);
-}
-
-#[test]
-fn a_line_of_the_largest_size_is_taken_and_a_longer_one_is_not() {
-    let mut text = vec![b'x'; LINE_BYTES_MAX];
-    text.push(b'\n');
-    assert_eq!(lines(&text).next().unwrap().unwrap().len(), LINE_BYTES_MAX);
-    text.insert(0, b'x');
-    assert!(lines(&text).next().unwrap().is_err());
 }
 
 #[test]
@@ -130,7 +95,7 @@ fn csv_as_spreadsheets_save_it_is_read_rightly_or_refused() {
 fn the_header_is_where_the_user_says() {
     for text in ["Sales\nid,name\n1,a\n", "sep=,\nid,name\n1,a\n"] {
         let mut records = records(text.as_bytes(), &["--header-line", "2"]);
-        assert_eq!(records.next().unwrap().unwrap().value, "1,a");
+        assert_eq!(records.next().unwrap().unwrap().message.value, "1,a");
         assert!(records.next().is_none());
     }
 }
@@ -178,46 +143,16 @@ fn a_file_called_minus_is_standard_input() {
 #[test]
 fn a_header_that_comes_again_is_not_published() {
     let records = records(b"id,name\n1,a\nid,name\n2,b\n", &[]);
-    let values: Vec<_> = records.map(|entry| entry.unwrap().value).collect();
+    let values: Vec<_> = records.map(|entry| entry.unwrap().message.value).collect();
     assert_eq!(values, ["1,a", "2,b"]);
 }
 
 #[test]
 fn the_id_of_a_record_comes_from_its_column_and_must_not_be_empty() {
     let mut records = records(b"Orders\nno;city\n\"7\";Oslo\n;Rome", &["--key-column", "city", "--id-column", "No"]);
-    let first = records.next().unwrap().unwrap();
+    let first = records.next().unwrap().unwrap().message;
     assert_eq!(first.headers, [liftbridge_types::Header { name: "Liftbridge-Message-Id".into(), value: "7".into() }]);
     assert_eq!(first.key.unwrap(), "Oslo");
     let error = records.next().unwrap().unwrap_err().to_string();
     assert!(error.contains("line 4") && error.contains("the id needs 1 to 256 bytes"), "{error}");
-}
-
-#[test]
-fn an_export_gives_its_messages_back_with_every_byte() {
-    use liftbridge_client::{Offset, Timestamp};
-    use liftbridge_commitlog::Record;
-    use liftbridge_ingest_formats::Cells;
-    use liftbridge_types::Header;
-
-    let pieces: [&[u8]; 13] =
-        [b"", b"'", b"=", b"-5", b" ", b"\t", b"\r", b"\n", b"\"", b",", b"\0", b"\xff", b"base64:"];
-    let texts = pieces.iter().flat_map(|start| pieces.iter().map(move |end| Bytes::from([*start, *end].concat())));
-    let record = |(number, text): (u64, Bytes)| Record {
-        offset: Offset::new(number),
-        time: Timestamp::EPOCH,
-        key: (number != 1).then(|| text.clone()),
-        headers: Vec::from_iter((number % 2 == 0).then(|| Header { name: "=name".into(), value: text.clone() })),
-        value: text,
-    };
-    let sent = Vec::from_iter((0..).zip(texts).map(record));
-    for (cells, place) in [(Cells::Marked, &[][..]), (Cells::Marked, &["-s", "0"][..]), (Cells::Exact, &[][..])] {
-        let rows: String = sent.iter().map(|record| crate::exported_csv::row(record, place, cells)).collect();
-        let file = cells.export_header(!place.is_empty()) + &rows;
-        let read = Vec::from_iter(records(file.as_bytes(), &["--exported"]).map(Result::unwrap));
-        assert_eq!(read.len(), sent.len());
-        for (read, sent) in read.iter().zip(&sent) {
-            assert_eq!((&read.key, &read.value, &read.headers), (&sent.key, &sent.value, &sent.headers));
-        }
-    }
-    assert!(records(b"timestamp,temp\n2026-01-01T00:00:00Z,5\n", &["--exported"]).next().unwrap().is_err());
 }

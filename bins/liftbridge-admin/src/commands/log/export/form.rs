@@ -2,11 +2,11 @@
 
 use clap::ValueEnum;
 use liftbridge_commitlog::Record;
-use liftbridge_ingest_formats::Cells;
+use liftbridge_ingest_formats::{Cells, ExportedMessage};
+use liftbridge_log_tools::LogName;
+use liftbridge_types::Message;
 use serde::Serialize;
 
-use crate::commands::log::directory::LogName;
-use crate::exported_csv;
 use crate::failure::Failure;
 use crate::message_view::MessageView;
 use crate::output::Output;
@@ -44,7 +44,7 @@ impl Form {
 
     pub(super) fn write(
         self,
-        record: &Record,
+        record: Record,
         name: Option<&LogName>,
         cells: Cells,
         output: &mut Output,
@@ -53,12 +53,14 @@ impl Form {
         match self {
             Self::Values => output.bytes_line(&record.value),
             Self::Json => {
-                output.json(&NamedView { stream, message: MessageView { partition, ..MessageView::stored(record) } })
+                output.json(&NamedView { stream, message: MessageView { partition, ..MessageView::stored(&record) } })
             }
             Self::Csv => {
                 let partition = partition.map(|number| number.to_string()).unwrap_or_default();
                 let place = [stream.unwrap_or_default(), &partition];
-                output.bytes(exported_csv::row(record, if name.is_some() { &place } else { &[] }, cells).as_bytes())
+                let Record { offset, time, key, value, headers } = record;
+                let message = ExportedMessage { time, message: Message { key, value, headers } };
+                output.bytes(message.row(if name.is_some() { &place } else { &[] }, offset, cells).as_bytes())
             }
         }
     }

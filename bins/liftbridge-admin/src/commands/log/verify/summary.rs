@@ -1,32 +1,13 @@
 //! The output of `log verify` for many logs: a line for each log, details of the damaged ones, and a total.
 
-use serde::Serialize;
+use liftbridge_log_tools::{FoundLog, Verdict};
 
-use crate::commands::log::directory::FoundLog;
-use crate::commands::log::verify::verdict::Verdict;
+use crate::commands::log::shown::{OfLog, row};
+use crate::commands::log::verify::verdict::damage_text;
 use crate::failure::Failure;
 use crate::output::{Format, Output, table};
 
 const COLUMNS: [&str; 6] = ["STREAM", "PARTITION", "OFFSETS", "RECORDS", "BYTES", "RESULT"];
-
-/// The result for one log with the name of the log, as JSON.
-#[derive(Debug, Serialize)]
-pub(super) struct VerifiedLog<'a> {
-    directory: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    stream: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    partition: Option<u32>,
-    #[serde(flatten)]
-    verdict: &'a Verdict,
-}
-
-impl<'a> VerifiedLog<'a> {
-    pub(super) fn new(log: &'a FoundLog, verdict: &'a Verdict) -> Self {
-        let directory = log.directory.display().to_string();
-        Self { directory, stream: log.name.stream(), partition: log.name.partition(), verdict }
-    }
-}
 
 /// The sum over the logs so far.
 #[derive(Debug, Default)]
@@ -43,21 +24,21 @@ pub(super) struct Summary {
 
 impl Summary {
     pub(super) fn add(&mut self, log: &FoundLog, verdict: Verdict, output: &mut Output) -> Result<(), Failure> {
-        let ranges = verdict.damaged_ranges();
-        self.is_in_use |= verdict.is_in_use();
-        self.records += verdict.records();
-        self.bytes += verdict.bytes();
+        let ranges = verdict.damaged_ranges;
+        self.is_in_use |= verdict.in_use;
+        self.records += verdict.records;
+        self.bytes += verdict.bytes;
         self.damaged_logs += usize::from(ranges > 0);
         self.damaged_ranges += ranges;
         if output.format() == Format::Json {
-            output.json(&VerifiedLog::new(log, &verdict))?;
+            output.json(&OfLog::new(log, &verdict))?;
             return output.flush();
         }
         let result = if ranges == 0 { "ok".to_owned() } else { format!("damaged places: {ranges}") };
-        let (offsets, records, bytes) = (verdict.offsets_text(), verdict.records(), verdict.bytes());
-        self.add_row(log, [offsets, records.to_string(), bytes.to_string(), result]);
+        let Verdict { start, end, records, bytes, .. } = verdict;
+        self.rows.push(row(log, [format!("{start}..{end}"), records.to_string(), bytes.to_string(), result]));
         if ranges > 0 {
-            self.details.push(format!("{}, in `{}`:\n{}", log.title(), log.directory.display(), verdict.damage_text()));
+            self.details.push(format!("{}, in `{}`:\n{}", log.title(), log.directory.display(), damage_text(&verdict)));
         }
         Ok(())
     }
@@ -65,12 +46,7 @@ impl Summary {
     /// Counts a log that could not be read. The error is already reported.
     pub(super) fn add_unread(&mut self, log: &FoundLog) {
         self.unread_logs += 1;
-        let [unknown, result] = ["?", "cannot be read"].map(str::to_owned);
-        self.add_row(log, [unknown.clone(), unknown.clone(), unknown, result]);
-    }
-
-    fn add_row(&mut self, log: &FoundLog, cells: [String; 4]) {
-        self.rows.push(log.name.cells().into_iter().chain(cells).collect());
+        self.rows.push(row(log, ["?", "?", "?", "cannot be read"].map(str::to_owned)));
     }
 
     /// Prints the details and the total. Returns the number of damaged ranges.
@@ -87,7 +63,7 @@ impl Summary {
         }
     }
 
-    pub(super) fn text(&self) -> String {
+    fn text(&self) -> String {
         let log_count = self.rows.len();
         let mut parts = vec![table(&COLUMNS, self.rows.iter().cloned())];
         parts.extend(self.details.iter().cloned());
@@ -102,5 +78,28 @@ impl Summary {
             if self.is_in_use { "a server is using this directory: this is how it was at one moment\n" } else { "" };
         parts.push(format!("{in_use}{log_count} logs, {} records, {} bytes: {result}", self.records, self.bytes));
         parts.join("\n\n")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_log_tools::LogName;
+
+    use super::*;
+
+    #[test]
+    fn a_data_directory_has_a_line_for_each_log_details_of_the_damaged_ones_and_a_total() {
+        let mut summary = Summary::default();
+        for (name, damaged_ranges) in
+            [(LogName::Metadata, 0), (LogName::Partition { stream: "orders-eu".to_owned(), partition: 3 }, 1)]
+        {
+            let verdict = Verdict { end: 40, records: 39, damaged_ranges, ..Verdict::default() };
+            summary.add(&FoundLog { directory: "d".into(), name }, verdict, &mut Output::new(Format::Table)).unwrap();
+        }
+        let text = summary.text();
+        let rows = Vec::from_iter(text.lines().map(|line| Vec::from_iter(line.split_whitespace()).join(" ")));
+        assert_eq!(rows[1..3], ["(metadata) - 0..40 39 0 ok", "orders-eu 3 0..40 39 0 damaged places: 1"]);
+        assert!(text.contains("partition 3 of stream `orders-eu`, in `d`") && text.contains("GOOD AGAIN AT"), "{text}");
+        assert!(text.ends_with("2 logs, 78 records, 0 bytes: damaged logs: 1, damaged places: 1"), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! A partition that a server compacts while a command reads it.
+//! A partition that a server compacts while a tool reads it.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -7,19 +7,19 @@ use liftbridge_commitlog::{BatchBuilder, CommitLog, CompactionOptions, LogOption
 use liftbridge_types::{LeaderEpoch, Offset, Timestamp};
 use tempfile::TempDir;
 
-use crate::commands::log::directory::storage;
+use crate::opening::storage;
 
 const RECORDS: u64 = 40;
 const KEYS: u64 = 7;
 
-pub(super) struct Busy {
+pub(crate) struct Busy {
     directory: TempDir,
     log: CommitLog,
 }
 
 impl Busy {
     /// A partition with one file for each record.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let compaction = Some(CompactionOptions { dirty_percent_min: 0, ..CompactionOptions::default() });
         let options = LogOptions { segment_bytes_max: 1, compaction, ..LogOptions::default() };
@@ -37,12 +37,12 @@ impl Busy {
         Self { directory, log }
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         self.directory.path()
     }
 
     /// Removes every record whose key has a newer one, and with them most of the files.
-    pub(super) fn compact(&mut self) {
+    pub(crate) fn compact(&mut self) {
         let Some(mut compaction) = self.log.begin_compaction(Timestamp::MAX, Offset::new(RECORDS)) else { return };
         loop {
             compaction.run(|_| ControlFlow::Continue(())).unwrap();
@@ -54,7 +54,7 @@ impl Busy {
 
     /// Checks that the records seen are in order and include the newest one of each key.
     #[track_caller]
-    pub(super) fn check(seen: &[u64]) {
+    pub(crate) fn check(seen: &[u64]) {
         assert!(seen.is_sorted_by(|one, next| one < next), "{seen:?}");
         assert!((RECORDS - KEYS..RECORDS).all(|newest| seen.contains(&newest)), "{seen:?}");
     }

@@ -10,7 +10,7 @@ const FULL: &str = "r = sub, obj, act\np = sub, obj, act, eft\ng = _, _ # roles\
     m = g(r.sub, p.sub) && keyMatch(r.obj, p.obj) \\\n && r.act == p.act";
 
 fn convert(model: &str, lines: &[&str]) -> Conversion {
-    Conversion::of(&Model::read(model).unwrap(), &lines.join("\r\n"))
+    Conversion::of(&ConvertibleModel::read(model).unwrap(), &lines.join("\r\n"))
 }
 
 fn rules(conversion: &Conversion) -> Vec<String> {
@@ -65,7 +65,7 @@ fn roles_become_flat_and_a_denial_still_reaches_internal_streams() {
 #[test]
 fn a_line_that_may_deny_is_never_skipped() {
     for line in ["p, bob, *-secret, Subscribe, deny", "p, bob, *, FetchMetadata, deny", "g, bob, a, b"] {
-        assert!(convert(FULL, &[line]).obstacle(true).unwrap().contains("line 1"), "{line}");
+        assert_eq!(convert(FULL, &[line]).obstacle(true), Some(Obstacle::MayDeny { line: 1 }), "{line}");
     }
     let conversion = convert(FULL, &["p, bob, *-public, Subscribe, allow"]);
     assert!(conversion.rules.is_empty() && conversion.obstacle(true).is_none());
@@ -93,7 +93,7 @@ fn other_models_are_refused_with_their_line() {
         ("some(where (p.eft == allow)) && ", "", 4),
         ("_, _", "_, _, _", 3),
     ] {
-        let error = Model::read(&FULL.replace(from, to)).unwrap_err();
+        let error = ConvertibleModel::read(&FULL.replace(from, to)).unwrap_err().to_string();
         assert!(error.starts_with(&format!("line {line} ")), "{to}: {error}");
     }
 }

@@ -5,19 +5,19 @@ use std::path::Path;
 
 use liftbridge_commitlog::scan::{LogFile, log_files};
 
-use crate::commands::log::directory::storage;
-use crate::failure::Failure;
+use crate::error::ToolError;
+use crate::opening::storage;
 
 /// How often a log is read again if a server replaces its files meanwhile.
 const ATTEMPTS_MAX: usize = 10;
 
 /// Returns what `look` finds in the log at `path`. A server that compacts the log replaces files while they are
 /// being read. They then seem damaged or are missing, so `look` runs again. Real damage is found again.
-pub(super) fn undisturbed<T>(
+pub(crate) fn undisturbed<T>(
     path: &Path,
-    look: impl Fn() -> Result<T, Failure>,
+    look: impl Fn() -> Result<T, ToolError>,
     is_sound: impl Fn(&T) -> bool,
-) -> Result<T, Failure> {
+) -> Result<T, ToolError> {
     let mut attempts = 1;
     loop {
         let before = sealed(path)?;
@@ -25,7 +25,7 @@ pub(super) fn undisturbed<T>(
         let after = sealed(path)?;
         let is_certain = match &found {
             Ok(found) => is_sound(found),
-            Err(Failure::Log(error)) => error.source.kind() != io::ErrorKind::NotFound,
+            Err(ToolError::Log(error)) => error.source.kind() != io::ErrorKind::NotFound,
             Err(_) => true,
         };
         if is_certain || attempts == ATTEMPTS_MAX || before.iter().all(|file| after.contains(file)) {
@@ -36,7 +36,7 @@ pub(super) fn undisturbed<T>(
 }
 
 /// The files to which the server appends no more records.
-fn sealed(path: &Path) -> Result<Vec<LogFile>, Failure> {
+fn sealed(path: &Path) -> Result<Vec<LogFile>, ToolError> {
     let mut files = log_files(&*storage(path)?)?;
     files.pop();
     Ok(files)
@@ -59,7 +59,7 @@ mod tests {
             fs::write(file(number), "").unwrap();
         }
         let (looks, replacements, bytes) = (Cell::new(0), Cell::new(0), Cell::new(0));
-        let look = |found: Result<usize, Failure>| {
+        let look = |found: Result<usize, ToolError>| {
             looks.set(looks.get() + 1);
             if replacements.get() > 0 {
                 replacements.set(replacements.get() - 1);
@@ -68,7 +68,7 @@ mod tests {
             }
             found
         };
-        let check = |found: fn() -> Result<usize, Failure>, disturbances, expected| {
+        let check = |found: fn() -> Result<usize, ToolError>, disturbances, expected| {
             looks.set(0);
             replacements.set(disturbances);
             let damaged = undisturbed(directory.path(), || look(found()), |damaged| *damaged == 0);

@@ -9,7 +9,7 @@ use liftbridge_commitlog::{
     paths_to,
 };
 
-use crate::failure::Failure;
+use crate::error::ToolError;
 
 /// The number of directories between a data directory and the files of a partition, as in `streams/7-orders/0`.
 const PARTITION_DEPTH: usize = 3;
@@ -21,14 +21,14 @@ struct ReadJournal {
     content: Arc<JournalContent>,
 }
 
-/// The journal that was read last. A command may look into thousands of partitions of one data directory.
+/// The journal that was read last. A tool may look into thousands of partitions of one data directory.
 static LAST_READ: Mutex<Option<ReadJournal>> = Mutex::new(None);
 
 /// The partition in `directory` as a server would find it, with the bytes of its journal entries. Changes no file.
-pub(super) fn with_entries(directory: &Path, storage: Arc<dyn Storage>) -> Result<Arc<dyn Storage>, Failure> {
+pub(crate) fn with_entries(directory: &Path, storage: Arc<dyn Storage>) -> Result<Arc<dyn Storage>, ToolError> {
     let Some((data, path)) = place_of(directory) else { return Ok(storage) };
     let volume = DiskVolume::new(&data);
-    let unreadable = |source| Failure::ReadFile { path: data.join(JOURNAL_DIRECTORY), source };
+    let unreadable = |source| ToolError::ReadFile { path: data.join(JOURNAL_DIRECTORY), source };
     let files = volume.directory(JOURNAL_DIRECTORY).list().map_err(unreadable)?;
     let mut last = LAST_READ.lock().unwrap_or_else(PoisonError::into_inner);
     let content = match last.as_ref().filter(|read| read.data == data && read.files == files) {
@@ -41,7 +41,7 @@ pub(super) fn with_entries(directory: &Path, storage: Arc<dyn Storage>) -> Resul
 
 /// Writes the journal's entries to their partitions and empties it, as the start of a server does. Call this before the
 /// partition in `directory` is changed, with the lock of its data directory.
-pub(super) fn settle(directory: &Path) -> Result<(), Failure> {
+pub(crate) fn settle(directory: &Path) -> Result<(), ToolError> {
     let Some((data, path)) = place_of(directory) else { return Ok(()) };
     let journal = Journal::open(Arc::new(DiskVolume::new(data)), JournalOptions::default())?;
     if journal.covers(&path) {

@@ -1,34 +1,15 @@
 //! Reads text files from any program: with or without a byte order mark, in UTF-8, UTF-16 or an older encoding, with
-//! any kind of line end.
+//! any kind of line end. Unlike `text_decoder`, it replaces the bytes that are invalid in UTF-16 or an older encoding.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
-use std::str::FromStr;
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
-use liftbridge_ingest_formats::Charset;
+
+use crate::text_decoder::{Charset, why_file_is_no_text};
 
 /// The bytes that are examined before the first line is read.
 const SAMPLE_BYTES: usize = 64 * 1024;
-
-/// An encoding that the user named, by any label that browsers know.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct NamedEncoding(&'static Encoding);
-
-impl NamedEncoding {
-    pub(super) fn charset(self) -> Option<Charset> {
-        Charset::named(self.0.name())
-    }
-}
-
-impl FromStr for NamedEncoding {
-    type Err = String;
-
-    fn from_str(label: &str) -> Result<Self, Self::Err> {
-        let unknown = || "no known encoding; common ones are utf-8, utf-16le, windows-1252 and latin1".to_owned();
-        Encoding::for_label_no_replacement(label.as_bytes()).map(Self).ok_or_else(unknown)
-    }
-}
 
 /// A text in UTF-8 without a byte order mark. If the encoding is unknown, the unchanged bytes.
 pub(super) struct SavedText {
@@ -45,11 +26,11 @@ impl SavedText {
     /// pipe or terminal, they are the bytes that have arrived when the first line is complete.
     pub(super) fn open(
         mut input: impl BufRead + Send + 'static,
-        encoding: Option<NamedEncoding>,
+        encoding: Option<Charset>,
         is_file: bool,
     ) -> io::Result<Self> {
         let sample = read_sample(&mut input, is_file)?;
-        let why_no_text = why_no_text(&sample);
+        let why_no_text = why_file_is_no_text(&sample);
         let (marked, mark_bytes) =
             Encoding::for_bom(&sample).map_or((None, 0), |(marked, bytes)| (Some(marked), bytes));
         let encoding = marked.or(encoding.map(|named| named.0)).or_else(|| unmarked_utf16(&sample)).unwrap_or(UTF_8);
@@ -95,19 +76,6 @@ fn line_ends(text: &[u8]) -> (u8, u64) {
     }
 }
 
-/// The reason why the input is not text. It recognizes files that users often mistake for text, by their first
-/// bytes.
-pub(super) fn why_no_text(sample: &[u8]) -> Option<&'static str> {
-    let kinds: [(&[u8], &str); 5] = [
-        (b"PK\x03\x04", "this is a workbook or an archive: save the sheet as CSV, or unpack the file first"),
-        (b"\xd0\xcf\x11\xe0", "this is a workbook: save the sheet as CSV first"),
-        (b"\x1f\x8b", "this is compressed: unpack it first, as with gunzip"),
-        (b"\x28\xb5\x2f\xfd", "this is compressed: unpack it first, as with unzstd"),
-        (b"\xff\xfe\0\0", "this is UTF-32: save it as UTF-8 first"),
-    ];
-    kinds.into_iter().find(|(beginning, _)| sample.starts_with(beginning)).map(|(_, reason)| reason)
-}
-
 /// Recognizes UTF-16 without a byte order mark: two ASCII characters, each with a zero byte on the same side.
 fn unmarked_utf16(sample: &[u8]) -> Option<&'static Encoding> {
     let is_text = |byte: u8| byte.is_ascii_graphic() || byte == b' ';
@@ -124,7 +92,7 @@ mod tests {
 
     #[track_caller]
     fn check(input: &[u8], encoding: Option<&str>, expected: &str, line_end: u8, lines_ready: u64) {
-        let encoding = encoding.map(|label| label.parse().unwrap());
+        let encoding = encoding.map(|label| Charset::named(label).unwrap());
         let mut saved = SavedText::open(Cursor::new(input.to_vec()), encoding, true).unwrap();
         let mut text = Vec::new();
         saved.reader.read_to_end(&mut text).unwrap();
@@ -149,7 +117,7 @@ mod tests {
     fn an_older_encoding_is_read_as_its_user_names_it() {
         check(b"M\xfcller\n", Some("latin1"), "Müller\n", b'\n', 1);
         check(b"10 \x80\n", Some("windows-1252"), "10 €\n", b'\n', 1);
-        assert!("ebcdic".parse::<NamedEncoding>().is_err());
+        assert!(Charset::named("ebcdic").is_none());
     }
 
     #[test]

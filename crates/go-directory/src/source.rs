@@ -1,34 +1,36 @@
 //! One stream of the Go cluster, ready for its import.
 
-use liftbridge_go_directory::{Batches, GoCluster, GoError, GoKey, GoPartition, GoStream, Reading};
 use liftbridge_types::{PartitionId, StreamName, Subject, Timestamp};
 
-use super::ImportArguments;
-use crate::failure::Failure;
-use crate::values;
+use crate::cluster::{GoCluster, GoStream};
+use crate::error::GoError;
+use crate::partition::{Batches, GoPartition, Reading};
 
+/// A stream with the best copy of each partition.
 #[derive(Debug)]
-pub(super) struct Source {
-    pub(super) name: StreamName,
-    pub(super) subject: Subject,
+pub struct Source {
+    /// Its name.
+    pub name: StreamName,
+    /// Its subject.
+    pub subject: Subject,
     /// Its settings say whether the new stream is encrypted.
-    pub(super) stream: GoStream,
-    pub(super) partitions: Vec<GoPartition>,
+    pub stream: GoStream,
+    partitions: Vec<GoPartition>,
     reading: Reading,
 }
 
 impl Source {
-    /// Reads all partitions once, so that an import fails before it has changed anything.
-    pub(super) fn survey(
+    /// Reads all partitions once, so that an import fails before it has changed anything. Adds what the user should
+    /// know to `notes`. The subject in `reading` is ignored.
+    pub fn survey(
         cluster: &GoCluster,
         stream: &GoStream,
-        key: Option<&GoKey>,
-        arguments: &ImportArguments,
+        reading: &Reading,
         notes: &mut Vec<String>,
-    ) -> Result<Self, Failure> {
-        let unfit = |reason: &dyn std::fmt::Display| Failure::BadInput {
-            place: format!("stream `{}`", stream.name),
-            reason: format!("{reason}; leave it out with --streams"),
+    ) -> Result<Self, GoError> {
+        let unfit = |reason: &dyn std::fmt::Display| GoError::UnfitStream {
+            stream: stream.name.clone(),
+            reason: reason.to_string(),
         };
         let name = StreamName::new(&stream.name).map_err(|error| unfit(&error))?;
         let partitions = (0..stream.partitions).map(|number| cluster.partition(&stream.name, number));
@@ -41,14 +43,9 @@ impl Source {
                 "the settings of `{name}` were not found: it gets the subject `{subject}` and the defaults"
             ));
         }
-        let is_encrypted = arguments.encrypted || stream.settings.encryption == Some(true);
-        let reading = Reading {
-            key: key.cloned(),
-            is_encrypted,
-            committed_only: arguments.committed_only,
-            now: Some(values::now()),
-            ..Reading::default()
-        };
+        let (key, is_encrypted) =
+            (reading.key.as_ref(), reading.is_encrypted || stream.settings.encryption == Some(true));
+        let reading = Reading { is_encrypted, ..reading.clone() };
         let mut source = Self { name, subject, stream: stream.clone(), partitions, reading };
         for (id, partition) in source.numbered() {
             source.batches(id, partition)?.next_batch()?;
@@ -64,15 +61,23 @@ impl Source {
         Ok(source)
     }
 
-    pub(super) fn numbered(&self) -> impl Iterator<Item = (PartitionId, &GoPartition)> {
+    /// The partitions with their numbers.
+    pub fn numbered(&self) -> impl Iterator<Item = (PartitionId, &GoPartition)> {
         (0..).map_while(PartitionId::from_wire).zip(&self.partitions)
     }
 
-    pub(super) fn batches<'a>(&self, id: PartitionId, partition: &'a GoPartition) -> Result<Batches<'a>, GoError> {
+    /// The messages of one of them.
+    pub fn batches<'a>(&self, id: PartitionId, partition: &'a GoPartition) -> Result<Batches<'a>, GoError> {
         partition.batches(Reading { subject: self.subject.of_partition(id).to_string(), ..self.reading.clone() })
     }
 
-    pub(super) fn oldest_time(&self) -> Option<Timestamp> {
+    /// Whether the stream has a partition with this number.
+    pub fn has_partition(&self, number: i32) -> bool {
+        usize::try_from(number).is_ok_and(|number| number < self.partitions.len())
+    }
+
+    /// The time of its oldest message.
+    pub fn oldest_time(&self) -> Option<Timestamp> {
         self.partitions.iter().filter_map(|partition| partition.oldest_time).min()
     }
 }

@@ -1,8 +1,8 @@
 use liftbridge_commitlog::scan::log_files;
 
 use super::*;
-use crate::commands::log::directory::storage;
-use crate::commands::log::testing::Busy;
+use crate::opening::storage;
+use crate::testing::Busy;
 
 #[test]
 fn files_that_are_replaced_under_a_walk_are_not_damaged() {
@@ -10,7 +10,7 @@ fn files_that_are_replaced_under_a_walk_are_not_damaged() {
         let mut busy = Busy::new();
         let path = busy.path().to_owned();
         let (mut batches, mut seen) = (0, Vec::new());
-        let damaged = Walk::new(&path, None, Offset::ZERO).run(|_, item| {
+        let damaged = Walk::new(&path, &KeySources::default(), Offset::ZERO).run::<ToolError>(|_, item| {
             if batches == compacted_after {
                 busy.compact();
             }
@@ -33,7 +33,7 @@ fn damage_is_met_once_and_counted() {
     bytes[50] ^= 1;
     std::fs::write(&path, bytes).unwrap();
     let mut stretches = Vec::new();
-    let damaged = Walk::new(busy.path(), None, Offset::ZERO).run(|file, item| {
+    let damaged = Walk::new(busy.path(), &KeySources::default(), Offset::ZERO).run::<ToolError>(|file, item| {
         if let ScanItem::Damaged { first, .. } = item {
             stretches.push((file.to_owned(), *first));
         }
@@ -46,7 +46,9 @@ fn damage_is_met_once_and_counted() {
 fn missing_files_are_counted_from_the_offset_where_the_walk_begins() {
     let busy = Busy::new();
     let files = log_files(&*storage(busy.path()).unwrap()).unwrap();
-    let count = |from| Walk::new(busy.path(), None, Offset::new(from)).run(|_, _| Ok(())).unwrap();
+    let count = |from| {
+        Walk::new(busy.path(), &KeySources::default(), Offset::new(from)).run::<ToolError>(|_, _| Ok(())).unwrap()
+    };
     for (gone, file) in [(1, &files[3]), (2, &files[0])] {
         std::fs::remove_file(busy.path().join(&file.name)).unwrap();
         assert_eq!(count(0), gone, "without {}", file.name);

@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use thiserror::Error;
+
+use crate::syntax::{continued, without_comment};
+
 const ALLOWING: &str = "some(where(p.eft==allow))";
 const DENYING: &str = "some(where(p.eft==allow))&&!some(where(p.eft==deny))";
 
 /// What a model does with the lines of a policy.
 #[derive(Debug, Default)]
-pub(super) struct Model {
+pub struct ConvertibleModel {
     /// Whether a line has the effect as its fourth field.
     pub(super) has_effects: bool,
     /// Whether lines with the effect `deny` count.
@@ -19,12 +23,24 @@ pub(super) struct Model {
     pub(super) roots: Vec<String>,
 }
 
-impl Model {
-    /// The error says which part is not known.
-    pub(super) fn read(text: &str) -> Result<Self, String> {
+/// Why the policies of a model cannot become rules.
+#[derive(Debug, Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum ModelError {
+    #[error("the model has no `{key} = …`")]
+    Missing { key: &'static str },
+    #[error("line {line} cannot be converted: possible is {known}")]
+    Unknown { line: usize, known: &'static str },
+    #[error("line {line} has no `=`: is this the model?")]
+    NoEntry { line: usize },
+}
+
+impl ConvertibleModel {
+    /// Reads the text of a model file.
+    pub fn read(text: &str) -> Result<Self, ModelError> {
         let entries = entries(text)?;
-        let entry = |key: &str| entries.get(key).ok_or_else(|| format!("the model has no `{key} = …`"));
-        let unknown = |line: &usize, known: &str| format!("line {line} cannot be converted: possible is {known}");
+        let entry = |key: &'static str| entries.get(key).ok_or(ModelError::Missing { key });
+        let unknown = |line: &usize, known| ModelError::Unknown { line: *line, known };
         let (line, request) = entry("r")?;
         let [user, object, action] = request.split(',').collect::<Vec<_>>()[..] else {
             return Err(unknown(line, "`r = sub, obj, act`"));
@@ -45,7 +61,7 @@ impl Model {
         model.read_matcher(matcher, [user, object, action]).ok_or_else(|| unknown(line, known))?;
         match entries.get("g") {
             Some((line, roles)) if model.has_roles && roles != "_,_" => Err(unknown(line, "`g = _, _`")),
-            None if model.has_roles => Err("the model has no `g = …`".to_owned()),
+            None if model.has_roles => Err(ModelError::Missing { key: "g" }),
             _ => Ok(model),
         }
     }
@@ -70,25 +86,20 @@ impl Model {
 }
 
 /// The line and the value of each key. Values keep their blanks only between quotes.
-fn entries(text: &str) -> Result<BTreeMap<String, (usize, String)>, String> {
+fn entries(text: &str) -> Result<BTreeMap<String, (usize, String)>, ModelError> {
     let mut entries = BTreeMap::new();
-    let mut lines = (1..).zip(text.lines().map(|line| line.split(['#', ';']).next().unwrap_or_default().trim()));
+    let mut lines = (1..).zip(text.lines().map(without_comment));
     while let Some((number, line)) = lines.next() {
         if line.is_empty() || line.starts_with('[') {
             continue;
         }
-        let mut whole = line.to_owned();
-        while whole.ends_with('\\') {
-            whole.pop();
-            whole += lines.next().map_or("", |(_, line)| line);
-        }
+        let mut whole = continued(line, "", &mut lines);
         let mut is_quoted = false;
         whole.retain(|character| {
             is_quoted ^= matches!(character, '"' | '\'');
             is_quoted || !character.is_whitespace()
         });
-        let (key, value) =
-            whole.split_once('=').ok_or_else(|| format!("line {number} has no `=`: is this the model?"))?;
+        let (key, value) = whole.split_once('=').ok_or(ModelError::NoEntry { line: number })?;
         entries.insert(key.to_owned(), (number, value.to_owned()));
     }
     Ok(entries)

@@ -5,19 +5,19 @@ mod tests;
 
 use std::path::Path;
 
-use liftbridge_client::Offset;
 use liftbridge_commitlog::scan::{LogFile, ScanItem};
 use liftbridge_commitlog::{Damage, RecoveryReport, Rehearsal};
+use liftbridge_types::Offset;
 
-use crate::commands::log::directory::rehearse;
-use crate::commands::log::keys::KeyArguments;
-use crate::commands::log::moment::Moment;
-use crate::failure::Failure;
+use crate::error::ToolError;
+use crate::keys::KeySources;
+use crate::moment::Moment;
+use crate::opening::rehearse;
 
 /// A pass over the batches of a log.
-pub(super) struct Walk<'a> {
+pub struct Walk<'a> {
     directory: &'a Path,
-    keys: Option<&'a KeyArguments>,
+    keys: &'a KeySources,
     from: Offset,
     /// Batches that end before this offset are skipped: they were already visited, or not requested.
     next: Offset,
@@ -28,22 +28,20 @@ pub(super) struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     /// A pass that begins with the batch that contains `from`. It decrypts batches with `keys`, if any are given.
-    pub(super) fn new(directory: &'a Path, keys: Option<&'a KeyArguments>, from: Offset) -> Self {
+    pub fn new(directory: &'a Path, keys: &'a KeySources, from: Offset) -> Self {
         Self { directory, keys, from, next: from, damaged_count: 0, damaged: Damage::default() }
     }
 
     /// Calls `visit` for each batch and damaged range, with the name of its file. Returns the number of ranges that
     /// are damaged or in no file any more.
-    pub(super) fn run(
+    pub fn run<E: From<ToolError>>(
         mut self,
-        mut visit: impl FnMut(&str, &ScanItem) -> Result<(), Failure>,
-    ) -> Result<usize, Failure> {
+        mut visit: impl FnMut(&str, &ScanItem) -> Result<(), E>,
+    ) -> Result<usize, E> {
         loop {
             let moment = Moment::now(self.directory)?;
             let rehearsal = rehearse(self.directory)?;
-            if let Some(keys) = self.keys.map(|keys| keys.keys(self.directory)).transpose()?.flatten() {
-                rehearsal.unlock(&keys)?;
-            }
+            self.keys.unlock(self.directory, &rehearsal)?;
             if !self.go_on(&moment, &rehearsal, &mut visit)? {
                 continue;
             }
@@ -62,12 +60,12 @@ impl<'a> Walk<'a> {
     }
 
     /// Returns `false` if a server has replaced the files that were to be read next.
-    fn go_on(
+    fn go_on<E: From<ToolError>>(
         &mut self,
         moment: &Moment<'_>,
         rehearsal: &Rehearsal,
-        visit: &mut impl FnMut(&str, &ScanItem) -> Result<(), Failure>,
-    ) -> Result<bool, Failure> {
+        visit: &mut impl FnMut(&str, &ScanItem) -> Result<(), E>,
+    ) -> Result<bool, E> {
         let files = rehearsal.files();
         for (number, file) in files.iter().enumerate() {
             let file_end = files.get(number + 1).map(|next| next.base);
@@ -82,20 +80,20 @@ impl<'a> Walk<'a> {
             if !is_going_on? || (scanned.is_err() && moment.has_changed(&file.name)?) {
                 return Ok(false);
             }
-            scanned?;
+            scanned.map_err(ToolError::from)?;
             self.next = self.next.max(file_end.unwrap_or(self.next));
         }
         Ok(true)
     }
 
-    fn meet(
+    fn meet<E: From<ToolError>>(
         &mut self,
         moment: &Moment<'_>,
         file: &LogFile,
         file_end: Option<Offset>,
         item: &ScanItem,
-        visit: &mut impl FnMut(&str, &ScanItem) -> Result<(), Failure>,
-    ) -> Result<bool, Failure> {
+        visit: &mut impl FnMut(&str, &ScanItem) -> Result<(), E>,
+    ) -> Result<bool, E> {
         let (first, end) = match item {
             ScanItem::Batch { batch, .. } => (batch.header().base_offset, Some(batch.header().end_offset())),
             ScanItem::Damaged { first, resume, .. } => (*first, resume.or(file_end)),

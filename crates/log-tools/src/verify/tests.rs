@@ -3,20 +3,12 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use clap::Parser;
 use liftbridge_commitlog::{BatchBuilder, CommitLog, DirectoryLock, LogOptions, Storage};
 use liftbridge_types::{LeaderEpoch, Offset, Timestamp};
 use tempfile::TempDir;
 
 use super::*;
-use crate::commands::log::directory::storage;
-use crate::output::Format;
-
-#[derive(Debug, Parser)]
-struct CommandLine {
-    #[command(flatten)]
-    arguments: VerifyArguments,
-}
+use crate::opening::storage;
 
 /// A partition in a data directory.
 struct Partition {
@@ -85,38 +77,24 @@ impl Partition {
         content
     }
 
-    /// Verifies the log and checks that this changes no file. Returns the text and the damaged offsets.
+    /// Checks that exactly these offsets cannot be read, and that verifying changes no file.
     #[track_caller]
-    fn judged(&self) -> (String, Vec<(u64, u64)>) {
+    fn check_damaged(&self, offsets: &[(u64, u64)]) -> Verdict {
         let before = self.content();
-        let verdict = judge(&self.path).unwrap();
+        let verdict = verify(&self.path, &drop).unwrap();
         assert_eq!(self.content(), before, "nothing is changed");
-        let shown = serde_json::to_value(&verdict).unwrap();
-        let offset = |damage: &serde_json::Value, name: &str| damage[name].as_u64().unwrap();
-        let damage = shown["damage"].as_array().unwrap().iter();
-        let damage: Vec<_> = damage.map(|at| (offset(at, "first_offset"), offset(at, "next_good_offset"))).collect();
-        assert_eq!(verdict.damaged_ranges(), damage.len());
-        (verdict.text(), damage)
+        let damage = Vec::from_iter(verdict.damage.iter().map(|range| (range.first_offset, range.next_good_offset)));
+        assert_eq!((&damage[..], verdict.damaged_ranges), (offsets, offsets.len()), "{verdict:?}");
+        verdict
     }
 
-    /// Checks that the log is undamaged and that the text contains these words.
+    /// Checks that the log is undamaged, and has so many records before a tail of so many bytes.
     #[track_caller]
-    fn check_whole(&self, words: &[&str]) -> String {
-        let (text, damage) = self.judged();
-        assert_eq!(damage, [], "{text}");
-        for words in ["every checksum is right"].iter().chain(words) {
-            assert!(text.contains(words), "`{words}` in {text}");
-        }
-        text
-    }
-
-    /// Checks that exactly these offsets cannot be read.
-    #[track_caller]
-    fn check_damaged(&self, offsets: &[(u64, u64)]) -> String {
-        let (text, damage) = self.judged();
-        assert_eq!(damage, offsets, "{text}");
-        assert!(!text.contains("every checksum is right"), "{text}");
-        text
+    fn check_whole(&self, records: u64, tail_bytes: usize) -> Verdict {
+        let verdict = self.check_damaged(&[]);
+        assert_eq!((verdict.start, verdict.end, verdict.records), (0, records, records));
+        assert_eq!((verdict.unacknowledged_bytes, verdict.producers_damaged), (tail_bytes as u64, false));
+        verdict
     }
 }
 
@@ -147,10 +125,9 @@ fn batch_bytes(partition: &Partition) -> usize {
 }
 
 #[test]
-fn a_log_without_damage_is_reported_in_one_line() {
-    let text = Partition::stopped().check_whole(&["40 records, offsets from 0 to before 40"]);
-    assert_eq!(text.lines().count(), 1, "{text}");
-    Partition::killed().check_whole(&["40 records, offsets from 0 to before 40"]);
+fn a_log_without_damage_has_all_its_records() {
+    assert!(Partition::stopped().check_whole(40, 0).made_anew.is_empty());
+    Partition::killed().check_whole(40, 0);
 }
 
 #[test]
@@ -172,8 +149,7 @@ fn a_segment_that_is_gone_is_damage_whichever_it_is() {
         let end = if number + 1 < count { partition.base(number + 1) } else { 40 };
         let gone = (partition.base(number), end);
         fs::remove_file(&partition.log_files()[number]).unwrap();
-        let text = partition.check_damaged(&[gone]);
-        assert!(text.contains("are in no file"), "{text}");
+        assert_eq!(partition.check_damaged(&[gone]).damage[0].file, None);
     }
 }
 
@@ -183,7 +159,10 @@ fn a_checkpoint_that_all_files_are_gone_from_is_damage() {
     partition.log_files().iter().for_each(|file| fs::remove_file(file).unwrap());
     partition.check_damaged(&[(0, 40)]);
     fs::remove_file(partition.path.join("checkpoint")).unwrap();
-    assert!(matches!(judge(&partition.path), Err(Failure::NoLogFiles { .. })), "nothing says that there was a log");
+    assert!(
+        matches!(verify(&partition.path, &drop), Err(ToolError::NoLogFiles(_))),
+        "nothing says that there was a log"
+    );
 }
 
 #[test]
@@ -191,7 +170,7 @@ fn files_that_are_made_anew_are_named_and_no_damage() {
     for name in ["checkpoint", "leader-epochs", "00000000000000000000.index"] {
         let partition = Partition::stopped();
         fs::write(partition.path.join(name), b"garbage, and some more of it").unwrap();
-        partition.check_whole(&[&format!("made anew by the next start: {name}")]);
+        assert_eq!(partition.check_whole(40, 0).made_anew[0], name);
     }
 }
 
@@ -201,8 +180,7 @@ fn a3_a_torn_tail_was_never_acknowledged_and_is_no_damage() {
     for torn in 1..batch {
         let partition = Partition::killed();
         change(&partition.newest(), |bytes| bytes.truncate(bytes.len() - torn));
-        let words = format!("{} bytes at the end were never acknowledged; the next start cuts them", batch - torn);
-        partition.check_whole(&[&words, "39 records, offsets from 0 to before 39"]);
+        partition.check_whole(39, batch - torn);
     }
 }
 
@@ -213,10 +191,9 @@ fn a4_a_zeroed_tail_and_what_follows_it_are_no_damage() {
     let newest = fs::read(partition.newest()).unwrap();
     let last = newest[newest.len() - batch_bytes(&partition)..].to_vec();
     append_bytes(&partition.newest(), &[0; 5000]);
-    partition.check_whole(&["5000 bytes at the end were never acknowledged", "41 records"]);
+    partition.check_whole(41, 5000);
     append_bytes(&partition.newest(), &last);
-    let words = format!("{} bytes at the end were never acknowledged", 5000 + last.len());
-    partition.check_whole(&[&words, "41 records"]);
+    partition.check_whole(41, 5000 + last.len());
 }
 
 #[test]
@@ -226,8 +203,8 @@ fn rot_in_a_sealed_segment_is_damage_though_no_start_reads_it() {
     let batch = batch_bytes(&partition);
     change(first, |bytes| bytes[3 * batch - 5] ^= 4);
     change(first, |bytes| *bytes.last_mut().unwrap() ^= 4);
-    let text = partition.check_damaged(&[(2, 3), (partition.base(1) - 1, partition.base(1))]);
-    assert!(text.contains("00000000000000000000.log"), "{text}");
+    let verdict = partition.check_damaged(&[(2, 3), (partition.base(1) - 1, partition.base(1))]);
+    assert_eq!(verdict.damage[0].file.as_deref(), Some("00000000000000000000.log"));
 }
 
 #[test]
@@ -240,8 +217,7 @@ fn rot_before_a_torn_tail_is_damage_without_the_tail() {
         bytes[(records - 1) * batch - 5] ^= 4;
         bytes.extend([0; 700]);
     });
-    let text = partition.check_damaged(&[(41, 42)]);
-    assert!(text.contains("700 bytes at the end were never acknowledged"), "{text}");
+    assert_eq!(partition.check_damaged(&[(41, 42)]).unacknowledged_bytes, 700);
 }
 
 #[test]
@@ -251,22 +227,20 @@ fn bytes_that_a_crash_brought_back_behind_a_sealed_segment_are_ignored() {
     let ghost = fs::read(&files[1]).unwrap()[..batch_bytes(&partition)].to_vec();
     append_bytes(&files[0], &ghost);
     append_bytes(&files[0], b"and some more");
-    partition.check_whole(&["40 records"]);
+    assert_eq!(partition.check_damaged(&[]).records, 40);
 }
 
 #[test]
-fn a_half_written_batch_is_no_damage_and_a_running_server_is_mentioned_first() {
+fn a_half_written_batch_is_no_damage_and_a_running_server_is_noticed() {
     let partition = Partition::killed();
+    let tail_bytes = batch_bytes(&partition) - 9;
     change(&partition.newest(), |bytes| bytes.truncate(bytes.len() - 9));
     for directory in [partition.data.path(), &partition.path] {
-        let lock = DirectoryLock::acquire(directory).unwrap();
-        let text = partition.check_whole(&["bytes at the end are of a batch that was being written"]);
-        assert!(text.starts_with("a server is using this directory"), "{text}");
-        assert!(text.contains("not written yet or wrong, and made anew by the next start: checkpoint"), "{text}");
-        drop(lock);
+        let _lock = DirectoryLock::acquire(directory).unwrap();
+        let verdict = partition.check_whole(39, tail_bytes);
+        assert!(verdict.in_use && verdict.made_anew[0] == "checkpoint", "{verdict:?}");
     }
-    let text = partition.check_whole(&["were never acknowledged"]);
-    assert!(!text.contains("a server is using"), "{text}");
+    assert!(!partition.check_whole(39, tail_bytes).in_use);
 }
 
 #[test]
@@ -274,41 +248,5 @@ fn damage_is_damage_though_a_server_is_at_work() {
     let partition = Partition::stopped();
     let _lock = DirectoryLock::acquire(partition.data.path()).unwrap();
     change(&partition.log_files()[0], |bytes| bytes[60] ^= 4);
-    let text = partition.check_damaged(&[(0, 1)]);
-    assert!(text.starts_with("a server is using this directory"), "{text}");
-}
-
-#[test]
-fn a_data_directory_has_a_line_for_each_log_details_of_the_damaged_ones_and_a_total() {
-    let partition = Partition::stopped();
-    let data = partition.data.path();
-    for copy in ["raft", "streams/9-orders-eu/3"] {
-        fs::create_dir_all(data.join(copy)).unwrap();
-        for (path, content) in partition.content() {
-            fs::write(data.join(copy).join(path.file_name().unwrap()), content).unwrap();
-        }
-    }
-    change(&data.join("streams/9-orders-eu/3/00000000000000000000.log"), |bytes| bytes[60] ^= 4);
-    let line = |more: &[&str]| {
-        let path = ["verify", data.to_str().unwrap()];
-        CommandLine::try_parse_from([&path, more].concat()).unwrap().arguments
-    };
-
-    let output = &mut Output::new(Format::Table);
-    let mut summary = Summary::default();
-    for log in line(&[]).directory.logs(None).unwrap() {
-        summary.add(&log, judge_undisturbed(&log).unwrap(), output).unwrap();
-    }
-    let text = summary.text();
-    let rows: Vec<Vec<&str>> = text.lines().map(|line| line.split_whitespace().collect()).collect();
-    let row = |begin: &[&str]| rows.iter().any(|row| row.starts_with(begin));
-    assert!(row(&["(metadata)", "-", "0..40", "40"]) && row(&["orders", "0", "0..40", "40"]), "{text}");
-    assert!(row(&["orders-eu", "3", "0..40", "39"]) && text.contains("damaged places: 1\n"), "{text}");
-    assert!(text.contains("partition 3 of stream `orders-eu`, in `") && text.contains("GOOD AGAIN AT"), "{text}");
-    assert!(text.ends_with("damaged logs: 1, damaged places: 1"), "{text}");
-
-    let run = |more: &[&str]| run(&line(more), &mut Output::new(Format::Json));
-    assert!(matches!(run(&[]), Err(Failure::Damaged { ranges: 1, .. })));
-    assert!(matches!(run(&["--partition", "3"]), Err(Failure::Damaged { ranges: 1, .. })));
-    run(&["--stream", "orders"]).unwrap();
+    assert!(partition.check_damaged(&[(0, 1)]).in_use);
 }

@@ -1,12 +1,18 @@
-//! Converts the lines of a Casbin policy.
+//! Converts the lines of a Casbin policy to rules and roles. No client gets a right that the files do not give it.
+
+mod model;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use liftbridge_auth::{Action, ActionSet, Kind, Member, Named, Rule, Scope, Target, check_name};
 use serde::Serialize;
+use thiserror::Error;
 
-use super::model::Model;
+use crate::syntax::{self, BadQuote, Field};
+pub use model::{ConvertibleModel, ModelError};
 
 /// How many levels of roles Casbin follows.
 const ROLE_LEVELS_MAX: usize = 10;
@@ -15,25 +21,41 @@ const ROOT_ACTIONS: &str = "CreateStream,DeleteStream,PauseStream,SetStreamReado
 
 /// The result for one policy.
 #[derive(Debug, Default)]
-pub(super) struct Conversion {
-    pub(super) rules: BTreeSet<Rule>,
+pub struct Conversion {
+    /// The rules.
+    pub rules: BTreeSet<Rule>,
     /// The members of each role. Agreed roles are flat, so the members of inner roles are among them.
-    pub(super) roles: BTreeMap<Arc<str>, BTreeSet<Member>>,
-    pub(super) unconverted: Vec<Unconverted>,
-    pub(super) notes: Vec<String>,
+    pub roles: BTreeMap<Arc<str>, BTreeSet<Member>>,
+    /// The lines that have become no rule.
+    pub unconverted: Vec<Unconverted>,
+    /// What the operator should know about the roots of the model.
+    pub notes: Vec<String>,
 }
 
 /// A line without a rule.
 #[derive(Debug, Serialize)]
-pub(super) struct Unconverted {
-    pub(super) line: usize,
-    pub(super) reason: String,
+pub struct Unconverted {
+    /// Its number, from 1.
+    pub line: usize,
+    /// Why it has none.
+    pub reason: String,
     /// Whether a client might have more rights without it.
     may_deny: bool,
 }
 
+/// Why a conversion must not be imported.
+#[derive(Debug, Error, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Obstacle {
+    #[error("without line {line}, clients might get more rights: correct or delete it")]
+    MayDeny { line: usize },
+    #[error("{count} lines cannot be converted: correct them, or say --skip-unconverted")]
+    Unconverted { count: usize },
+}
+
 impl Conversion {
-    pub(super) fn of(model: &Model, policy: &str) -> Self {
+    /// Converts the text of a policy file.
+    pub fn of(model: &ConvertibleModel, policy: &str) -> Self {
         let mut conversion = Self::default();
         let mut members: BTreeMap<Arc<str>, BTreeSet<Arc<str>>> = BTreeMap::new();
         let mut rules = Vec::new();
@@ -75,14 +97,11 @@ impl Conversion {
     }
 
     /// Why the result must not be imported.
-    pub(super) fn obstacle(&self, skips_unconverted: bool) -> Option<String> {
+    pub fn obstacle(&self, skips_unconverted: bool) -> Option<Obstacle> {
         match self.unconverted.iter().find(|it| it.may_deny) {
-            Some(it) => Some(format!("without line {}, clients might get more rights: correct or delete it", it.line)),
+            Some(it) => Some(Obstacle::MayDeny { line: it.line }),
             None if self.unconverted.is_empty() || skips_unconverted => None,
-            None => Some(format!(
-                "{} lines cannot be converted: correct them, or say --skip-unconverted",
-                self.unconverted.len()
-            )),
+            None => Some(Obstacle::Unconverted { count: self.unconverted.len() }),
         }
     }
 
@@ -136,7 +155,7 @@ fn users_of(role: &Arc<str>, members: &BTreeMap<Arc<str>, BTreeSet<Arc<str>>>) -
 }
 
 /// The rule for the fields of a `p` line. `None` if the line is not needed any more.
-fn rule(model: &Model, fields: &[&str]) -> Result<Option<Rule>, String> {
+fn rule(model: &ConvertibleModel, fields: &[&str]) -> Result<Option<Rule>, String> {
     let (user, object, action, denies) = match (fields, model.has_effects) {
         (&[user, object, action], false) | (&[user, object, action, "allow"], true) => (user, object, action, false),
         (&[user, object, action, "deny"], true) if model.has_denials => (user, object, action, true),
@@ -166,33 +185,15 @@ fn rule(model: &Model, fields: &[&str]) -> Result<Option<Rule>, String> {
     rule.checked().map(Some).map_err(|error| error.to_string())
 }
 
-/// Splits a line as Go's CSV reader does.
-fn fields(mut rest: &str) -> Result<Vec<String>, &'static str> {
-    let mut fields = Vec::new();
-    loop {
-        let mut field = String::new();
-        if rest.starts_with('"') {
-            // Two quotes in a row end one part, begin the next, and stand for one quote.
-            let mut parts = Vec::new();
-            while let Some(inner) = rest.strip_prefix('"') {
-                let (part, after) = inner.split_once('"').ok_or("a field has no closing quote")?;
-                parts.push(part);
-                rest = after;
-            }
-            field += &parts.join("\"");
-        } else {
-            let (text, after) = rest.split_at(rest.find([',', '"']).unwrap_or(rest.len()));
-            if text.ends_with(char::is_whitespace) && after.starts_with(',') {
-                return Err("Go never matched it because of a space before a comma: remove the space or the line");
-            }
-            field += text;
-            rest = after;
+fn fields(line: &str) -> Result<Vec<String>, &'static str> {
+    let text = |field| match field {
+        Ok(Field::Plain(text)) if text.ends_with(char::is_whitespace) => {
+            Err("Go never matched it because of a space before a comma: remove the space or the line")
         }
-        fields.push(field);
-        match rest.strip_prefix(',') {
-            Some(next) => rest = next.trim_start(),
-            None if rest.is_empty() => return Ok(fields),
-            None => return Err("a quote stands within a field"),
-        }
-    }
+        Ok(Field::Plain(text)) => Ok(text.to_owned()),
+        Ok(Field::Quoted(text)) => Ok(text),
+        Err(BadQuote::Unclosed) => Err("a field has no closing quote"),
+        Err(BadQuote::InPlainField | BadQuote::BeforeText) => Err("a quote stands within a field"),
+    };
+    syntax::fields(line).map(text).collect()
 }

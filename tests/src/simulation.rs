@@ -17,8 +17,10 @@ mod partition;
 mod read_back;
 mod rot;
 mod run;
+mod summary;
 mod trace;
 mod world;
 
 pub use cluster::run_cluster;
-pub use run::{Failure, Summary, WorldKind, run};
+pub use run::{Failure, WorldKind, run};
+pub use summary::{ACKED, Summary};

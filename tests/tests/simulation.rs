@@ -1,10 +1,13 @@
 //! The simulation in the tests: seeds that are always tried, and that a seed is one run.
 
-use liftbridge_tests::simulation::{Summary, run, run_cluster};
+use std::process::Command;
+
+use liftbridge_tests::simulation::{ACKED, Summary, run};
 
 /// Seeds that are tried on every run of the tests; `cargo xtask sim` tries any number of others.
 const SEEDS: u64 = 300;
 const STEPS: u64 = 400;
+
 /// Seeds that once broke a rule, with the steps it took. The bugs that they found are fixed; the seeds stay for as long
 /// as the same rolls of the dice mean the same accidents. For good, tests of the log alone cover these bugs.
 const ONCE_BROKEN: &[(u64, u64)] = &[(24, 220)];
@@ -14,16 +17,13 @@ const CLUSTER_SEEDS: u64 = 20;
 const CLUSTER_STEPS: u64 = 300;
 
 #[track_caller]
-fn check(seed: u64, steps: u64) -> usize {
-    match run(seed, steps) {
-        Ok(summary) => summary.acked,
-        Err(failure) => panic!("{failure}"),
-    }
+fn check(seed: u64, steps: u64) -> Summary {
+    run(seed, steps).unwrap_or_else(|failure| panic!("{failure}"))
 }
 
 #[test]
 fn no_seed_breaks_a_rule() {
-    let acked: usize = (0..SEEDS).map(|seed| check(seed, STEPS)).sum();
+    let acked: u64 = (0..SEEDS).map(|seed| check(seed, STEPS).count(ACKED)).sum();
     assert!(acked > 1000, "the publishers get something done: {acked}");
 }
 
@@ -36,52 +36,52 @@ fn seeds_that_once_broke_a_rule_break_none_now() {
 
 #[test]
 fn a_seed_is_one_run_and_another_seed_another() {
-    let run = |seed| run(seed, STEPS).unwrap_or_else(|failure| panic!("{failure}"));
-    let first = run(1);
-    assert_eq!(first, run(1));
-    assert_ne!(first.fingerprint, run(2).fingerprint);
+    let first = check(1, STEPS);
+    assert_eq!(first, check(1, STEPS));
+    assert_ne!(first.fingerprint, check(2, STEPS).fingerprint);
 }
 
-/// The same for clusters. The bugs were a snapshot that was there for one start only, a server that was never heard
-/// again, a failed sync that a restart forgot, a file `producers` that was never written after a read error, one
-/// that was given up after a single read error, and a reset of a log that cut committed records before it failed.
-const CLUSTERS_ONCE_BROKEN: &[(u64, u64)] =
-    &[(3_000_504, 293), (3_000_259, 600), (14_000_540, 505), (100_341, 457), (300_409, 316), (31_000_050, 448)];
-
-#[test]
-fn cluster_seeds_that_once_broke_a_rule_break_none_now() {
-    for (seed, steps) in CLUSTERS_ONCE_BROKEN {
-        check_cluster(*seed, *steps);
-    }
-}
-
-#[track_caller]
-fn check_cluster(seed: u64, steps: u64) -> Summary {
-    match run_cluster(seed, steps) {
-        Ok(summary) => summary,
-        Err(failure) => panic!("{failure}"),
-    }
+/// The sum of `count` seeds. They need the program `sim`, whose random bytes follow from the seed.
+fn check_clusters(first: u64, count: u64) -> Summary {
+    let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
+    sim.args(format!("--world cluster --seed {first} --seeds {count} --steps {CLUSTER_STEPS}").split(' '));
+    let output = sim.output().expect("cargo has built it");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Summary::parse(&String::from_utf8_lossy(&output.stdout))
 }
 
 #[test]
 fn no_seed_of_a_cluster_breaks_a_rule() {
     // On one thread, this test would outlast all others.
-    let half = |first| Vec::from_iter((first..CLUSTER_SEEDS).step_by(2).map(|seed| check_cluster(seed, CLUSTER_STEPS)));
-    let done: Vec<Summary> = std::thread::scope(|scope| {
-        let odd = scope.spawn(|| half(1));
-        half(0).into_iter().chain(odd.join().unwrap()).collect()
-    });
-    let sum = |count: fn(&Summary) -> usize| done.iter().map(count).sum::<usize>();
-    let (acked, committed, duplicates) = (sum(|it| it.acked), sum(|it| it.committed), sum(|it| it.duplicates));
-    assert!(acked > 500, "the publishers get something done: {acked}");
-    assert!(committed > 500, "the consumers get something done: {committed}");
-    assert!(duplicates > 200, "repeated messages are recognised: {duplicates}");
+    let half = CLUSTER_SEEDS / 2;
+    let later = std::thread::spawn(move || check_clusters(half, half));
+    let mut sum = check_clusters(0, half);
+    sum.add(later.join().unwrap());
+    let reached = [
+        (ACKED, 500),
+        ("messages forwarded", 500),
+        ("messages from Kafka's clients", 50),
+        ("duplicates", 200),
+        ("positions of groups", 500),
+        ("answers about cursors", 50),
+        ("answers about Kafka's offsets", 50),
+        ("records fetched", 100),
+        ("records fetched by Kafka's clients", 100),
+        ("records delivered", 100),
+        ("activity events", 50),
+        ("handovers", 5),
+    ];
+    for (name, least) in reached {
+        assert!(sum.count(name) >= least, "the runs reach too few of `{name}`:\n{sum}");
+    }
+    assert!(sum.idle_percent() <= 25, "too many steps do nothing:\n{sum}");
+    assert!(sum.count("partitions given up") * 20 <= sum.count("partitions"), "too much is excused:\n{sum}");
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "other systems have another source of random bytes")]
 fn a_seed_is_one_cluster_and_another_seed_another() {
-    let run = |seed| run_cluster(seed, CLUSTER_STEPS).unwrap_or_else(|failure| panic!("{failure}"));
-    let first = run(1);
-    assert_eq!(first, run(1));
-    assert_ne!(first.fingerprint, run(2).fingerprint);
+    let first = check_clusters(1, 1);
+    assert_eq!(first, check_clusters(1, 1));
+    assert_ne!(first.fingerprint, check_clusters(2, 1).fingerprint);
 }

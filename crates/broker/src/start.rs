@@ -16,4 +16,3 @@ mod shutdown;
 pub use begin::Start;
 pub(crate) use begin::begin_node;
 pub use foreign_directory::check_data_directory;
-pub(crate) use lost_logs::LostLogs;

@@ -1,8 +1,8 @@
 //! Accepts connections: limits their number and does the TLS handshake. The accept loop never waits for a client.
 
 use std::io;
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use liftbridge_broker::{AdvertiseError, Broker};
@@ -10,6 +10,7 @@ use liftbridge_gate::{Arrival, Door, Gate, Transport};
 use liftbridge_pool::{Entrance, Place};
 use liftbridge_types::HostPort;
 use thiserror::Error;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
@@ -20,7 +21,6 @@ use tracing::warn;
 use crate::config::{CurrentTls, KafkaConfig};
 use crate::connection::serve;
 use crate::context::Context;
-use crate::groups::Coordinator;
 use crate::metrics::Metrics;
 use crate::session::{Closing, Session};
 use crate::topics::TopicIds;
@@ -45,6 +45,8 @@ pub struct KafkaListener {
     tls: Option<CurrentTls>,
     sockets: Vec<TcpListener>,
     addresses: Vec<SocketAddr>,
+    /// Set when the cluster knows the listeners.
+    serving: Arc<OnceLock<Arc<Context>>>,
     tasks: TaskTracker,
     stopping: CancellationToken,
     /// Cancelled when connections are closed without waiting for their responses.
@@ -68,8 +70,20 @@ impl KafkaListener {
             sockets.push(socket);
             addresses.push(address);
         }
-        let (tasks, stopping, cut) = Default::default();
-        Ok(Self { config, tls, sockets, addresses, tasks, stopping, cut })
+        Ok(Self { tls, sockets, addresses, ..Self::without_sockets(config) })
+    }
+
+    /// A listener that only advertises its addresses. Its clients come through [`Self::serve_local`].
+    pub fn without_sockets(config: KafkaConfig) -> Self {
+        let (tls, sockets, addresses, serving, tasks, stopping, cut) = Default::default();
+        Self { config, tls, sockets, addresses, serving, tasks, stopping, cut }
+    }
+
+    /// Serves a client in this process, which passes every rule. `None` while no client is served yet.
+    pub fn serve_local<S: AsyncRead + AsyncWrite>(&self, stream: S) -> Option<impl Future<Output = ()> + use<S>> {
+        let context = Arc::clone(self.serving.get()?);
+        let visitor = context.gate.visit(Arrival { door: Door::Kafka, transport: Transport::Local });
+        Some(serve(tokio::io::split(stream), Session::new(context, visitor, 0, (Ipv4Addr::LOCALHOST, 0).into())))
     }
 
     /// The addresses on which it listens.
@@ -81,7 +95,6 @@ impl KafkaListener {
     /// too long. In the second case it goes on trying.
     pub async fn serve(&mut self, broker: &Broker, gate: Gate) {
         let context = Arc::new(Context {
-            coordinator: Coordinator::start(broker.clone(), self.config.groups.clone(), self.stopping.clone()),
             topic_ids: TopicIds::of_cluster(&broker.cluster_id()),
             metrics: Metrics::new(),
             config: self.config.clone(),
@@ -98,8 +111,10 @@ impl KafkaListener {
             cut: self.cut.clone(),
         });
         let (sockets, stopping) = (std::mem::take(&mut self.sockets), self.stopping.clone());
+        let serving = Arc::clone(&self.serving);
         let started = self.tasks.spawn(stopping.run_until_cancelled_owned(async move {
             advertise(&reception.context).await;
+            serving.get_or_init(|| Arc::clone(&reception.context));
             for (listener, socket) in sockets.into_iter().enumerate() {
                 reception.tasks.spawn(Arc::clone(&reception).accept(listener, socket));
             }

@@ -86,7 +86,7 @@ impl PartitionHost {
     }
 
     /// Creates a host without threads of its own: [`PartitionHost::work`] does everything on the calling thread.
-    pub fn without_threads(config: &HostConfig, files: SharedFiles, clock: Arc<dyn Clock>) -> Arc<Self> {
+    fn without_threads(config: &HostConfig, files: SharedFiles, clock: Arc<dyn Clock>) -> Arc<Self> {
         let pools = Pools {
             syncers: Syncers::new(config.syncs, files.journal, Arc::clone(&clock), None),
             workers: Workers::without_threads(),

@@ -1,9 +1,9 @@
 //! A whole cluster with virtual time, in one thread: three to five servers on faulty disks, with a faulty network
 //! between them.
 //!
-//! The simulation runs the code that servers run: the metadata with raft, sessions and the controller, the broker's
-//! partitions without their threads, and the commit log on volumes that lose writes, tear them, flip bits and
-//! refuse operations. `process` is a model of the broker's async tasks around these parts.
+//! Each server is a real broker with its gate and Kafka's listener. Only its surroundings are simulated: `tasks` runs
+//! it in virtual time, `links` has its connections in memory, and its volume loses writes, tears them, flips bits and
+//! refuses operations.
 //!
 //! Accidents happen for a number of steps. Then everything is repaired, and the cluster has to recover by itself,
 //! without losing anything. The rules that must hold are in [`checkers`], each in its own file.
@@ -11,6 +11,7 @@
 mod accident;
 mod checkers;
 mod consumer;
+mod excuse;
 mod links;
 mod medium;
 mod network;
@@ -22,6 +23,7 @@ mod replica;
 mod run;
 mod server;
 mod settings;
+mod tasks;
 mod words;
 mod world;
 

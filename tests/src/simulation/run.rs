@@ -1,28 +1,9 @@
 //! Runs one seed. The result is a summary, or a failure with the command that repeats it.
 
 use std::fmt;
-use std::time::Duration;
 
+use super::summary::{ACKED, Summary};
 use super::world::World;
-
-/// The summary of a run that broke no rule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Summary {
-    /// A hash of everything that happened. Two equal runs have the same.
-    pub fingerprint: u64,
-    /// The number of messages acknowledged under `ALL`.
-    pub acked: usize,
-    /// The number of positions that members of consumer groups have committed.
-    pub committed: usize,
-    /// The number of repeated messages that were answered as duplicates under `ALL`.
-    pub duplicates: usize,
-    /// How often the partition was opened, or a server started.
-    pub lives: u64,
-    /// The number of leaderships that began.
-    pub leaderships: usize,
-    /// The virtual time of the run.
-    pub virtual_time: Duration,
-}
 
 /// The kind of a simulated world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,13 +56,11 @@ pub fn run(seed: u64, steps: u64) -> Result<Summary, Failure> {
             return Err(Failure { world: WorldKind::Node, seed, step, steps, broken, newest });
         }
     }
-    Ok(Summary {
-        fingerprint: world.trace().fingerprint(),
-        acked: world.acked_count(),
-        committed: 0,
-        duplicates: 0,
-        lives: world.lives(),
-        leaderships: 0,
-        virtual_time: world.virtual_time(),
-    })
+    let counts = [
+        (ACKED, world.acked_count() as u64),
+        ("openings", world.lives()),
+        ("virtual seconds", world.virtual_time().as_secs()),
+    ];
+    let counts = counts.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
+    Ok(Summary { fingerprint: world.trace().fingerprint(), counts })
 }

@@ -2,6 +2,7 @@
 //! runs.
 
 use std::collections::VecDeque;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// How many lines are kept for the report of a failure.
 const LINES_KEPT: usize = 60;
@@ -36,6 +37,13 @@ impl Trace {
         for byte in detail.bytes() {
             self.fingerprint = (self.fingerprint ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
         }
+    }
+
+    /// Like [`Self::note`], for details that are too many to be made into text.
+    pub(super) fn note_hash(&mut self, detail: &impl Hash) {
+        let mut hasher = DefaultHasher::new();
+        (self.fingerprint, detail).hash(&mut hasher);
+        self.fingerprint = hasher.finish();
     }
 
     /// A hash of the history.

@@ -24,7 +24,7 @@ use liftbridge_types::{BrokerId, GroupId, StreamId};
 
 /// Work that a committed change means for this server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Work {
+pub(crate) enum Work {
     /// Close the stream's partitions and remove its files. Report files that are left with
     /// [`CommittedChanges::keep_unremoved`].
     Delete(DeletedStream),
@@ -57,18 +57,18 @@ pub enum Work {
 
 /// The streams, as of an index of the metadata log.
 #[derive(Clone, Debug)]
-pub struct AllStreams {
+pub(crate) struct AllStreams {
     /// The index.
-    pub index: LogIndex,
+    pub(crate) index: LogIndex,
     /// The streams that exist at this index.
-    pub agreed: Vec<Arc<Stream>>,
+    pub(crate) agreed: Vec<Arc<Stream>>,
     /// The streams that are known here, some of which may be deleted.
-    pub here: Vec<DeletedStream>,
+    pub(crate) here: Vec<DeletedStream>,
 }
 
 /// The committed changes that this server carries out.
 #[derive(Debug)]
-pub struct CommittedChanges {
+pub(crate) struct CommittedChanges {
     me: BrokerId,
     /// The index of the state in which the partitions were opened; `None` = they are not open yet.
     opened_at: Option<LogIndex>,
@@ -80,17 +80,22 @@ pub struct CommittedChanges {
 
 impl CommittedChanges {
     /// All earlier changes are carried out, except for the removal of `unremoved`. The partitions are not open yet.
-    pub fn new(me: BrokerId, unremoved: Vec<DeletedStream>) -> Self {
+    pub(crate) fn new(me: BrokerId, unremoved: Vec<DeletedStream>) -> Self {
         Self { me, opened_at: None, unremoved, unreported: None }
     }
 
     /// The partitions are open in the state that was committed at `index`.
-    pub fn on_opened(&mut self, index: LogIndex) {
+    pub(crate) fn on_opened(&mut self, index: LogIndex) {
         self.opened_at = Some(index);
     }
 
     /// The work for one event of the change at `index`, in its order. `all` is read only if anything may have changed.
-    pub fn work_for(&mut self, index: LogIndex, event: ClusterEvent, all: impl FnOnce() -> AllStreams) -> Vec<Work> {
+    pub(crate) fn work_for(
+        &mut self,
+        index: LogIndex,
+        event: ClusterEvent,
+        all: impl FnOnce() -> AllStreams,
+    ) -> Vec<Work> {
         // The partitions were opened in a state that already contains this event.
         let is_known = self.opened_at.is_none_or(|opened_at| index <= opened_at);
         let work = match event {
@@ -121,27 +126,27 @@ impl CommittedChanges {
     }
 
     /// Deleted streams whose files are still there. Try to remove them, and report those that are left.
-    pub fn take_unremoved(&mut self) -> Vec<DeletedStream> {
+    pub(crate) fn take_unremoved(&mut self) -> Vec<DeletedStream> {
         std::mem::take(&mut self.unremoved)
     }
 
     /// The files of these deleted streams could not be removed.
-    pub fn keep_unremoved(&mut self, left: impl IntoIterator<Item = DeletedStream>) {
+    pub(crate) fn keep_unremoved(&mut self, left: impl IntoIterator<Item = DeletedStream>) {
         self.unremoved.extend(left);
     }
 
     /// Whether files of deleted streams are left.
-    pub fn has_unremoved(&self) -> bool {
+    pub(crate) fn has_unremoved(&self) -> bool {
         !self.unremoved.is_empty()
     }
 
     /// All work for the changes up to `index` is done, except for files that are left.
-    pub fn on_carried_out(&mut self, index: LogIndex) {
+    pub(crate) fn on_carried_out(&mut self, index: LogIndex) {
         self.unreported = Some(index);
     }
 
     /// The index to report to the metadata as carried out, if there is news.
-    pub fn take_report(&mut self) -> Option<LogIndex> {
+    pub(crate) fn take_report(&mut self) -> Option<LogIndex> {
         self.unreported.take_if(|_| self.unremoved.is_empty())
     }
 

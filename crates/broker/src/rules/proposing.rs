@@ -11,7 +11,7 @@ const RETRY: Duration = Duration::from_millis(50);
 
 /// The server that can propose a command now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Proposer<'a> {
+pub(crate) enum Proposer<'a> {
     /// This server.
     Here,
     /// The controller, which is another server.
@@ -21,7 +21,7 @@ pub enum Proposer<'a> {
 }
 
 /// The server that can propose a command, by what this server knows.
-pub fn proposer(standing: &Standing) -> Proposer<'_> {
+pub(crate) fn proposer(standing: &Standing) -> Proposer<'_> {
     match (standing.part, &standing.controller) {
         (Part::Controller, _) => Proposer::Here,
         // The only server of a cluster is its controller, or is about to be.
@@ -33,13 +33,13 @@ pub fn proposer(standing: &Standing) -> Proposer<'_> {
 
 /// The attempts to propose one command.
 #[derive(Clone, Copy, Debug)]
-pub struct Attempts {
+pub(crate) struct Attempts {
     end: Duration,
 }
 
 /// What follows after an attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AfterAttempt {
+pub(crate) enum AfterAttempt {
     /// This is the outcome for the caller.
     Done(ProposalOutcome),
     /// The command was not proposed. Propose it again at this time, or as soon as there is another controller.
@@ -48,17 +48,12 @@ pub enum AfterAttempt {
 
 impl Attempts {
     /// Looks for no controller after `end`.
-    pub fn until(end: Duration) -> Self {
+    pub(crate) fn until(end: Duration) -> Self {
         Self { end }
     }
 
-    /// When the caller stops waiting.
-    pub fn end(&self) -> Duration {
-        self.end
-    }
-
     /// Decides what follows from the outcome of one attempt.
-    pub fn after(&self, outcome: ProposalOutcome, now: Duration) -> AfterAttempt {
+    pub(crate) fn after(&self, outcome: ProposalOutcome, now: Duration) -> AfterAttempt {
         match outcome {
             Err(ProposeError::Unavailable(Unavailable::NotController { .. })) if now < self.end => {
                 // Not beyond `end`, or the answer comes when the caller has stopped waiting.

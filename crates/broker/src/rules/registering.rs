@@ -18,7 +18,7 @@ use crate::config::BrokerConfig;
 
 /// The registration of one incarnation. It begins with a look for lost logs, see [`Self::on_looked`].
 #[derive(Debug)]
-pub struct Registration {
+pub(crate) struct Registration {
     id: BrokerId,
     advertised: (String, u16),
     /// What the server reports, with the lost logs as of the last proposal.
@@ -29,7 +29,7 @@ pub struct Registration {
 
 /// What a registering server does next.
 #[derive(Debug, PartialEq, Eq)]
-pub enum RegistrationStep {
+pub(crate) enum RegistrationStep {
     /// Propose [`Registration::command`], and report the outcome to [`Registration::on_proposed`].
     Propose,
     /// Carry out the metadata log up to this index, look for lost logs, and call [`Registration::on_looked`].
@@ -67,7 +67,7 @@ impl Registration {
     }
 
     /// The command to propose. If too many logs are lost to name them, it says that any log may lack records.
-    pub fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let mut member = self.member.clone();
         if member.lost.len() > LOST_PARTITIONS_MAX {
             member.kept_log = false;
@@ -78,7 +78,7 @@ impl Registration {
     }
 
     /// Takes all logs that were found to be lost so far.
-    pub fn on_looked(&mut self, lost: &BTreeSet<LogKey>) -> RegistrationStep {
+    pub(crate) fn on_looked(&mut self, lost: &BTreeSet<LogKey>) -> RegistrationStep {
         match self.committed.take() {
             Some(index) if *lost == self.member.lost => RegistrationStep::Serve(BrokerIncarnation::new(index.get())),
             Some(_) | None => {
@@ -89,7 +89,7 @@ impl Registration {
     }
 
     /// Takes the outcome of a proposal. A server with peers tries again without a limit: they may be starting.
-    pub fn on_proposed(&mut self, outcome: ProposalOutcome, is_alone: bool) -> RegistrationStep {
+    pub(crate) fn on_proposed(&mut self, outcome: ProposalOutcome, is_alone: bool) -> RegistrationStep {
         match outcome {
             Ok(index) => RegistrationStep::LookForLost(*self.committed.insert(index)),
             Err(ProposeError::Unavailable(Unavailable::NotController { .. } | Unavailable::LeadershipLost))

@@ -27,7 +27,7 @@ const SUPERSEDED: &str = "a later start of a server with this id is the valid on
 
 /// The session with the controller. All times are those of one clock that never goes back.
 #[derive(Clone, Debug)]
-pub struct Session {
+pub(crate) struct Session {
     timeout: Duration,
     lease_end: Duration,
     /// When this server counts as cut off from the controller.
@@ -43,13 +43,12 @@ struct Heartbeat {
     sent: Duration,
     /// How long an answer is valid.
     lease: Duration,
-    answer_by: Duration,
     is_open: bool,
 }
 
 /// What the end of a heartbeat means for this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SessionChange {
+pub(crate) enum SessionChange {
     /// Partitions led here accept publishes until the end of the lease.
     Renewed,
     /// Partitions led here accept no publishes. The text says why.
@@ -62,14 +61,14 @@ pub enum SessionChange {
 
 impl Session {
     /// A session that begins `now`, as if the controller had just answered.
-    pub fn begin(now: Duration, timeout: Duration) -> Self {
+    pub(crate) fn begin(now: Duration, timeout: Duration) -> Self {
         let end = now + timeout;
         Self { timeout, lease_end: end, cut_off_at: end, asked_at: None, heartbeat: None }
     }
 
     /// Notes that a heartbeat is sent `now`. `part` is this server's role in the metadata's raft group. Returns until
     /// when to wait for the answer. Then call [`Self::end_heartbeat`].
-    pub fn begin_heartbeat(&mut self, now: Duration, part: Part) -> Duration {
+    pub(crate) fn begin_heartbeat(&mut self, now: Duration, part: Part) -> Duration {
         let lease = if part == Part::Controller { CONTROLLER_LEASE.min(self.timeout) } else { self.timeout };
         if part == Part::Controller {
             self.lease_end = self.lease_end.min(now + CONTROLLER_LEASE);
@@ -77,12 +76,12 @@ impl Session {
         let next = now + self.interval();
         // An answer after the end of the lease comes too late to extend it.
         let answer_by = if self.is_over(now) { next } else { next.min(self.lease_end) };
-        self.heartbeat = Some(Heartbeat { sent: now, lease, answer_by, is_open: true });
+        self.heartbeat = Some(Heartbeat { sent: now, lease, is_open: true });
         answer_by
     }
 
     /// Ends the heartbeat that was begun last. `answer` is `None` if there was none in time.
-    pub fn end_heartbeat(&mut self, answer: Option<HeartbeatAnswer>, now: Duration) -> SessionChange {
+    pub(crate) fn end_heartbeat(&mut self, answer: Option<HeartbeatAnswer>, now: Duration) -> SessionChange {
         let Some(heartbeat) = self.heartbeat.as_mut().filter(|heartbeat| heartbeat.is_open) else {
             return SessionChange::Unchanged;
         };
@@ -106,35 +105,30 @@ impl Session {
     }
 
     /// Until when the partitions led here may accept publishes, unless the session has lapsed before.
-    pub fn lease_end(&self) -> Duration {
+    pub(crate) fn lease_end(&self) -> Duration {
         self.lease_end
     }
 
     /// Why partitions led here accept no publishes, if the lease is over.
-    pub fn lapse(&self, now: Duration) -> Option<&'static str> {
+    pub(crate) fn lapse(&self, now: Duration) -> Option<&'static str> {
         self.is_over(now).then_some(UNANSWERED)
     }
 
-    /// Until when to wait for the answer to the last heartbeat. `None` = no answer is awaited.
-    pub fn answer_by(&self) -> Option<Duration> {
-        self.heartbeat.filter(|heartbeat| heartbeat.is_open).map(|heartbeat| heartbeat.answer_by)
-    }
-
     /// When to send the next heartbeat. `None` = at once. A new controller gets one at once, too.
-    pub fn next_heartbeat(&self) -> Option<Duration> {
+    pub(crate) fn next_heartbeat(&self) -> Option<Duration> {
         let Heartbeat { sent, .. } = self.heartbeat?;
         let was_over = self.is_over(sent);
         Some(if was_over { sent + self.interval() / 2 } else { (sent + self.interval()).min(self.lease_end) })
     }
 
     /// Whether the controller has not answered for a whole session timeout.
-    pub fn is_cut_off(&self, now: Duration) -> bool {
+    pub(crate) fn is_cut_off(&self, now: Duration) -> bool {
         now >= self.cut_off_at
     }
 
     /// Whether to ask the other servers now if this one was removed. They may look for it at an old address, and learn
     /// the present one from the question. After a yes, the answer is no for a session timeout.
-    pub fn asks_whether_removed(&mut self, now: Duration) -> bool {
+    pub(crate) fn asks_whether_removed(&mut self, now: Duration) -> bool {
         let asks = self.is_over(now) && self.asked_at.is_none_or(|asked_at| now >= asked_at + self.timeout);
         if asks {
             self.asked_at = Some(now);

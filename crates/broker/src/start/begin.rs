@@ -33,26 +33,26 @@ use tokio::time::Instant;
 
 use crate::access_follower::AccessNews;
 use crate::broker::Broker;
-use crate::cluster::Readiness;
-use crate::cluster::{ClusterMember, Inbox, Progress, Question, send_heartbeats};
+use crate::cluster::{ClusterMember, Progress, Question, Readiness};
 use crate::config::BrokerConfig;
 use crate::directories;
 use crate::errors::StartError;
 use crate::follow::{
     MetadataFollower, carry_out_requests, complete_paused, give_back_leaderships, make_way_when_full, scrub_in_rounds,
+    send_heartbeats,
 };
+use crate::group_state::Coordinator;
 use crate::histories::Histories;
+use crate::inbox::Inbox;
+use crate::keepers::Keepers;
 use crate::node::Node;
-use crate::publish::LateRelay;
-use crate::read::{Coordinator, Cursors, make_cursors_stream, put_out_the_silent, read_ahead, tell_of_the_unread};
-use crate::shared_tables::SharedTables;
+use crate::own_streams::{own_subject, publish_activity, read_ahead, wait_for_own_stream};
+use crate::read::{make_cursors_stream, put_out_the_silent, tell_of_the_unread};
 use crate::start::feature_level::{allow_journal_when_safe, tell_of_held_level};
 use crate::start::identity::{Identity, check_identity, identify};
 use crate::start::join_cluster::{Membership, join_cluster};
 use crate::start::registration::register;
-use crate::streams::{
-    ACTIVITY, CURSORS, LocalReplicas, is_reserved, own_subject, publish_activity, wait_for_own_stream,
-};
+use crate::streams::{ACTIVITY, CURSORS, LateRelay, LocalReplicas, is_reserved};
 
 /// The most committed events that may wait to be carried out here. If one more does not fit, raft's thread stops, and
 /// this server does not vote. That may cost the cluster its majority. So there is room for the events of a restart in
@@ -143,6 +143,7 @@ pub(crate) async fn begin_node(
     let member = Arc::new(ClusterMember::new(identity.id.clone(), metadata, peers, standing, progress));
     let files = SharedFiles { known_logs: Arc::clone(&identity.known_logs), journal };
     let replicas = LocalReplicas::start(Arc::clone(&member), &config, files, clock);
+    let shared_tables = Arc::default();
     let node = Arc::new(Node {
         member,
         replicas: Arc::new(replicas),
@@ -150,8 +151,7 @@ pub(crate) async fn begin_node(
         key_source: config.key_source.clone(),
         runtime: Handle::current(),
         audience: OnceLock::new(),
-        kafka_groups: OnceLock::new(),
-        cursors: Cursors::default(),
+        keepers: Keepers::new(&config, &shared_tables),
         group_timeouts: config.group_timeouts,
         coordinator: Coordinator::new(identity.id.clone(), config.group_timeouts.consumer),
         memberships: Default::default(),
@@ -159,7 +159,7 @@ pub(crate) async fn begin_node(
         access: AccessNews::default(),
         late_relay: LateRelay::default(),
         histories: Histories::default(),
-        shared_tables: SharedTables::default(),
+        shared_tables,
         has_founded: identity.presence == Presence::Nothing && membership.is_none(),
     });
     node.watch_producers();
@@ -330,7 +330,7 @@ fn meet_peers(node: &Arc<Node>, question: Question, membership: Option<Membershi
         }
         _ => node.member.tell_peers(),
     }
-    node.member.peers.open(Inbox::new(node, question));
+    node.member.open(Inbox::new(node, question));
 }
 
 /// Waits until the controller hears from this broker, and until its server votes, if it is to vote. Waits for

@@ -5,7 +5,7 @@ use crate::dice::Dice;
 /// What happens in a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Accident {
-    /// Publishers send messages to a server that takes itself for the leader.
+    /// Publishers send messages to the leader of a partition, or to any other server.
     Publish,
     /// A consumer reads.
     Read,
@@ -19,8 +19,8 @@ pub(super) enum Accident {
     /// A consumer freezes, dies or leaves its group. A group without members is moved.
     DisturbConsumer,
     MoveGroup,
-    /// The controller publishes activity events.
-    PublishActivity,
+    /// A client sets or fetches a cursor, or the offset of a group of Kafka's.
+    UseBookmark,
     /// The states of two servers that have applied the same index are compared.
     Compare,
     /// The power of a server fails, in the middle of an operation.
@@ -84,7 +84,7 @@ const ODDS: &[(u64, Accident)] = &[
     (4, Accident::SetReadonly),
     (10, Accident::DisturbConsumer),
     (6, Accident::MoveGroup),
-    (8, Accident::PublishActivity),
+    (70, Accident::UseBookmark),
     (6, Accident::Compare),
     (8, Accident::CutPower),
     (2, Accident::CutAllPower),
@@ -116,7 +116,23 @@ const ODDS: &[(u64, Accident)] = &[
     (30, Accident::Wait),
 ];
 
+/// What helps a cluster that takes no messages.
+const REMEDIES: [Accident; 7] = [
+    Accident::Start,
+    Accident::Resume,
+    Accident::MendNetwork,
+    Accident::FreeDisk,
+    Accident::ChangeWeather,
+    Accident::Create,
+    Accident::Wait,
+];
+
 impl Accident {
+    /// Chooses what happens next in a cluster that takes no messages.
+    pub(super) fn roll_remedy(dice: &mut Dice) -> Self {
+        REMEDIES[dice.index(REMEDIES.len())]
+    }
+
     /// Chooses what happens next.
     pub(super) fn roll(dice: &mut Dice) -> Self {
         let sum = ODDS.iter().map(|(odds, _)| odds).sum();

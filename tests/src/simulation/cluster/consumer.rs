@@ -1,11 +1,13 @@
 //! A member of a consumer group, with its knowledge of the group and of the partitions that it reads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use liftbridge_broker::{GroupReader, ReaderPlace};
+use liftbridge_broker::{FetchAssignmentsError, GroupAssignment, GroupReader};
 use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, Offset, PartitionId, StreamId, StreamName};
+use tokio::sync::{mpsc, oneshot};
 
+use super::process::Given;
 use super::words::PartitionKey;
 
 /// A consumer, over all its memberships.
@@ -14,6 +16,8 @@ pub(super) struct Consumer {
     pub(super) group: GroupId,
     pub(super) id: ConsumerId,
     pub(super) membership: Membership,
+    /// Its open request about its membership.
+    pub(super) call: Option<GroupCall>,
     /// Until then it does nothing: it is frozen, or has died and not started again.
     pub(super) still_until: Duration,
     pub(super) next_fetch: Duration,
@@ -26,12 +30,23 @@ pub(super) struct Consumer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Membership {
     Out,
-    Joining {
-        request: u64,
-        give_up_at: Duration,
-    },
     /// A member since the group had this epoch.
     In(GroupEpoch),
+}
+
+/// A request to join, or one to the coordinator.
+#[derive(Debug)]
+pub(super) struct GroupCall {
+    pub(super) answer: oneshot::Receiver<GroupAnswer>,
+    pub(super) give_up_at: Duration,
+}
+
+/// The answer to such a request.
+#[derive(Debug)]
+pub(super) enum GroupAnswer {
+    /// `None` = it may not have joined.
+    Joined(Option<GroupEpoch>),
+    Assigned(Result<GroupAssignment, FetchAssignmentsError>),
 }
 
 /// A partition that the consumer reads.
@@ -67,10 +82,10 @@ pub(super) struct Asked {
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) server: u64,
-    /// The number of the process on that server.
-    pub(super) life: u64,
     pub(super) partition: PartitionKey,
-    pub(super) place: ReaderPlace,
+    /// Its subscription there, and the delivered messages that it has not taken in hand.
+    pub(super) subscription: mpsc::Receiver<Given>,
+    pub(super) delivered: VecDeque<Offset>,
 }
 
 impl Consumer {
@@ -80,6 +95,7 @@ impl Consumer {
             group,
             id,
             membership: Membership::Out,
+            call: None,
             still_until: Duration::ZERO,
             next_fetch: Duration::ZERO,
             heard_at: Duration::ZERO,

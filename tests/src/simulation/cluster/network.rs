@@ -1,4 +1,6 @@
 //! The network. It loses, doubles, delays and reorders packets, and can be cut in one direction or both.
+//!
+//! Forwarded messages and their outcomes travel as on a connection: in order, and lost only when that ends.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,7 +9,7 @@ use super::words::Packet;
 use crate::dice::Dice;
 
 /// A packet on its way.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Flight {
     due: Duration,
     pub(super) from: u64,
@@ -47,43 +49,67 @@ pub(super) struct Network {
     flights: Vec<Flight>,
     /// The cut connections, as sender and receiver.
     cut: BTreeSet<(u64, u64)>,
+    /// The connections to a process that has ended, until their sender notices that.
+    broken: BTreeSet<(u64, u64)>,
 }
 
 impl Network {
     /// A network of the best quality.
     pub(super) fn new() -> Self {
-        Self { weather: Weather::FAIR, flights: Vec::new(), cut: BTreeSet::new() }
+        Self { weather: Weather::FAIR, flights: Vec::new(), cut: BTreeSet::new(), broken: BTreeSet::new() }
     }
 
     /// Sends a packet.
-    pub(super) fn send(&mut self, now: Duration, from: u64, to: u64, packet: &Packet, dice: &mut Dice) {
-        if self.cut.contains(&(from, to)) {
+    pub(super) fn send(&mut self, now: Duration, from: u64, to: u64, packet: Packet, dice: &mut Dice) {
+        let Weather { lost, doubled, delay_max } = self.weather;
+        let delayed = |dice: &mut Dice| now + Duration::from_millis(dice.below(delay_max + 1));
+        if is_in_line(&packet) {
+            let ahead = self.flights.iter().filter(|it| (it.from, it.to) == (from, to) && is_in_line(&it.packet));
+            let due = ahead.map(|flight| flight.due).fold(delayed(dice), Duration::max);
+            if !matches!(packet, Packet::Forward(..)) || !self.is_broken(from, to) {
+                self.flights.push(Flight { due, from, to, packet });
+            }
             return;
         }
         // A call must not arrive twice.
-        let may_double = matches!(packet, Packet::Raft(_) | Packet::Partition(..));
-        let copies = 1 + u64::from(may_double && dice.percent(self.weather.doubled));
-        for _ in 0..copies {
-            if !dice.percent(self.weather.lost) {
-                let due = now + Duration::from_millis(dice.below(self.weather.delay_max + 1));
-                self.flights.push(Flight { due, from, to, packet: packet.clone() });
+        let copy = match &packet {
+            Packet::Raft(bytes) if dice.percent(doubled) => Some(Packet::Raft(bytes.clone())),
+            Packet::Partition(key, message) if dice.percent(doubled) => Some(Packet::Partition(*key, message.clone())),
+            _ => None,
+        };
+        for packet in copy.into_iter().chain([packet]) {
+            if !self.cut.contains(&(from, to)) && !dice.percent(lost) {
+                self.flights.push(Flight { due: delayed(dice), from, to, packet });
             }
         }
     }
 
     /// The packets that arrive by now at the servers that can receive.
     pub(super) fn arrivals(&mut self, now: Duration, listens: impl Fn(u64) -> bool) -> Vec<Flight> {
-        let cut = &self.cut;
-        let mut due: Vec<Flight> =
-            self.flights.extract_if(.., |flight| flight.due <= now && listens(flight.to)).collect();
-        due.retain(|flight| !cut.contains(&(flight.from, flight.to)));
+        let is_cut = |flight: &Flight| self.cut.contains(&(flight.from, flight.to));
+        let waits =
+            |flight: &Flight| flight.due > now || !listens(flight.to) || is_in_line(&flight.packet) && is_cut(flight);
+        let mut due: Vec<Flight> = self.flights.extract_if(.., |flight| !waits(flight)).collect();
+        due.retain(|flight| !is_cut(flight));
         due.sort_by_key(|flight| flight.due);
         due
     }
 
     /// Drops the packets on their way to a server that has ended.
-    pub(super) fn drop_to(&mut self, server: u64) {
+    pub(super) fn drop_to(&mut self, server: u64, others: impl Iterator<Item = u64>) {
         self.flights.retain(|flight| flight.to != server);
+        self.broken.extend(others.map(|from| (from, server)));
+    }
+
+    /// Whether the process at the other end of a connection has ended.
+    pub(super) fn is_broken(&self, from: u64, to: u64) -> bool {
+        self.broken.contains(&(from, to))
+    }
+
+    /// A server closes its connection to another one, or opens a new one.
+    pub(super) fn reconnect(&mut self, from: u64, to: u64) {
+        self.broken.remove(&(from, to));
+        self.flights.retain(|it| (it.from, it.to) != (from, to) || !matches!(it.packet, Packet::Forward(..)));
     }
 
     /// Cuts the connection from one server to another.
@@ -100,4 +126,8 @@ impl Network {
     pub(super) fn joins(&self, one: u64, other: u64) -> bool {
         !self.cut.contains(&(one, other)) && !self.cut.contains(&(other, one))
     }
+}
+
+fn is_in_line(packet: &Packet) -> bool {
+    matches!(packet, Packet::Forward(..) | Packet::Outcome { .. })
 }

@@ -1,4 +1,4 @@
-//! Messages that a client may send more than once, and that a partition has to store only once.
+//! The requests of publishers. A client may send one more than once, and a partition has to store it only once.
 
 use liftbridge_broker::{Duplicate, PublishError};
 use liftbridge_types::{AckPolicy, Compression, Offset, Stamp};
@@ -11,11 +11,27 @@ pub(super) struct Parcel {
     /// The stamp of the first message.
     pub(super) stamp: Option<Stamp>,
     pub(super) ack_policy: AckPolicy,
-    /// Set if the client encodes the batch itself.
-    pub(super) encoded: Option<Compression>,
+    pub(super) expected_offset: Option<Offset>,
+    pub(super) encoding: Encoding,
+}
+
+/// Who makes a batch of the messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Encoding {
+    /// The leader. Only such a parcel is forwarded.
+    Messages,
+    /// The client, in the log's format.
+    Batch(Compression),
+    /// A producer of Kafka's.
+    Kafka,
 }
 
 impl Parcel {
+    /// Messages without a stamp that wait for all replicas.
+    pub(super) fn new(messages: Vec<(Vec<u8>, Option<u64>)>) -> Self {
+        Self { messages, stamp: None, ack_policy: AckPolicy::All, expected_offset: None, encoding: Encoding::Messages }
+    }
+
     /// The number of its first message.
     pub(super) fn number(&self) -> u64 {
         self.messages.first().and_then(|(value, _)| number_of(value)).expect("a parcel has a message")

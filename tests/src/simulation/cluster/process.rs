@@ -1,264 +1,165 @@
-//! The process of a server, from a start to its end. The metadata, the partitions and the rules between them are the
-//! broker's own code. This module does for them what the broker's async tasks do: it passes messages and time.
+//! The process of a server, from a start to its end: a real broker with its gate and Kafka's listener. The world gives
+//! it time and packets, and decides when its tasks, its raft node and its partitions work.
 
-mod agreement;
-mod follow;
-mod groups;
-mod partitions;
-mod producers;
-mod registration;
-mod session;
+mod client;
+mod kafka;
+mod publishing;
+mod reading;
+mod replicas;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_broker::{BrokerConfig, CommittedChanges, PartitionMessage, Registration, Session, SteppedPartitions};
-use liftbridge_metadata_raft::{
-    Applied, CLUSTER_LEVEL, CallReply, ClusterState, DirectoryId, FEATURE_LEVEL, JOURNAL_LEVEL, Join, JoinAnswer,
-    LogIndex, MetadataNode, MetadataOptions, Part, Ports, Presence, ProposalOutcome, RaftId, Standing,
-    metadata_presence, note_joined,
-};
-use liftbridge_types::{BrokerId, BrokerIncarnation, Timestamp};
+use liftbridge_broker::{BrokerConfig, Probe, Shutdown, is_removal};
+use liftbridge_gate::{Arrival, Door, Gate, Transport};
+use liftbridge_kafka::KafkaListener;
+use liftbridge_metadata_raft::{Applied, ClusterState, LogIndex};
+use liftbridge_partition::Clock;
+use liftbridge_types::Timestamp;
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
-use super::links::Links;
+use super::links::{Links, address};
 use super::medium::Witness;
 use super::outbox::{Outbox, Power};
 use super::replica::Replica;
-use super::settings::Settings;
-use super::words::{Answer, Call, Packet, PartitionKey, Said, broker, server};
-use agreement::Wanted;
-use groups::Groups;
+use super::settings::{Settings, kafka_config};
+use super::tasks::Tasks;
+use super::words::{Packet, PartitionKey, Said, broker};
+pub(super) use client::Client;
+pub(super) use reading::Given;
 
-pub(super) use groups::CONSUMER_TIMEOUT;
+/// How long a clean stop may take.
+const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
-/// How long a broker may go without a heartbeat.
-pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time between two requests to join.
-const JOIN_RETRY: Duration = Duration::from_millis(500);
-/// After how many commands a snapshot is taken. This is low, so that servers that lag behind get the whole state.
-const SNAPSHOT_THRESHOLD: u64 = 25;
+/// Stands for the time in which the doors of a stopping server answer their last calls.
+const DRAINING: Duration = Duration::from_millis(100);
 
 /// The parameters of a process.
 #[derive(Clone, Debug)]
 pub(super) struct Beginning {
     pub(super) number: u64,
-    pub(super) directory: DirectoryId,
     pub(super) power: Power,
     pub(super) settings: Settings,
-    /// The number of its machine's boot.
-    pub(super) boot: u64,
-    pub(super) voters_max: usize,
-    /// Whether it founds the cluster if its volume is empty.
-    pub(super) founds: bool,
-    /// Whether it offers only the old feature level. `None` in a world that never had that level.
-    pub(super) holds_level: Option<bool>,
-    pub(super) seed: u64,
+    /// The servers that it asks to let it in. Without any, it founds the cluster.
+    pub(super) join: Vec<u64>,
+    /// Whether it offers only the old feature level.
+    pub(super) holds_level: bool,
+    /// The number of this process among all of the world.
+    pub(super) life: u64,
+    pub(super) time: Time,
+}
+
+/// What a server's clocks show.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Time {
     pub(super) now: Duration,
+    pub(super) wall: Timestamp,
 }
 
-/// The answers that raft gives while it runs.
-#[derive(Debug, Default)]
-struct Answers {
-    /// To proposals of this server, by the number of the attempt.
-    own: Vec<(u64, ProposalOutcome)>,
-    /// To calls of other servers.
-    others: Vec<(u64, u64, Answer)>,
+#[derive(Debug)]
+struct SetClock(Mutex<Time>);
+
+impl Clock for SetClock {
+    fn now(&self) -> Timestamp {
+        self.0.lock().wall
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.0.lock().now
+    }
 }
 
-/// What the metadata reports through its interfaces.
-#[derive(Clone, Debug, Default)]
-struct Collected {
-    applied: Arc<Mutex<Vec<Applied>>>,
-    standing: Arc<Mutex<Option<Standing>>>,
-    answers: Arc<Mutex<Answers>>,
+/// What the main task and the process share.
+#[derive(Debug)]
+struct Parts {
+    number: u64,
+    clock: Arc<SetClock>,
+    outbox: Outbox,
+    links: Arc<Links>,
+    /// It has the broker as soon as its metadata is open.
+    witness: Arc<Witness>,
+    /// Set when the broker takes requests.
+    client: Mutex<Option<Client>>,
 }
 
 /// The process of a server.
 #[derive(Debug)]
 pub(super) struct Process {
-    beginning: Beginning,
-    id: BrokerId,
-    outbox: Outbox,
-    now: Duration,
-    wall: Timestamp,
-    /// `None` before the server has joined the cluster, and after its metadata has failed.
-    metadata: Option<MetadataNode>,
-    metadata_failed: bool,
-    raft_id: RaftId,
-    collected: Collected,
-    config: BrokerConfig,
-    /// `None` until the metadata is open.
-    registration: Option<Registration>,
-    /// The index of its registration, until the server has applied that index.
-    registered: Option<LogIndex>,
-    incarnation: Option<BrokerIncarnation>,
-    /// Its partitions, and their state when it was last read.
-    partitions: SteppedPartitions,
+    tasks: Tasks,
+    parts: Arc<Parts>,
+    holds_level: bool,
+    /// Begins a clean stop; `None` when that has begun.
+    stop: Option<oneshot::Sender<()>>,
+    /// Its replicas as they were when it last looked at them.
     replicas: BTreeMap<PartitionKey, Replica>,
-    links: Arc<Links>,
-    witness: Arc<Witness>,
-    groups: Groups,
-    /// Whether its partitions are open.
-    serves: bool,
-    changes: CommittedChanges,
-    /// The index up to which the changes are carried out.
-    carried_out: LogIndex,
-    /// The same, but only as far as no files of deleted streams are left. The metadata needs no earlier changes.
-    reported: LogIndex,
-    /// Open calls to other servers, by number.
-    calls: BTreeMap<u64, Asked>,
-    call_count: u64,
-    wanted: Vec<Wanted>,
-    next_giving_back: Duration,
-    next_join: Duration,
-    /// The session with the controller; `None` while there are no other servers.
-    session: Option<Session>,
-    /// The standing at the last heartbeat.
-    heartbeat_standing: Option<Standing>,
-    /// The server to ask next for joining.
-    ask: u64,
-}
-
-/// A call to another server.
-#[derive(Clone, Copy, Debug)]
-enum Asked {
-    Join,
-    Heartbeat,
-    Propose { try_number: u64 },
-    LogEnd { request: u64 },
 }
 
 impl Process {
-    /// Starts a process.
-    ///
-    /// # Errors
-    /// If the data on the volume cannot be opened.
-    pub(super) fn start(beginning: Beginning, ask: u64) -> Result<Self, String> {
-        let volume = beginning.power.volume.clone();
-        let presence = metadata_presence(&volume).map_err(|error| error.to_string())?;
-        let (now, id) = (beginning.now, broker(beginning.number));
-        let outbox = Outbox::new(beginning.power.clone());
-        let witness = Witness::new(outbox.clone(), volume.clone(), beginning.settings.sync);
-        let links = Links::new(outbox.clone(), witness.clone());
-        let mut config = beginning.settings.of_server(id.clone(), volume, beginning.boot);
-        config.cluster.peer_address = Some(format!("h:{}", beginning.number));
-        config.cluster.session_timeout = SESSION_TIMEOUT;
-        config.cluster.holds_feature_level = beginning.holds_level == Some(true);
-        let partitions = SteppedPartitions::begin(&config, links.clone()).map_err(|error| error.to_string())?;
-        if beginning.holds_level.is_none() {
-            partitions.allow_journal();
-        }
-        let mut process = Self {
-            groups: Groups::new(id.clone()),
-            changes: CommittedChanges::new(id.clone(), Vec::new()),
-            id,
-            outbox,
-            now,
-            wall: Timestamp::EPOCH,
-            metadata: None,
-            metadata_failed: false,
-            raft_id: RaftId::FOUNDER,
-            collected: Collected::default(),
-            config,
-            registration: None,
-            registered: None,
-            incarnation: None,
-            partitions,
-            replicas: BTreeMap::new(),
-            links,
-            witness,
-            serves: false,
-            carried_out: LogIndex::default(),
-            reported: LogIndex::default(),
-            calls: BTreeMap::new(),
-            call_count: beginning.seed << 20,
-            wanted: Vec::new(),
-            next_giving_back: now,
-            next_join: now,
-            session: None,
-            heartbeat_standing: None,
-            ask,
-            beginning,
-        };
-        if presence != Presence::Nothing || process.beginning.founds {
-            process.open_metadata()?;
-        }
-        Ok(process)
-    }
-
-    fn open_metadata(&mut self) -> Result<(), String> {
-        let Beginning { power, voters_max, founds, seed, .. } = &self.beginning;
-        let options = MetadataOptions {
-            snapshot_threshold: SNAPSHOT_THRESHOLD,
-            may_found: *founds,
-            session_timeout: SESSION_TIMEOUT,
-            voters_max: *voters_max,
-            seed: *seed,
-            new_feature_level: if self.holds_level() { CLUSTER_LEVEL } else { FEATURE_LEVEL },
-            ..MetadataOptions::new("simulated".to_owned())
-        };
-        let Collected { applied, standing, .. } = self.collected.clone();
-        let outbox = self.outbox.clone();
-        let ports = Ports {
-            deliver: Box::new(move |event| applied.lock().push(event)),
-            send: Box::new(move |to, bytes| outbox.say(Said::Packet { to: server(to), packet: Packet::Raft(bytes) })),
-            stand: Box::new(move |part| *standing.lock() = Some(part.clone())),
-        };
-        let (metadata, recovery) =
-            MetadataNode::open(&power.volume, &options, ports).map_err(|error| error.to_string())?;
-        self.raft_id = recovery.raft_id;
-        self.changes = CommittedChanges::new(self.id.clone(), self.partitions.remove(recovery.deleted));
-        self.on_carried_out(recovery.index);
-        let (directory, level) = (self.beginning.directory.clone(), metadata.state().feature_level());
-        self.metadata = Some(metadata);
-        self.registration = Some(self.partitions.registration(&self.config, recovery.raft_id, directory, level));
-        self.look_for_lost()
+    pub(super) fn start(beginning: Beginning) -> Self {
+        let Beginning { number, power, settings, join, holds_level, life, time } = beginning;
+        let outbox = Outbox::new(power.clone());
+        let witness = Witness::new(number, outbox.clone(), power.volume.clone(), settings.sync);
+        let links = Links::new(outbox.clone(), Arc::clone(&witness), life);
+        let mut config = settings.of_server(broker(number), power.volume.clone(), power.boot());
+        config.cluster.peers = Arc::clone(&links) as _;
+        config.cluster.peer_address = Some(address(number));
+        config.cluster.join = join.into_iter().map(address).collect();
+        config.cluster.holds_feature_level = holds_level;
+        let clock = Arc::new(SetClock(Mutex::new(time)));
+        let parts = Arc::new(Parts { number, clock, outbox, links, witness, client: Mutex::default() });
+        let (tasks, (stop, stopped), of_main) = (Tasks::new(time.now), oneshot::channel(), Arc::clone(&parts));
+        tasks.spawn(async move {
+            let reason = of_main.run(config, stopped).await.unwrap_or_else(|reason| reason);
+            of_main.outbox.say(Said::Ended { is_removed: is_removal(&reason), reason });
+        });
+        Self { tasks, parts, holds_level, stop: Some(stop), replicas: BTreeMap::new() }
     }
 
     /// Its messages and reports since the last call.
     pub(super) fn take_said(&self) -> Vec<Said> {
-        self.outbox.take()
+        self.parts.outbox.take()
+    }
+
+    fn probe(&self) -> Option<Probe> {
+        self.parts.witness.probe()
     }
 
     /// The metadata that it knows; `None` before it has joined.
     pub(super) fn state(&self) -> Option<ClusterState> {
-        self.metadata.as_ref().map(|metadata| metadata.state().clone())
+        self.probe().map(|probe| probe.metadata().state().clone())
     }
 
     /// The index up to which it has applied the metadata.
     pub(super) fn applied(&self) -> LogIndex {
-        self.metadata.as_ref().map_or(LogIndex::default(), MetadataNode::applied)
+        self.probe().map_or(LogIndex::default(), |probe| probe.metadata().applied())
     }
 
     /// Whether it has joined and its metadata works.
     pub(super) fn has_metadata(&self) -> bool {
-        self.metadata.is_some()
+        self.probe().is_some_and(|probe| probe.metadata().failure().is_none())
     }
 
     /// Whether it offers only the old feature level.
     pub(super) fn holds_level(&self) -> bool {
-        self.config.cluster.holds_feature_level
+        self.holds_level
     }
 
-    /// Whether a part of it has failed so that only a restart helps.
+    /// Whether a partition has failed so that only a restart helps.
     pub(super) fn is_lame(&self) -> bool {
-        self.metadata_failed || self.replicas.values().any(Replica::is_lame)
+        self.replicas.values().any(Replica::is_lame)
     }
 
     /// Its state as text, for the report of a failure.
     pub(super) fn shown(&self) -> String {
-        let Self { carried_out, incarnation, wanted, ask, .. } = self;
-        let (standing, applied) = (self.standing(), self.applied());
-        format!(
-            "{standing:?}, applied {applied}, carried out {carried_out}, {incarnation:?}, wants {wanted:?}, asks {ask}"
-        )
+        let ready = self.probe().map(|probe| probe.broker().ready());
+        format!("ready: {ready:?}, controls: {}, applied {}", self.controls(), self.applied())
     }
 
     /// Whether it takes itself for the controller.
     pub(super) fn controls(&self) -> bool {
-        self.standing().is_some_and(|standing| standing.part == Part::Controller)
+        self.probe().is_some_and(|probe| probe.controls())
     }
 
     /// Its replicas.
@@ -266,203 +167,107 @@ impl Process {
         &self.replicas
     }
 
-    /// Whether its partitions are open.
+    /// Its connections to the other servers.
+    pub(super) fn links(&self) -> &Links {
+        &self.parts.links
+    }
+
+    /// Whether it has started, and does not stop.
     pub(super) fn serves(&self) -> bool {
-        self.serves
+        self.stop.is_some() && self.parts.client.lock().is_some()
     }
 
-    /// Sets the time.
-    pub(super) fn set_time(&mut self, now: Duration, wall: Timestamp) {
-        (self.now, self.wall) = (now, wall);
-        self.partitions.set_time(now, wall);
+    /// Its gate, once it has started.
+    pub(super) fn gate(&self) -> Option<Gate> {
+        self.parts.client.lock().as_ref().map(|client| client.gate.clone())
     }
 
-    /// Does everything that is due.
-    pub(super) fn tick(&mut self) {
-        if !self.serves && !self.metadata_failed {
-            self.ask_to_join();
-        }
-        self.with_metadata(|metadata, now| metadata.advance_to(now));
-        self.settle();
-        self.keep_session();
-        self.give_back();
-        self.pursue_wanted();
-        self.work();
-        self.look_after_groups();
-        self.pursue_requests();
-        self.settle();
+    /// Sets the time. Tasks that have waited for it run at once.
+    pub(super) fn set_time(&mut self, time: Time) {
+        *self.parts.clock.0.lock() = time;
+        self.tasks.advance_to(time.now);
+    }
+
+    /// Lets raft, the tasks and the partitions do what is queued or due, each once.
+    pub(super) fn work(&mut self) {
+        self.tasks.run();
+        let Some(probe) = self.probe() else { return };
+        let entered = self.tasks.enter();
+        probe.metadata().step(self.parts.clock.elapsed());
+        drop(entered);
+        self.tasks.run();
+        self.work_on_partitions(&probe);
+        self.tasks.run();
     }
 
     /// Handles a packet.
-    pub(super) fn receive(&mut self, from: u64, packet: Packet) {
-        match packet {
-            Packet::Raft(bytes) => {
-                let from = broker(from);
-                self.with_metadata(|metadata, _| metadata.receive(&from, &bytes));
-            }
-            Packet::Partition(PartitionKey { stream, partition }, message) => {
-                self.partitions.on_message(&broker(from), PartitionMessage { stream, partition, message });
-            }
-            Packet::Call(number, call) => self.on_call(from, number, call),
-            Packet::Answer(number, answer) => self.on_answer(number, answer),
-        }
+    pub(super) fn receive(&self, from: u64, packet: Packet) {
+        let _entered = self.tasks.enter();
+        self.parts.links.receive(from, packet);
     }
 
     /// The connection to another server has opened or closed.
-    pub(super) fn set_link(&mut self, to: u64, up: bool) {
-        let to = broker(to);
-        if self.links.set(&to, up) {
-            self.partitions.on_link(&to, up);
-        }
-    }
-
-    /// Whether it takes the connection to another server for open.
-    pub(super) fn is_linked(&self, to: u64) -> bool {
-        liftbridge_broker::PartitionLinks::is_linked(&*self.links, &broker(to))
+    pub(super) fn set_link(&self, to: u64, is_up: bool) {
+        let _entered = self.tasks.enter();
+        self.parts.links.set(to, is_up);
     }
 
     /// Gives up the role of the controller.
-    pub(super) fn resign(&mut self) {
-        self.with_metadata(|metadata, _| {
-            metadata.resign();
-            Ok(())
-        });
+    pub(super) fn resign(&self) {
+        self.probe().inspect(|probe| probe.metadata().resign());
     }
 
-    /// Stops cleanly.
-    pub(super) fn stop(self) {
-        self.partitions.shut_down();
-        if let Some(metadata) = self.metadata {
-            metadata.close(self.reported);
-        }
+    /// Begins a clean stop. The process says when it has ended.
+    pub(super) fn stop(&mut self) {
+        self.stop = None;
     }
 
-    fn standing(&self) -> Option<Standing> {
-        self.collected.standing.lock().clone()
-    }
-
-    fn with_metadata(
-        &mut self,
-        act: impl FnOnce(&mut MetadataNode, Duration) -> Result<(), liftbridge_metadata_raft::Unavailable>,
-    ) {
-        let Some(metadata) = &mut self.metadata else { return };
-        if act(metadata, self.now).is_err() {
-            self.metadata = None;
-            self.metadata_failed = true;
+    /// Runs a client's request as a task of this process. Does nothing before the process has started.
+    pub(super) fn serve<F: Future<Output = ()> + Send + 'static>(&self, request: impl FnOnce(Client) -> F) {
+        if let Some(client) = self.parts.client.lock().clone() {
+            self.tasks.spawn(request(client));
         }
     }
+}
 
-    /// Lets the metadata do its work, and carries out the results.
-    fn settle(&mut self) {
-        let reported = self.reported;
-        self.with_metadata(|metadata, _| metadata.settle(reported));
-        if self.metadata.as_ref().is_some_and(|metadata| metadata.stored_feature_level() >= JOURNAL_LEVEL) {
-            self.partitions.allow_journal();
-        }
-        let applied = std::mem::take(&mut *self.collected.applied.lock());
-        for applied in applied {
-            self.outbox.say(Said::Applied(applied.clone()));
-            self.carry_out_all(applied);
-        }
-        let answers = std::mem::take(&mut *self.collected.answers.lock());
-        for (to, number, answer) in answers.others {
-            self.outbox.say(Said::Packet { to, packet: Packet::Answer(number, answer) });
-        }
-        for (try_number, outcome) in answers.own {
-            self.on_decided(try_number, outcome);
-        }
-        if self.standing().is_some_and(|standing| standing.part == Part::Removed) {
-            self.outbox.say(Said::Expelled);
-        }
-        self.maybe_begin_to_serve();
+/// A drop ends the process like a crash.
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _entered = self.tasks.enter();
+        self.parts.witness.set_probe(None).inspect(Probe::kill);
+        self.parts.links.close();
+        drop(self.parts.client.lock().take());
     }
+}
 
-    /// Asks a server to let this one join. A server that has joined before finds out with this whether it was
-    /// removed.
-    fn ask_to_join(&mut self) {
-        if self.now < self.next_join {
-            return;
+impl Parts {
+    /// The main task. Both results say why it has ended.
+    async fn run(&self, config: BrokerConfig, stopped: oneshot::Receiver<()>) -> Result<String, String> {
+        let outbox = self.outbox.clone();
+        let observe = move |applied: &Applied| outbox.say(Said::Applied(applied.clone()));
+        let begun = Probe::begin(config, Arc::clone(&self.clock) as _, observe).await;
+        let (probe, start) = begun.map_err(|error| error.to_string())?;
+        self.witness.set_probe(Some(probe.clone()));
+        let (broker, gate) = (probe.broker(), Gate::in_front_of(&probe.broker()));
+        let starting = async {
+            start.finish().await.map_err(|error| error.to_string())?;
+            let visitor = gate.visit(Arrival { door: Door::Grpc, transport: Transport::Local });
+            let caller = visitor.caller(None, None).await.map_err(|refusal| refusal.to_string())?;
+            let mut kafka = KafkaListener::without_sockets(kafka_config(self.number));
+            kafka.serve(&broker, gate.clone()).await;
+            let (links, witness, outbox) = (Arc::clone(&self.links), Arc::clone(&self.witness), self.outbox.clone());
+            let (broker, kafka) = (broker.clone(), Arc::new(kafka));
+            *self.client.lock() = Some(Client { probe, broker, gate, caller, kafka, links, witness, outbox });
+            std::future::pending().await
+        };
+        tokio::select! {
+            failed = starting => return failed,
+            reason = broker.expelled() => return Err(reason),
+            _ = stopped => {}
         }
-        self.next_join = self.now + JOIN_RETRY;
-        let join = self.join();
-        self.call(self.ask, Call::Join(join), Asked::Join);
-        // If this server does not answer, ask all others before it is asked again.
-        self.ask = 1 + self.ask % super::world::SERVERS_MAX;
-    }
-
-    /// Asks all other servers whether this one was removed.
-    fn ask_whether_removed(&mut self) {
-        let (me, join) = (self.beginning.number, self.join());
-        for to in (1..=super::world::SERVERS_MAX).filter(|to| *to != me) {
-            self.call(to, Call::Join(join.clone()), Asked::Join);
-        }
-    }
-
-    /// The request to join, from which other servers also see whether this one was removed.
-    fn join(&self) -> Join {
-        let metadata = self.metadata.as_ref();
-        let membership = metadata.map(|metadata| (metadata.state().cluster_id().to_owned(), self.raft_id));
-        Join {
-            broker: self.id.clone(),
-            directory: self.beginning.directory.clone(),
-            peer_address: format!("h:{}", self.beginning.number),
-            cluster_id: membership.as_ref().map(|(cluster_id, _)| cluster_id.clone()),
-            raft_id: membership.map(|(_, raft_id)| raft_id),
-            feature_levels: 1..=FEATURE_LEVEL,
-        }
-    }
-
-    fn call(&mut self, to: u64, call: Call, asked: Asked) {
-        self.call_count += 1;
-        self.calls.insert(self.call_count, asked);
-        self.outbox.say(Said::Packet { to, packet: Packet::Call(self.call_count, call) });
-    }
-
-    fn on_call(&mut self, from: u64, number: u64, call: Call) {
-        let answers = self.collected.answers.clone();
-        let give = move |answer| answers.lock().others.push((from, number, answer));
-        match call {
-            Call::Propose(command) => self.propose(command, move |outcome| give(Answer::Proposed(outcome))),
-            Call::Heartbeat(beat) => {
-                let Some(metadata) = &mut self.metadata else { return };
-                give(Answer::Heard(metadata.heartbeat(&beat)));
-            }
-            Call::LogEnd(key) => give(Answer::LogEnd(self.led_log_end(key))),
-            Call::Join(join) => {
-                let reply = CallReply::new(move |answer| give(Answer::Joined(answer)));
-                self.with_metadata(|metadata, _| metadata.join(join, reply));
-            }
-        }
-    }
-
-    fn on_answer(&mut self, number: u64, answer: Answer) {
-        match (self.calls.remove(&number), answer) {
-            (Some(Asked::Join), Answer::Joined(answer)) => self.on_joined(answer),
-            (Some(Asked::Heartbeat), Answer::Heard(answer)) => self.end_heartbeat(Some(answer)),
-            (Some(Asked::Propose { try_number }), Answer::Proposed(outcome)) => self.on_decided(try_number, outcome),
-            (Some(Asked::LogEnd { request }), Answer::LogEnd(end)) => self.groups.on_log_end(request, end),
-            _ => {}
-        }
-    }
-
-    fn on_joined(&mut self, answer: JoinAnswer) {
-        if answer == JoinAnswer::Removed {
-            return self.outbox.say(Said::Expelled);
-        }
-        if self.metadata.is_some() || self.metadata_failed {
-            return;
-        }
-        match answer {
-            JoinAnswer::Admitted(admitted) => {
-                let volume = self.beginning.power.volume.clone();
-                let noted = note_joined(&volume, admitted.raft_id, &admitted.cluster_id);
-                // If the disk fails, the next process asks again, or finds that the admission was stored.
-                self.metadata_failed = noted.is_err() || self.open_metadata().is_err();
-            }
-            JoinAnswer::NotController(controller) => {
-                (self.ask, self.next_join) = (server(&controller.broker), self.now);
-            }
-            JoinAnswer::Refused(_) | JoinAnswer::Removed | JoinAnswer::Later => {}
-        }
+        broker.leaderships().transfer_leaderships().await;
+        tokio::time::sleep(DRAINING).await;
+        broker.shutdown(Shutdown::Graceful(STOP_PATIENCE)).await;
+        Ok("it has stopped".to_owned())
     }
 }

@@ -1,10 +1,11 @@
 //! A replica of a partition on one server, as readers and publishers see it.
 
-use liftbridge_broker::PartitionSight;
+use liftbridge_broker::ReplicaProbe;
 use liftbridge_commitlog::LogView;
-use liftbridge_types::{BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch};
+use liftbridge_partition::RunState;
+use liftbridge_types::{BrokerIncarnation, LeaderEpoch, Offset};
 
-use super::words::{CURSORS, Leadership};
+use super::words::{Leadership, PartitionKey, Target, broker, is_internal};
 
 /// A part of the reason for which a replica is offline if its leader lacks committed records.
 const IRRECONCILABLE: &str = "one of the two has lost what was committed";
@@ -12,35 +13,79 @@ const IRRECONCILABLE: &str = "one of the two has lost what was committed";
 /// A replica of a partition.
 #[derive(Clone, Debug)]
 pub(super) struct Replica {
-    /// The directory of its files.
-    pub(super) directory: String,
-    /// The partition's epoch that its server knows.
-    pub(super) epoch: PartitionEpoch,
-    pub(super) leader_epoch: LeaderEpoch,
-    /// Whether it is an in-sync replica in that epoch.
-    pub(super) is_in_sync: bool,
+    pub(super) probe: ReplicaProbe,
     /// Its server, and the broker's incarnation.
     pub(super) server: u64,
-    pub(super) incarnation: BrokerIncarnation,
+    incarnation: BrokerIncarnation,
     /// Its state when it was last read, and the leadership that was last reported.
-    pub(super) sight: PartitionSight,
+    pub(super) sight: Sight,
     pub(super) leadership_told: Option<Leadership>,
     /// The beginning of its log when it was last read, while the log is open.
     pub(super) log_start: Option<Offset>,
-    /// Whether it was told to remove its files since it was last read. It may have got the partition back by now.
-    pub(super) was_unassigned: bool,
+}
+
+/// The state of a replica between two of its turns.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Sight {
+    is_open: bool,
+    is_in_sync: bool,
+    pub(super) leads: bool,
+    pub(super) leader_epoch: LeaderEpoch,
+    /// Why it cannot store messages, if its storage failed.
+    pub(super) offline: Option<String>,
+    pub(super) release_count: u64,
+    pub(super) log_end: Offset,
+    pub(super) high_watermark: Offset,
+    view: Option<LogView>,
+}
+
+impl Sight {
+    pub(super) fn of(probe: &ReplicaProbe, server: u64) -> Self {
+        let ((seen, view), assignment) = (probe.published_state().view(), probe.assignment());
+        let is_open = seen.state == RunState::Open;
+        Self {
+            is_open,
+            is_in_sync: assignment.in_sync.contains(&broker(server)),
+            leads: is_open && seen.leads,
+            leader_epoch: assignment.leader_epoch,
+            offline: if let RunState::Offline { reason } = seen.state { Some(reason) } else { None },
+            release_count: probe.published_state().release_count(),
+            log_end: seen.log_end,
+            high_watermark: seen.high_watermark,
+            view,
+        }
+    }
 }
 
 impl Replica {
+    /// A replica that was not looked at yet.
+    pub(super) fn new(probe: ReplicaProbe, server: u64, incarnation: BrokerIncarnation) -> Self {
+        Self { probe, server, incarnation, sight: Sight::default(), leadership_told: None, log_start: None }
+    }
+
+    /// Its partition, as clients name it.
+    pub(super) fn target(&self) -> Target {
+        let route = self.probe.route();
+        Target {
+            name: route.stream.clone(),
+            key: PartitionKey { stream: self.probe.stream, partition: route.partition },
+        }
+    }
+
     /// Its leadership, if it leads.
     pub(super) fn leadership(&self) -> Option<Leadership> {
-        let Self { leader_epoch: epoch, server, incarnation, .. } = *self;
-        self.sight.leads.then_some(Leadership { epoch, server, incarnation })
+        let Self { server, incarnation, .. } = *self;
+        self.sight.leads.then_some(Leadership { epoch: self.sight.leader_epoch, server, incarnation })
     }
 
     /// The high watermark that it knows.
     pub(super) fn high_watermark(&self) -> Offset {
         self.sight.high_watermark
+    }
+
+    /// The same while its log is open.
+    pub(super) fn committed_end(&self) -> Option<Offset> {
+        self.sight.is_open.then_some(self.sight.high_watermark)
     }
 
     /// The offset of the next record.
@@ -53,14 +98,14 @@ impl Replica {
         self.sight.view.as_ref()
     }
 
-    /// Whether clients publish to it and read it. They do not use the partitions that keep positions.
+    /// Whether clients publish to it and read it. They do not use the servers' own streams.
     pub(super) fn is_for_clients(&self) -> bool {
-        !self.directory.contains(CURSORS)
+        !is_internal(self.probe.route().stream.as_str())
     }
 
     /// Whether it may serve readers: it leads, or is in sync according to the metadata.
     pub(super) fn is_readable(&self) -> bool {
-        self.sight.is_open && (self.sight.leads || self.is_in_sync)
+        self.sight.is_open && (self.sight.leads || self.sight.is_in_sync)
     }
 
     /// Whether it is offline, so that it stores nothing.
@@ -75,12 +120,11 @@ impl Replica {
 
     /// Its state as text, for the report of a failure.
     pub(super) fn shown(&self) -> String {
-        let Self { epoch, leader_epoch, sight, .. } = self;
         let start = self.view().map(LogView::log_start);
-        let PartitionSight { is_open, offline, leads, log_end, high_watermark, .. } = sight;
+        let Sight { is_open, offline, leads, log_end, high_watermark, leader_epoch, .. } = &self.sight;
         format!(
-            "{start:?}..{high_watermark}..{log_end}, open {is_open}, offline {offline:?}, leads {leads}, version {epoch}, \
-             leader epoch {leader_epoch}"
+            "{start:?}..{high_watermark}..{log_end}, open {is_open}, offline {offline:?}, leads {leads}, leader epoch \
+             {leader_epoch}"
         )
     }
 }

@@ -2,43 +2,35 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::world::World;
-use crate::simulation::run::{Failure, Summary, WorldKind};
+use parking_lot::Mutex;
 
-/// Runs one seed for this many steps, and then until the cluster has recovered.
+use super::world::World;
+use crate::simulation::run::{Failure, WorldKind};
+use crate::simulation::summary::Summary;
+
+/// The first panic. A runtime catches those of its tasks, so they would not reach the world.
+static PANIC: Mutex<Option<String>> = Mutex::new(None);
+
+/// Runs one seed for this many steps, and then until the cluster has recovered. The run follows from the seed only if
+/// it has a process to itself whose random bytes do, as in the program `sim`.
 ///
 /// # Errors
 /// If a rule is broken, or the code under test panics.
 pub fn run_cluster(seed: u64, steps: u64) -> Result<Summary, Failure> {
-    let failure = |step, broken, newest| Failure { world: WorldKind::Cluster, seed, step, steps, broken, newest };
-    let mut world = match catch_unwind(|| World::new(seed)) {
-        Ok(Ok(world)) => world,
-        Ok(Err(broken)) => return Err(failure(0, broken, Vec::new())),
-        Err(panic) => return Err(failure(0, panic_text(&*panic), Vec::new())),
-    };
-    for step in 1..=steps + 1 {
-        let lived = catch_unwind(AssertUnwindSafe(|| if step > steps { world.heal() } else { world.step(step) }));
-        let broken = match lived {
-            Ok(Ok(())) => continue,
-            Ok(Err(broken)) => broken,
-            Err(panic) => panic_text(&*panic),
-        };
-        let newest = world.trace().newest().map(str::to_owned).collect();
-        return Err(failure(step, broken, newest));
+    std::panic::set_hook(Box::new(|panic| {
+        PANIC.lock().get_or_insert_with(|| panic.to_string());
+    }));
+    let mut world = World::new(seed);
+    for step in 0..=steps + 1 {
+        let lived = catch_unwind(AssertUnwindSafe(|| match step {
+            0 => world.found(),
+            _ if step > steps => world.heal(),
+            _ => world.step(step),
+        }));
+        if let Some(broken) = PANIC.lock().take().or_else(|| lived.ok()?.err()) {
+            let newest = world.trace().newest().map(str::to_owned).collect();
+            return Err(Failure { world: WorldKind::Cluster, seed, step, steps, broken, newest });
+        }
     }
-    Ok(Summary {
-        fingerprint: world.trace().fingerprint(),
-        acked: world.acked_count(),
-        committed: world.committed_count(),
-        duplicates: world.duplicate_count(),
-        lives: world.lives(),
-        leaderships: world.leaderships(),
-        virtual_time: world.now(),
-    })
-}
-
-fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().copied();
-    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("unknown");
-    format!("a panic: {text}")
+    Ok(world.summary())
 }

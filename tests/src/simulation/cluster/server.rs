@@ -8,7 +8,7 @@ use liftbridge_metadata_raft::{DirectoryId, LogIndex};
 use liftbridge_types::Timestamp;
 
 use super::outbox::Power;
-use super::process::Process;
+use super::process::{Process, Time};
 use super::settings::Settings;
 
 /// The time at which every run begins, by a right clock: 2026-07-01. Logs trust the times of records only after
@@ -20,9 +20,10 @@ pub(super) const BEGINNING: Timestamp = Timestamp::from_nanos(1_782_864_000_000_
 pub(super) struct Server {
     pub(super) number: u64,
     pub(super) power: Power,
-    /// How many disks it has had, and how many processes.
+    /// How many disks it has had.
     pub(super) disks: u64,
-    pub(super) lives: u64,
+    /// The id of its present data directory, once the cluster has registered it.
+    pub(super) directory: Option<DirectoryId>,
     pub(super) process: Option<Process>,
     /// Whether its process is frozen.
     pub(super) paused: bool,
@@ -46,7 +47,7 @@ impl Server {
             number,
             power: Power::new(FaultyVolume::new(volume_seed)),
             disks: 1,
-            lives: 0,
+            directory: None,
             process: None,
             paused: false,
             clock_off: 0,
@@ -59,9 +60,9 @@ impl Server {
         }
     }
 
-    /// The id of its data directory.
-    pub(super) fn directory(&self) -> DirectoryId {
-        DirectoryId::new(&format!("d{}.{}", self.number, self.disks)).expect("a legal name")
+    /// What its clocks show.
+    pub(super) fn time(&self, now: Duration) -> Time {
+        Time { now, wall: self.wall(now) }
     }
 
     /// The time that its clock shows.
@@ -78,6 +79,11 @@ impl Server {
     /// Whether its process runs and is not frozen.
     pub(super) fn is_moving(&self) -> bool {
         self.process.is_some() && !self.paused
+    }
+
+    /// Whether it takes the requests of clients.
+    pub(super) fn serves(&self) -> bool {
+        !self.paused && self.process.as_ref().is_some_and(Process::serves)
     }
 
     /// Ends all planned faults of its volume.

@@ -4,27 +4,39 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_broker::{BrokerConfig, ClusterConfig, ProducerLimits, SyncRules};
+use liftbridge_broker::{
+    ActivityConfig, BrokerConfig, ClusterConfig, CursorsConfig, GroupTimeouts, ProducerLimits, ScrubConfig, SyncRules,
+};
 use liftbridge_commitlog::{FaultyVolume, KeyRing, LogOptions, MasterKey, SyncPolicy};
-use liftbridge_types::{BrokerId, StreamSettings};
+use liftbridge_kafka::{GroupRules, KafkaConfig, ListenerAddresses, TopicDefaults};
+use liftbridge_types::{AckPolicy, BrokerId, HostPort, StreamSettings};
 
+use super::checkers::PublishedActivity;
 use crate::dice::Dice;
 
 /// How long an in-sync replica may lag.
 const LAG_MAX: Duration = Duration::from_secs(3);
+/// How long a consumer may be silent, and how long the report about its coordinator counts.
+pub(super) const GROUP_TIMEOUTS: GroupTimeouts =
+    GroupTimeouts { consumer: Duration::from_secs(1), coordinator: Duration::from_secs(5) };
+/// After how many commands a snapshot is taken. This is low, so that servers that lag behind get the whole state.
+const SNAPSHOT_THRESHOLD: u64 = 25;
 
 /// The configuration that all servers of a world share.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings {
     pub(super) sync: SyncPolicy,
     log_options: LogOptions,
-    segment_bytes_max: u64,
+    pub(super) segment_bytes_max: u64,
     messages_kept: Option<u64>,
     pub(super) cleaner_interval: Duration,
     park_after: Duration,
     batch_messages_max: usize,
     window_bytes: usize,
     syncs: SyncRules,
+    voters_max: Option<usize>,
+    publishes_activity: bool,
+    scrub_interval: Option<Duration>,
     pub(super) repeating: Repeating,
 }
 
@@ -102,6 +114,9 @@ impl Settings {
             batch_messages_max: 1 + dice.index(8),
             window_bytes: 500 + dice.index(3000),
             syncs: Self::roll_syncs(dice),
+            voters_max: dice.percent(30).then_some(3),
+            publishes_activity: dice.percent(40),
+            scrub_interval: dice.percent(30).then(|| Duration::from_secs(5 + dice.below(20))),
             repeating,
         }
     }
@@ -144,8 +159,35 @@ impl Settings {
             syncs: self.syncs,
             producers: self.repeating.limits,
             replica_window_bytes: self.window_bytes,
-            cluster: ClusterConfig { replica_lag_max: LAG_MAX, ..ClusterConfig::default() },
+            snapshot_threshold: SNAPSHOT_THRESHOLD,
+            group_timeouts: GROUP_TIMEOUTS,
+            cursors: CursorsConfig { partitions: 2, replicas: 3 },
+            activity: self.publishes_activity.then_some(ActivityConfig {
+                publish_timeout: Duration::from_secs(2),
+                ack_policy: AckPolicy::All,
+                encode: PublishedActivity::encode,
+            }),
+            // A rest between two reads would never end, because no time passes while a server works.
+            scrub: self.scrub_interval.map(|interval| ScrubConfig { bytes_per_second: u64::MAX, interval }),
+            cluster: ClusterConfig {
+                replica_lag_max: LAG_MAX,
+                voters_max: self.voters_max,
+                ..ClusterConfig::default()
+            },
             ..BrokerConfig::new(Arc::new(volume), id)
         }
+    }
+}
+
+/// The configuration of a server's listener for Kafka's clients. Its port is the number of the server.
+pub(super) fn kafka_config(server: u64) -> KafkaConfig {
+    let address = HostPort { host: "server".to_owned(), port: server.try_into().expect("there are few") };
+    KafkaConfig {
+        listeners: vec![ListenerAddresses { bind: address.clone(), advertised: address }],
+        connections_max: 1000,
+        request_bytes_max: 1024 * 1024,
+        topics: TopicDefaults { is_auto_created: false, partitions: 1, replicas: 3 },
+        // Offsets must outlast a clock that is years ahead.
+        groups: GroupRules { offsets_retention_ms: 100 * 365 * 24 * 3_600_000, ..GroupRules::default() },
     }
 }

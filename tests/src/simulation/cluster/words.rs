@@ -3,10 +3,12 @@
 use std::fmt;
 use std::ops::Range;
 
-use liftbridge_broker::{CursorError, CursorName, FetchCursor, FoundCursor, SetCursor};
-use liftbridge_metadata_raft::{Applied, Command, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, ProposalOutcome};
+use bytes::Bytes;
+use liftbridge_broker::calls::{Answer, Call};
+use liftbridge_broker::{CursorError, FoundCursor, Join, JoinAnswer, Publish, PublishOutcome};
+use liftbridge_metadata_raft::{Applied, ProposalOutcome};
 use liftbridge_replication::Message;
-use liftbridge_types::{AckPolicy, BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionId, StreamId};
+use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionId, StreamId, StreamName};
 
 use super::parcel::Receipt;
 
@@ -23,8 +25,21 @@ impl fmt::Display for PartitionKey {
     }
 }
 
-/// The stream that keeps the positions of consumer groups.
+/// A partition as clients name it.
+#[derive(Clone, Debug)]
+pub(super) struct Target {
+    pub(super) name: StreamName,
+    pub(super) key: PartitionKey,
+}
+
+/// The streams that keep the positions of consumer groups, and the cluster's activity.
 pub(super) const CURSORS: &str = "__cursors";
+pub(super) const ACTIVITY: &str = "__activity";
+
+/// Whether the stream with this name belongs to the servers.
+pub(super) fn is_internal(name: &str) -> bool {
+    name.starts_with("__")
+}
 
 /// The broker id of a server.
 pub(super) fn broker(server: u64) -> BrokerId {
@@ -36,67 +51,91 @@ pub(super) fn server(broker: &BrokerId) -> u64 {
     broker.as_str().parse().expect("brokers are called by numbers here")
 }
 
-/// A packet from one server to another.
-#[derive(Clone, Debug)]
+/// A packet from one server to another. An answer has the number of its question.
+#[derive(Debug)]
 pub(super) enum Packet {
-    Raft(Vec<u8>),
+    Raft(Bytes),
     Partition(PartitionKey, Message),
-    /// A call. Its answer has the same number.
+    Join(u64, Join),
+    Joined(u64, JoinAnswer),
     Call(u64, Call),
-    Answer(u64, Answer),
+    /// `None` = the broker is not there.
+    Answer(u64, Option<Answer>),
+    /// A client's message for the leader of its partition.
+    Forward(u64, Publish),
+    Outcome {
+        number: u64,
+        outcome: PublishOutcome,
+        origin: Option<Origin>,
+    },
 }
 
-/// A call of one server to another.
-#[derive(Clone, Debug)]
-pub(super) enum Call {
-    Propose(Command),
-    Heartbeat(Heartbeat),
-    Join(Join),
-    /// Asks for the end of a partition's log that the other server leads.
-    LogEnd(PartitionKey),
+/// The leader that has acknowledged a message. Clients do not learn this, but the checkers need it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origin {
+    pub(super) server: u64,
+    pub(super) partition: PartitionKey,
+    pub(super) epoch: LeaderEpoch,
 }
 
-/// The answer to a call.
-#[derive(Clone, Debug)]
-pub(super) enum Answer {
-    Proposed(ProposalOutcome),
-    Heard(HeartbeatAnswer),
-    Joined(JoinAnswer),
-    LogEnd(Option<Offset>),
-}
-
-/// A request to the server that keeps a position.
-#[derive(Clone, Debug)]
-pub(super) enum AboutPosition {
-    Fetch(FetchCursor),
-    Set(SetCursor),
-}
-
-impl AboutPosition {
-    pub(super) fn name(&self) -> &CursorName {
-        match self {
-            Self::Fetch(FetchCursor { name, .. }) | Self::Set(SetCursor { name, .. }) => name,
-        }
-    }
-}
-
-/// The answer to such a request.
+/// The answer to a request about the position of a group.
 #[derive(Clone, Debug)]
 pub(super) enum PositionTold {
     Found(FoundCursor),
-    /// The position is as requested. `stored_at` is the offset of its record; `None` = it did not have to change.
-    Set {
-        stored_at: Option<Offset>,
-    },
+    Set,
     Refused(CursorError),
 }
 
-/// A message to publish. Its value begins with its number.
-#[derive(Clone, Debug)]
-pub(super) struct Publish {
-    pub(super) value: Vec<u8>,
-    pub(super) ack_policy: AckPolicy,
-    pub(super) expected_offset: Option<Offset>,
+/// A position that a client keeps for itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Bookmark {
+    pub(super) keeper: Keeper,
+    pub(super) partition: PartitionKey,
+}
+
+/// What keeps a bookmark: it is a cursor, or the offset of a group of Kafka's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Keeper {
+    Cursors,
+    Kafka,
+}
+
+/// The answer to a request about a bookmark.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum BookmarkTold {
+    Stored,
+    Found(Option<u64>),
+}
+
+/// Records that a reader has got, who asked for those from `from` on.
+#[derive(Debug)]
+pub(super) struct Read {
+    pub(super) way: ReadWay,
+    pub(super) partition: PartitionKey,
+    pub(super) from: Offset,
+    pub(super) records: Vec<(Offset, Vec<u8>)>,
+}
+
+/// The ways to read a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReadWay {
+    Fetch,
+    Subscription,
+    Group,
+    Kafka,
+    Log,
+}
+
+impl ReadWay {
+    /// The name under which its records are counted.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Fetch | Self::Log => "records fetched",
+            Self::Subscription => "records delivered",
+            Self::Group => "records delivered to groups",
+            Self::Kafka => "records fetched by Kafka's clients",
+        }
+    }
 }
 
 /// The number of different keys. This is low, so that compaction has records to remove.
@@ -129,19 +168,12 @@ pub(super) struct Leadership {
 }
 
 /// A message or a report of a server. A server without power sends none.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "most are packets, so a box would save nothing")]
 pub(super) enum Said {
     Packet {
         to: u64,
         packet: Packet,
-    },
-    /// To a publisher: the message is stored as its ack policy asks, at this offset.
-    Acked {
-        partition: PartitionKey,
-        leadership: Leadership,
-        publish: Publish,
-        offset: Offset,
     },
     /// A promise that depends on the server having everything before `end`. Its disk has the records before
     /// `durable_end`.
@@ -151,13 +183,25 @@ pub(super) enum Said {
         end: Offset,
         durable_end: Offset,
     },
-    /// To a publisher: the message is not stored, or its outcome is unknown.
-    Refused,
-    /// To the client that has sent a parcel.
+    /// To the client that has sent a parcel. An acknowledgement lacks its origin if the stream is being deleted.
     Answered {
         request: u64,
-        leadership: Leadership,
+        origin: Option<Origin>,
         receipt: Receipt,
+    },
+    Read(Read),
+    /// To a client of Kafka's: the partition does not have this offset.
+    OutOfRange {
+        partition: PartitionKey,
+        offset: Offset,
+    },
+    /// To such a client: this server coordinates its group.
+    Coordinator(u64),
+    /// The answer to a request about a bookmark.
+    Bookmark {
+        bookmark: Bookmark,
+        request: u64,
+        told: BookmarkTold,
     },
     /// To readers: everything before this offset is committed.
     Committed {
@@ -201,8 +245,9 @@ pub(super) enum Said {
         request: u64,
         told: PositionTold,
     },
-    /// The process ends, because the cluster has expelled the server.
-    Expelled,
-    /// The process ends, because the broker has a later incarnation.
-    Superseded,
+    /// The process ends. With `is_removed`, the cluster has no place for its data directory any more.
+    Ended {
+        reason: String,
+        is_removed: bool,
+    },
 }

@@ -3,38 +3,44 @@
 
 mod access;
 mod accidents;
-mod activity;
+mod bookmarks;
 mod clients;
 mod clocks;
 mod consumers;
+mod counting;
 mod full_disk;
+mod handover;
 mod healing;
 mod judging;
 mod operator;
 mod producer_judging;
 mod producers;
+mod readers;
 mod reading;
 mod set_back;
 mod upgrade;
 
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use liftbridge_metadata_raft::{ClusterState, ProposalOutcome};
-use liftbridge_types::{Offset, StreamId};
+use futures_util::FutureExt as _;
+use liftbridge_metadata_raft::ClusterState;
+use liftbridge_types::{Offset, StreamId, StreamName};
 
 use super::accident::Accident;
 use super::checkers::producers::{Duplicates, History, SentMessages, Tables};
 use super::checkers::{
-    AckedMessages, Ages, AgreedOrder, Changes, Decisions, GroupEpochs, GroupPlace, Leaders, Memberships, Offsets,
-    OwnCommits, Positions, Processed, PublishedActivity, ReadMessages, Replicas, Watermarks,
+    AckedMessages, Ages, AgreedOrder, Bookmarks, Bursts, Changes, Decisions, GroupEpochs, GroupPlace, Leaders,
+    Memberships, Offsets, OwnCommits, Positions, Processed, PublishedActivity, ReadMessages, Replicas, Watermarks,
 };
 use super::consumer::Consumer;
 use super::network::Network;
-use super::process::{Beginning, Process};
+use super::process::{Beginning, Client, Process};
+use super::replica::Replica;
 use super::server::Server;
 use super::settings::{Repeating, Settings};
-use super::words::{Packet, PartitionKey, PositionTold, Said};
+use super::words::{Packet, PartitionKey, PositionTold, Said, broker};
 use crate::dice::Dice;
 use crate::simulation::trace::Trace;
 use clocks::Clocks;
@@ -46,9 +52,10 @@ use upgrade::Upgrade;
 pub(super) const SERVERS_MAX: u64 = 5;
 /// The number of the server that founds the cluster.
 const FOUNDER: u64 = 1;
-/// How many starts in a row may fail on a volume with planned faults.
-const STARTS_MAX: usize = 40;
-/// How often partitions handle an event at once.
+/// Why a step does nothing if it needs a leader. After this many such steps in a row, every second one is a remedy.
+const NO_LEADER: &str = "no partition has a leader";
+const LEADERLESS_STEPS_MAX: u64 = 6;
+/// How often a server handles an event at once.
 const AT_ONCE_PERCENT: u64 = 50;
 /// How long the first servers may take to form a cluster.
 const FOUNDING_MAX: Duration = Duration::from_secs(60);
@@ -63,6 +70,8 @@ struct Rules {
     activity: PublishedActivity,
     ages: Ages,
     agreed: AgreedOrder,
+    bookmarks: Bookmarks,
+    bursts: Bursts,
     changes: Changes,
     decisions: Decisions,
     duplicates: Duplicates,
@@ -99,7 +108,12 @@ pub(super) struct World {
     /// The time at which each message was published. Message `n` is at `n - 1`.
     published_at: Vec<Duration>,
     requests: u64,
-    voters_max: usize,
+    /// What has happened how often, and why steps did nothing.
+    counts: RefCell<BTreeMap<&'static str, u64>>,
+    idleness: Cell<Option<&'static str>>,
+    idle_steps: BTreeMap<&'static str, u64>,
+    steps: u64,
+    leaderless_steps: u64,
     lives: u64,
     /// The server whose disk flips bits. There is only one, because two damaged copies may be all copies.
     rotten: Option<u64>,
@@ -113,7 +127,7 @@ pub(super) struct World {
     /// have the only copy of a record.
     is_daring: bool,
     /// Partitions whose only complete copy an operator has given up.
-    excused: BTreeSet<PartitionKey>,
+    given_up: BTreeSet<PartitionKey>,
     /// Open requests to remove a server, by server.
     removals: BTreeMap<u64, u64>,
     removal_forced: BTreeSet<u64>,
@@ -121,17 +135,22 @@ pub(super) struct World {
     producers: Producers,
     /// The offset before which a client has asked to remove the messages, by partition.
     trimmed: BTreeMap<PartitionKey, Offset>,
-    /// The stream that keeps the positions of groups.
-    cursors: Option<StreamId>,
+    /// The furthest that a server has moved the beginning of its log, by partition.
+    log_starts: BTreeMap<PartitionKey, Offset>,
+    /// All streams that ever existed. Some are deleted, have the name of an earlier one, or belong to the servers.
+    names: BTreeMap<StreamId, StreamName>,
+    deleted: BTreeSet<StreamId>,
+    namesakes: BTreeSet<StreamId>,
+    internal: BTreeSet<StreamId>,
+    /// The server that Kafka's clients take for the coordinator of their group.
+    kafka_coordinator: Option<u64>,
     /// The streams of messages that are compacted.
     compacted: BTreeSet<StreamId>,
     /// The streams whose messages are removed after some time.
     aging: BTreeSet<StreamId>,
-    /// Open requests about positions, and answers that the client has not taken yet, also to requests for changes
-    /// of the metadata.
+    /// Open requests about positions, and answers that the client has not taken yet.
     questions: BTreeMap<u64, Question>,
     told: BTreeMap<u64, PositionTold>,
-    decided: BTreeMap<u64, ProposalOutcome>,
     /// Groups that are being moved, or whose move has an unknown outcome.
     moving: BTreeSet<GroupPlace>,
     healing: bool,
@@ -140,14 +159,13 @@ pub(super) struct World {
 }
 
 impl World {
-    /// A world whose first servers have formed a cluster.
-    pub(super) fn new(seed: u64) -> Result<Self, String> {
+    /// A world in which no server has started yet.
+    pub(super) fn new(seed: u64) -> Self {
         let mut dice = Dice::new(seed);
         let count = 3 + dice.below(SERVERS_MAX - 2);
         let settings = Settings::roll(&mut dice, Repeating::of_seed(seed));
         let servers = (1..=count).map(|number| (number, Server::new(number, dice.number(), settings))).collect();
-        let voters_max = if dice.percent(30) { 3 } else { 0 };
-        let mut world = Self {
+        Self {
             dice,
             changes_access: seed % 5 == 1,
             upgrade: Upgrade::of_seed(seed),
@@ -161,40 +179,52 @@ impl World {
             published: 0,
             published_at: Vec::new(),
             requests: 0,
-            voters_max,
+            counts: RefCell::default(),
+            idleness: Cell::default(),
+            idle_steps: BTreeMap::new(),
+            steps: 0,
+            leaderless_steps: 0,
             lives: 0,
             rotten: None,
             set_back: None,
             forgetful: None,
             lost_files: BTreeMap::new(),
             is_daring: false,
-            excused: BTreeSet::new(),
+            given_up: BTreeSet::new(),
             removals: BTreeMap::new(),
             removal_forced: BTreeSet::new(),
             consumers: consumers::all(),
             producers: Producers::default(),
             trimmed: BTreeMap::new(),
-            cursors: None,
+            log_starts: BTreeMap::new(),
+            names: BTreeMap::new(),
+            deleted: BTreeSet::new(),
+            namesakes: BTreeSet::new(),
+            internal: BTreeSet::new(),
+            kafka_coordinator: None,
             compacted: BTreeSet::new(),
             aging: BTreeSet::new(),
             questions: BTreeMap::new(),
             told: BTreeMap::new(),
-            decided: BTreeMap::new(),
             moving: BTreeSet::new(),
             healing: false,
             mended_at: Duration::ZERO,
-        };
-        for number in 1..=count {
-            world.start(number)?;
         }
-        while !world.all_serve() {
-            if world.now > FOUNDING_MAX {
-                let amiss = world.what_is_amiss();
+    }
+
+    /// Lets the first servers form a cluster with some streams.
+    pub(super) fn found(&mut self) -> Result<(), String> {
+        self.numbers(|_| true).into_iter().try_for_each(|number| self.start(number))?;
+        while !self.servers.values().all(Server::serves) {
+            if self.now > FOUNDING_MAX {
+                let amiss = self.what_is_amiss();
                 return Err(format!("servers that nothing happens to do not become a cluster: {amiss:?}"));
             }
-            world.beat(Duration::from_millis(10))?;
+            self.beat(Duration::from_millis(10))?;
         }
-        Ok(world)
+        self.shrink_table_segments()?;
+        self.serve_anywhere(|client| async move { client.find_coordinator("first").map(drop).await })?;
+        (0..2).try_for_each(|_| self.create().map(drop))
     }
 
     /// Carries out one step.
@@ -203,8 +233,17 @@ impl World {
         self.beat(pause)?;
         self.disturb_clocks();
         self.compare_clocks();
-        let accident = Accident::roll(&mut self.dice);
+        let needs_help = self.leaderless_steps >= LEADERLESS_STEPS_MAX && self.dice.percent(50);
+        let accident = if needs_help { Accident::roll_remedy(&mut self.dice) } else { Accident::roll(&mut self.dice) };
+        self.idleness.take();
         let told = self.happen(accident)?;
+        // Consumers and the operator go on during a wait, and may find nothing to do.
+        let idleness = self.idleness.take().filter(|_| accident != Accident::Wait);
+        if accident == Accident::Publish {
+            self.leaderless_steps = if idleness == Some(NO_LEADER) { self.leaderless_steps + 1 } else { 0 };
+        }
+        idleness.inspect(|reason| *self.idle_steps.entry(reason).or_default() += 1);
+        self.steps = step;
         self.trace.tell(format!("{step} {:?} {accident:?}: {told}", self.now));
         self.check_levels()
     }
@@ -213,28 +252,10 @@ impl World {
         &self.trace
     }
 
-    pub(super) fn acked_count(&self) -> usize {
-        self.rules.acked.count()
-    }
-
-    pub(super) fn committed_count(&self) -> usize {
-        self.rules.own_commits.count()
-    }
-
-    pub(super) fn duplicate_count(&self) -> usize {
-        self.rules.duplicates.count()
-    }
-
-    pub(super) fn lives(&self) -> u64 {
-        self.lives
-    }
-
-    pub(super) fn leaderships(&self) -> usize {
-        self.rules.leaders.count()
-    }
-
-    pub(super) fn now(&self) -> Duration {
-        self.now
+    /// Lets a few milliseconds pass.
+    fn short_beat(&mut self) -> Result<(), String> {
+        let pause = Duration::from_micros(2000 + self.dice.below(12_000));
+        self.beat(pause)
     }
 
     /// Lets some time pass on all servers.
@@ -247,58 +268,75 @@ impl World {
         }
         self.notice_links()?;
         for number in self.numbers(Server::is_moving) {
-            self.with(number, Process::tick)?;
+            self.with(number, Process::work)?;
         }
         self.check_suspects()?;
         self.finish_power_cuts();
         self.let_consumers_work()?;
+        if self.steps > 0 && self.dice.percent(1) {
+            self.shrink_table_segments()?;
+        }
         self.pursue_removals()
     }
 
-    /// Calls a process and handles its reports. Its partitions handle their events at once, or later together with
-    /// others.
+    /// Calls a process and handles its reports. It works at once, or later on several things together.
     fn with(&mut self, number: u64, act: impl FnOnce(&mut Process)) -> Result<(), String> {
         let Some(server) = self.servers.get_mut(&number) else { return Ok(()) };
-        let wall = server.wall(self.now);
+        let time = server.time(self.now);
         let Some(process) = &mut server.process else { return Ok(()) };
         let _log = tracing::info_span!("server", number).entered();
-        process.set_time(self.now, wall);
+        process.set_time(time);
         act(process);
         if self.dice.percent(AT_ONCE_PERCENT) {
             process.work();
         }
-        self.hear(number)
+        if server.directory.is_none() && process.serves() {
+            let directory = |state: ClusterState| Some(state.nodes().of_broker(&broker(number))?.1.directory.clone());
+            server.directory = process.state().and_then(directory);
+        }
+        let said = process.take_said();
+        self.hear(number, said)
     }
 
-    fn hear(&mut self, number: u64) -> Result<(), String> {
-        let Some(process) = self.servers.get(&number).and_then(|server| server.process.as_ref()) else {
+    /// Runs a client's request on a server. One that is down, frozen or starting never gets it.
+    fn serve<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        number: u64,
+        request: impl FnOnce(Client) -> F,
+    ) -> Result<(), String> {
+        if !self.servers.get(&number).is_some_and(Server::is_moving) {
             return Ok(());
-        };
-        let said = process.take_said();
-        let (mut expelled, mut superseded) = (false, false);
+        }
+        self.with(number, |process| process.serve(request))
+    }
+
+    fn serve_anywhere<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        request: impl FnOnce(Client) -> F,
+    ) -> Result<(), String> {
+        self.some_serving().map_or(Ok(()), |number| self.serve(number, request))
+    }
+
+    fn hear(&mut self, number: u64, mut said: Vec<Said>) -> Result<(), String> {
+        // A partition answers in its turn, and shows its state after that. The answer is judged by that state.
+        said.sort_by_key(|said| match said {
+            Said::Ended { .. } => 2,
+            Said::Answered { .. } => 1,
+            _ => 0,
+        });
         for said in said {
             match said {
-                Said::Packet { to, packet } => self.send(number, to, &packet),
-                Said::Expelled => expelled = true,
-                Said::Superseded => superseded = true,
+                Said::Packet { to, packet } => self.send(number, to, packet),
+                Said::Ended { reason, is_removed } => self.on_ended(number, &reason, is_removed),
                 other => self.judge(number, other)?,
             }
-        }
-        if expelled {
-            self.expel(number);
-        } else if superseded {
-            self.trace.tell(format!("{:?} server {number} ends: a later life of it is the present one", self.now));
-            self.end(number);
         }
         Ok(())
     }
 
-    fn send(&mut self, from: u64, to: u64, packet: &Packet) {
-        let kind = match packet {
-            Packet::Raft(bytes) => format!("raft {}", bytes.len()),
-            other => format!("{other:?}"),
-        };
-        self.trace.note(&format!("{from} to {to}: {kind}"));
+    fn send(&mut self, from: u64, to: u64, packet: Packet) {
+        tracing::trace!("{:?} to {to}: {packet:?}", self.now);
+        self.trace.note_hash(&(self.now, from, to, std::mem::discriminant(&packet)));
         if self.servers.contains_key(&to) {
             self.network.send(self.now, from, to, packet, &mut self.dice);
         }
@@ -309,11 +347,14 @@ impl World {
         let numbers: Vec<u64> = self.servers.keys().copied().collect();
         for from in self.numbers(Server::is_moving) {
             for to in numbers.iter().copied().filter(|to| *to != from) {
-                let server = &self.servers[&to];
-                let open = server.is_moving() && self.network.joins(from, to);
-                let process = self.servers[&from].process.as_ref();
-                let differs = process.is_some_and(|process| process.is_linked(to) != open);
-                if differs && self.dice.percent(if self.healing { 50 } else { 7 }) {
+                let links = |number| self.servers[number].process.as_ref().map(Process::links);
+                let Some(own) = links(&from) else { continue };
+                let listens = self.servers[&to].is_moving() && links(&to).is_some_and(|links| links.is_open());
+                let is_up = own.is_up(to);
+                let is_stale = is_up && self.network.is_broken(from, to);
+                let open = listens && own.dials(to) && self.network.joins(from, to) && !is_stale;
+                if is_up != open && self.dice.percent(if self.healing { 50 } else { 7 }) {
+                    self.network.reconnect(from, to);
                     self.with(from, |process| process.set_link(to, open))?;
                 }
             }
@@ -321,43 +362,29 @@ impl World {
         Ok(())
     }
 
-    /// Starts a process. Planned faults may make it fail, but it has to start once its volume works again.
+    /// Starts a process. Planned faults may make it end at once.
     fn start(&mut self, number: u64) -> Result<(), String> {
-        let mut last = String::new();
-        for _ in 0..STARTS_MAX {
-            self.lives += 1;
-            let (now, lives, voters_max) = (self.now, self.lives, self.voters_max);
-            let (ask, holds_level) = (self.another_server(number), self.holds_level(number));
-            let Some(server) = self.servers.get_mut(&number) else { return Ok(()) };
-            server.lives += 1;
-            server.paused = false;
-            let beginning = Beginning {
-                number,
-                directory: server.directory(),
-                power: server.power.clone(),
-                settings: server.settings,
-                boot: server.power.boot(),
-                voters_max,
-                founds: number == FOUNDER && server.disks == 1,
-                holds_level,
-                seed: lives,
-                now,
-            };
-            let _log = tracing::info_span!("server", number).entered();
-            match Process::start(beginning, ask) {
-                Ok(process) => {
-                    server.process = Some(process);
-                    return self.hear(number);
-                }
-                Err(error) => last = error,
-            }
-            if server.power.is_off() {
-                server.power.crash();
-                server.power_fails_at = None;
-            }
-            server.mend_volume();
+        self.lives += 1;
+        let mut join = self.numbers(|server| server.number != number);
+        let first = self.dice.index(join.len());
+        join.rotate_left(first);
+        join.retain(|_| self.lives > FOUNDER);
+        let (life, holds_level) = (self.lives, self.holds_level(number));
+        let Some(server) = self.servers.get_mut(&number) else { return Ok(()) };
+        server.paused = false;
+        let (power, settings, time) = (server.power.clone(), server.settings, server.time(self.now));
+        server.process = Some(Process::start(Beginning { number, power, settings, join, holds_level, life, time }));
+        self.with(number, Process::work)
+    }
+
+    /// A process has ended by itself. If its disk was the reason, an operator repairs that.
+    fn on_ended(&mut self, number: u64, reason: &str, is_removed: bool) {
+        self.trace.tell(format!("{:?} server {number} ends: {reason}", self.now));
+        self.end(number);
+        self.mend_volume(number);
+        if let Some(server) = self.servers.get_mut(&number) {
+            server.expelled |= is_removed;
         }
-        Err(format!("server {number} does not start on a volume that works again: {last}"))
     }
 
     /// Removes a process that has ended for any reason.
@@ -367,18 +394,13 @@ impl World {
             server.paused = false;
         }
         self.producers.on_ended(number);
-        self.network.drop_to(number);
+        self.network.drop_to(number, self.servers.keys().copied());
         self.rules.watermarks.forget(number);
         self.rules.agreed.forget(number);
     }
 
-    /// The cluster has expelled this server with its present disk.
-    fn expel(&mut self, number: u64) {
-        self.trace.tell(format!("{:?} server {number} is expelled", self.now));
-        self.end(number);
-        if let Some(server) = self.servers.get_mut(&number) {
-            server.expelled = true;
-        }
+    fn replica(&self, number: u64, key: PartitionKey) -> Option<&Replica> {
+        self.servers.get(&number)?.process.as_ref()?.replicas().get(&key)
     }
 
     fn is_lossy(&self) -> bool {
@@ -397,10 +419,6 @@ impl World {
     fn one_of(&mut self, which: impl Fn(&Server) -> bool) -> Option<u64> {
         let numbers = self.numbers(which);
         if numbers.is_empty() { None } else { Some(numbers[self.dice.index(numbers.len())]) }
-    }
-
-    fn all_serve(&self) -> bool {
-        self.servers.values().all(|server| server.process.as_ref().is_some_and(Process::serves))
     }
 
     /// The metadata of the server that has applied the most.

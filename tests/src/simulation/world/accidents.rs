@@ -47,7 +47,7 @@ impl World {
         self.drop_partition();
         self.volume.crash();
         self.forget_what_was_not_promised();
-        Ok(told + &self.open(Stop::Failed)?)
+        Ok(told + &*self.open(Stop::Failed)?)
     }
 
     /// If the log does not sync, no record is sure to survive a crash of the machine or a disk that fails.

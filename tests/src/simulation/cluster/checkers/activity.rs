@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use liftbridge_metadata_raft::{ActivityBacklog, ActivityEvent, Applied, ClusterEvent, ClusterState};
 
 use super::Verdict;
@@ -38,14 +39,20 @@ impl PublishedActivity {
         }
     }
 
-    /// Checks an event that a controller publishes.
-    pub(in crate::simulation::cluster) fn on_published(&mut self, event: &ActivityEvent) -> Verdict {
-        let index = event.index.get();
+    /// The value of an event's record.
+    pub(in crate::simulation::cluster) fn encode(event: &ActivityEvent) -> Bytes {
+        [event.index.get(), event.missed].map(u64::to_be_bytes).concat().into()
+    }
+
+    /// Checks a committed record of the stream.
+    pub(in crate::simulation::cluster) fn on_published(&mut self, value: &[u8]) -> Verdict {
+        let ([index, missed], []) = value.as_chunks() else { return Err(format!("{value:?} is no event")) };
+        let (index, missed) = (u64::from_be_bytes(*index), u64::from_be_bytes(*missed));
         let (first, last) = self.published.unwrap_or((index, index));
         self.published = Some((first, last.max(index)));
         match self.happened.range(last + 1..index.max(last + 1)).next() {
             Some(missing) => Err(format!("what happened at {index} is published after {last}, without {missing}")),
-            None if event.missed > 0 => Err(format!("{} events were not kept before {index}", event.missed)),
+            None if missed > 0 => Err(format!("{missed} events were not kept before {index}")),
             None => Ok(()),
         }
     }

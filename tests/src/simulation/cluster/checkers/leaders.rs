@@ -1,6 +1,6 @@
 //! Rule: in one leader epoch of a partition there is one leader, in one of its incarnations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use liftbridge_types::{BrokerIncarnation, LeaderEpoch};
 
@@ -28,6 +28,17 @@ impl Leaders {
             )),
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// The newest epoch in which a server has led a partition.
+    pub(in crate::simulation::cluster) fn newest(&self, partition: PartitionKey) -> LeaderEpoch {
+        let epochs = self.leaders.keys().filter(|(of, _)| *of == partition);
+        epochs.map(|(_, epoch)| *epoch).next_back().unwrap_or_default()
+    }
+
+    /// The number of partitions that had a leader.
+    pub(in crate::simulation::cluster) fn partition_count(&self) -> usize {
+        BTreeSet::from_iter(self.leaders.keys().map(|(partition, _)| partition)).len()
     }
 
     /// The number of leaderships.

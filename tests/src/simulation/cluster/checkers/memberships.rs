@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use liftbridge_metadata_raft::{ClusterState, Group, GroupMember, LogIndex};
-use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, Offset};
+use liftbridge_types::{ConsumerId, GroupEpoch, GroupId};
 
 use super::{GroupPlace, Verdict};
 
@@ -27,8 +27,17 @@ pub(in crate::simulation::cluster) struct Memberships {
     known_up_to: LogIndex,
     /// All memberships. The value is an epoch by which the membership had ended; `None` = it has not ended.
     stays: BTreeMap<Stay, Option<GroupEpoch>>,
-    /// The accepted commits, by their offset in the log of positions. The value is the epoch that the member knew.
-    taken: BTreeMap<GroupPlace, BTreeMap<Offset, GroupEpoch>>,
+    /// The confirmed commits, by the number of requests at that time. The value is the epoch that the member knew.
+    taken: BTreeMap<GroupPlace, Vec<(u64, GroupEpoch)>>,
+}
+
+/// The commit of a member.
+#[derive(Clone, Debug)]
+pub(in crate::simulation::cluster) struct Commit {
+    pub(in crate::simulation::cluster) consumer: ConsumerId,
+    /// The group's epoch when the consumer had joined, and the one that it commits with.
+    pub(in crate::simulation::cluster) since: GroupEpoch,
+    pub(in crate::simulation::cluster) epoch: GroupEpoch,
 }
 
 impl Memberships {
@@ -48,18 +57,19 @@ impl Memberships {
         }
     }
 
-    /// Checks a commit that was stored at this offset of the log of positions. As far as the consumer knows, it has
-    /// been a member since `since`, and the group has the epoch `epoch`.
+    /// Checks the confirmation of request `asked`. There have been `count` requests by now.
     pub(in crate::simulation::cluster) fn on_committed(
         &mut self,
         place: &GroupPlace,
-        (consumer, since, epoch): (&ConsumerId, GroupEpoch, GroupEpoch),
-        stored_at: Offset,
+        Commit { consumer, since, epoch }: &Commit,
+        asked: u64,
+        count: u64,
     ) -> Verdict {
         let taken = self.taken.entry(place.clone()).or_default();
-        let latest = taken.range(..stored_at).map(|(_, epoch)| *epoch).max();
-        taken.insert(stored_at, epoch);
-        let ended = self.stays.get(&(place.group.clone(), consumer.clone(), since)).copied().flatten();
+        let latest = taken.iter().filter(|(at, _)| *at < asked).map(|(_, epoch)| *epoch).max();
+        taken.push((count, *epoch));
+        let stay = |began| (place.group.clone(), consumer.clone(), began);
+        let ended = self.stays.range(stay(GroupEpoch::new(0))..=stay(*since)).next_back().and_then(|(_, ended)| *ended);
         match ended.zip(latest).filter(|(ended, latest)| ended <= latest) {
             None => Ok(()),
             Some((ended, latest)) => Err(format!(
@@ -87,12 +97,12 @@ mod tests {
         let mut memberships = Memberships::default();
         memberships.on_known(LogIndex::new(6), &BTreeSet::from([stay(&a, 5), stay(&b, 6)]));
         memberships.on_known(LogIndex::new(8), &BTreeSet::from([stay(&b, 6)]));
-        let mut commit = |id: &ConsumerId, since, epoch, stored_at| {
-            let member = (id, GroupEpoch::new(since), GroupEpoch::new(epoch));
-            memberships.on_committed(&place, member, Offset::new(stored_at))
+        let mut commit = |id: &ConsumerId, since, epoch, asked| {
+            let commit = Commit { consumer: id.clone(), since: GroupEpoch::new(since), epoch: GroupEpoch::new(epoch) };
+            memberships.on_committed(&place, &commit, asked, 11)
         };
         assert_eq!(commit(&b, 6, 8, 11), Ok(()));
-        assert_eq!(commit(&a, 5, 6, 10), Ok(()), "it is told late, and was stored before");
+        assert_eq!(commit(&a, 5, 6, 10), Ok(()), "it is told late, and may have been stored before");
         assert!(commit(&a, 5, 6, 12).is_err());
     }
 }

@@ -14,6 +14,21 @@ pub(in crate::simulation::cluster) struct Replicas {
 }
 
 impl Replicas {
+    /// Checks a record that a reader has got.
+    pub(in crate::simulation::cluster) fn check_read(
+        &self,
+        partition: PartitionKey,
+        offset: Offset,
+        value: &[u8],
+    ) -> Verdict {
+        match self.partitions.get(&partition).and_then(|committed| committed.get(&offset)) {
+            Some((_, known)) if known != value => {
+                Err(format!("offset {offset} of {partition} is read as another message"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Checks a record that a server shows as committed.
     pub(in crate::simulation::cluster) fn on_committed(
         &mut self,

@@ -11,6 +11,7 @@ use crate::simulation::cluster::words::PartitionKey;
 #[derive(Debug, Default)]
 pub(in crate::simulation::cluster) struct Watermarks {
     shown: BTreeMap<(u64, PartitionKey), Offset>,
+    highest: BTreeMap<PartitionKey, Offset>,
 }
 
 impl Watermarks {
@@ -21,6 +22,7 @@ impl Watermarks {
         partition: PartitionKey,
         end: Offset,
     ) -> Result<Offset, String> {
+        self.highest.insert(partition, end.max(self.highest(partition)));
         let before = self.shown.insert((server, partition), end).unwrap_or_default();
         if end < before {
             return Err(format!(
@@ -28,6 +30,11 @@ impl Watermarks {
             ));
         }
         Ok(before)
+    }
+
+    /// The highest one that any server has shown.
+    pub(in crate::simulation::cluster) fn highest(&self, partition: PartitionKey) -> Offset {
+        self.highest.get(&partition).copied().unwrap_or_default()
     }
 
     /// Forgets a log that was closed. Either the server no longer keeps the partition, or a failed sync has cut off

@@ -10,8 +10,12 @@ impl World {
     /// Notes what each server decides now, and asks for one more change.
     pub(super) fn change_access(&mut self) -> Step {
         for server in self.servers.values() {
-            if let Some(state) = server.process.as_ref().and_then(|process| process.state()) {
+            let Some(process) = &server.process else { continue };
+            if let Some(state) = process.state() {
                 self.rules.decisions.on_seen(server.number, state.access())?;
+            }
+            if let Some(gate) = process.gate() {
+                self.rules.decisions.on_seen(server.number, &gate.state())?;
             }
         }
         let mut one_of = |words: &[&'static str]| words[self.dice.index(words.len())];

@@ -26,6 +26,8 @@ const POWER_LASTS_MAX: Duration = Duration::from_millis(300);
 const FREE_BYTES_MAX: u64 = 1500;
 /// The furthest that a clock is set, in nanoseconds.
 const CLOCK_STEP_MAX: i64 = 60_000_000_000;
+/// Why an accident is left out that could destroy the last copy of a record.
+const TOO_RISKY: &str = "the last copy could be lost";
 /// The longest wait, in milliseconds.
 const WAIT_MAX: u64 = 3000;
 
@@ -42,7 +44,7 @@ impl World {
             Accident::SetReadonly => self.set_readonly(),
             Accident::DisturbConsumer => self.disturb_consumer(),
             Accident::MoveGroup => self.move_group(),
-            Accident::PublishActivity => self.publish_activity(),
+            Accident::UseBookmark => self.use_bookmark(),
             Accident::Compare => self.compare(),
             Accident::CutPower => Ok(self.cut_power()),
             Accident::CutAllPower => Ok(self.cut_all_power()),
@@ -94,7 +96,7 @@ impl World {
     }
 
     fn with_running(&mut self, act: impl FnOnce(&mut Self, u64)) -> String {
-        let Some(number) = self.one_of(|server| server.process.is_some()) else { return "no server runs".to_owned() };
+        let Some(number) = self.one_of(|server| server.process.is_some()) else { return self.idle("no server serves") };
         act(self, number);
         format!("server {number}")
     }
@@ -109,7 +111,7 @@ impl World {
     fn with_failing_disk(&mut self, act: impl FnOnce(&mut Server, &mut Dice)) -> String {
         let numbers = self.numbers(|_| true);
         let number = numbers[self.dice.index(numbers.len())];
-        if self.may_forget(number) { self.with_disk_of(number, act) } else { "one at a time".to_owned() }
+        if self.may_forget(number) { self.with_disk_of(number, act) } else { self.idle(TOO_RISKY) }
     }
 
     /// Whether a server may lose data that it has not synced. If the servers do not sync before each
@@ -132,7 +134,7 @@ impl World {
     }
 
     fn resume(&mut self) -> String {
-        let Some(number) = self.one_of(|server| server.paused) else { return "no server is paused".to_owned() };
+        let Some(number) = self.one_of(|server| server.paused) else { return self.idle("nothing to act on") };
         self.set_paused(number, false);
         format!("server {number}")
     }
@@ -157,7 +159,7 @@ impl World {
 
     fn cut_all_power(&mut self) -> String {
         if self.is_lossy() {
-            return "one at a time".to_owned();
+            return self.idle(TOO_RISKY);
         }
         let deadline = self.now + POWER_LASTS_MAX;
         for server in self.servers.values_mut().filter(|server| server.process.is_some()) {
@@ -184,11 +186,8 @@ impl World {
     }
 
     fn stop(&mut self) -> Step {
-        let Some(number) = self.one_of(Server::is_moving) else { return Ok("no server runs".to_owned()) };
-        let process = self.servers.get_mut(&number).and_then(|server| server.process.take());
-        // Its last messages are ignored.
-        process.into_iter().for_each(Process::stop);
-        self.end(number);
+        let Some(number) = self.one_of(Server::is_moving) else { return Ok(self.idle("no server serves")) };
+        self.with(number, Process::stop)?;
         Ok(format!("server {number}"))
     }
 
@@ -202,7 +201,7 @@ impl World {
     /// Restarts a process of which a part has failed. Its disk may still have faults.
     fn restart_lame(&mut self) -> Step {
         let is_lame = |server: &Server| server.is_moving() && server.process.as_ref().is_some_and(Process::is_lame);
-        let Some(number) = self.one_of(is_lame) else { return Ok("all run".to_owned()) };
+        let Some(number) = self.one_of(is_lame) else { return Ok(self.idle("nothing to act on")) };
         if self.dice.percent(70) {
             self.mend_volume(number);
         }
@@ -217,6 +216,7 @@ impl World {
         let Some(server) = self.servers.get_mut(&number).filter(|server| server.expelled) else { return };
         server.expelled = false;
         server.disks += 1;
+        server.directory = None;
         server.power = Power::new(FaultyVolume::new(seed));
         server.power_fails_at = None;
         server.is_to_be_removed = true;
@@ -250,7 +250,7 @@ impl World {
         let after = self.dice.below(FAULT_DISTANCE_MAX);
         let kind = if self.dice.percent(50) { io::ErrorKind::StorageFull } else { io::ErrorKind::Other };
         let told = format!("{kind:?} after {after} on ");
-        told + &self.with_failing_disk(|server, _| {
+        told + &*self.with_failing_disk(|server, _| {
             server.is_short.set(server.is_short.get() || kind == io::ErrorKind::StorageFull);
             server.power.volume.fail_operation(after, kind);
         })
@@ -264,16 +264,18 @@ impl World {
     }
 
     fn flip_bit(&mut self) -> String {
-        let Some((number, key)) = self.some_replica(|replica| !replica.is_offline()) else { return String::new() };
+        let Some((number, key)) = self.some_replica(|replica| !replica.is_offline()) else {
+            return self.idle("nothing to act on");
+        };
         // Two servers that lose data may have had the only copies.
         let others_are_whole = self.lost_files.is_empty() && self.servers.values().all(|server| server.disks == 1);
         if !self.can_afford_loss() || self.rotten.is_some_and(|rotten| rotten != number) || !others_are_whole {
-            return "one at a time".to_owned();
+            return self.idle(TOO_RISKY);
         }
         let server = &self.servers[&number];
         let replica = server.process.as_ref().and_then(|process| process.replicas().get(&key));
-        let Some(replica) = replica else { return String::new() };
-        let (volume, path) = (&server.power.volume, &replica.directory);
+        let Some(replica) = replica else { return self.idle("nothing to act on") };
+        let (volume, path) = (&server.power.volume, &replica.probe.directory());
         let storage = volume.directory(path);
         let flipped = rot::flip_in_log(volume, &*storage, path, replica.high_watermark(), &mut self.dice);
         if let Some(offsets) = &flipped {
@@ -284,7 +286,7 @@ impl World {
     }
 
     fn lose_disk(&mut self) -> String {
-        let Some(state) = self.furthest_state() else { return String::new() };
+        let Some(state) = self.furthest_state() else { return self.idle("nothing to act on") };
         let numbers = self.numbers(|_| true);
         let number = numbers[self.dice.index(numbers.len())];
         let id = broker(number);
@@ -292,7 +294,7 @@ impl World {
         let is_needed = !self.lost_files.is_empty() || partitions.any(|agreed| has_the_only_copy(agreed, &id));
         let all_are_members = self.servers.values().all(|server| {
             let known = state.nodes().of_broker(&broker(server.number));
-            known.is_some_and(|(_, node)| node.directory == server.directory() && !node.leaving)
+            known.is_some_and(|(_, node)| Some(&node.directory) == server.directory.as_ref() && !node.leaving)
                 && !server.is_to_be_removed
                 && !server.expelled
         });
@@ -304,7 +306,7 @@ impl World {
             votes && state.nodes().iter().filter(|(_, node)| node.voter && node.broker != id).count() >= 2
         });
         if !self.can_afford_loss() || self.rotten.is_some() || is_needed || !all_are_members || !can_agree {
-            return format!("not that of server {number} now");
+            return self.idle(TOO_RISKY);
         }
         self.end(number);
         if let Some(server) = self.servers.get_mut(&number) {
@@ -315,14 +317,14 @@ impl World {
     }
 
     fn lose_files(&mut self) -> String {
-        let Some(state) = self.furthest_state() else { return String::new() };
+        let Some(state) = self.furthest_state() else { return self.idle("nothing to act on") };
         let numbers = self.numbers(|_| true);
         // Two servers that lose data may have had the only copies.
         if !self.can_afford_loss()
             || self.rotten.is_some()
             || self.servers.values().any(|server| server.disks > 1 || server.expelled)
         {
-            return "the cluster cannot afford the loss".to_owned();
+            return self.idle(TOO_RISKY);
         }
         let number = numbers[self.dice.index(numbers.len())];
         let id = broker(number);
@@ -337,7 +339,7 @@ impl World {
             }
         }
         if keys.is_empty() {
-            return format!("not those of server {number} now");
+            return self.idle(TOO_RISKY);
         }
         let (key, path) = keys.swap_remove(self.dice.index(keys.len()));
         self.end(number);
@@ -389,7 +391,7 @@ impl World {
                 }
             }
             Err(ProposeError::Rejected(Rejection::LastInSync { .. })) => {
-                self.excuse(number);
+                self.give_up(number);
                 self.removal_forced.insert(number);
             }
             Err(_) => {}
@@ -397,13 +399,13 @@ impl World {
     }
 
     /// Gives up the partitions of which only this server has a complete copy.
-    fn excuse(&mut self, number: u64) {
+    fn give_up(&mut self, number: u64) {
         let Some(state) = self.furthest_state() else { return };
         for stream in state.streams().iter() {
             for (id, partition) in stream.numbered_partitions() {
                 if *partition.isr == [broker(number)] {
                     let key = PartitionKey { stream: stream.id, partition: id };
-                    self.excused.insert(key);
+                    self.given_up.insert(key);
                 }
             }
         }
@@ -412,7 +414,7 @@ impl World {
     fn join(&mut self) -> Step {
         let number = u64::try_from(self.servers.len()).expect("there are few") + 1;
         if number > SERVERS_MAX {
-            return Ok("there is no other".to_owned());
+            return Ok(self.idle("nothing to act on"));
         }
         let settings = self.servers[&1].settings;
         let server = Server::new(number, self.dice.number(), settings);
@@ -424,7 +426,7 @@ impl World {
     fn resign(&mut self) -> Step {
         let controls =
             |server: &Server| server.is_moving() && server.process.as_ref().is_some_and(|process| process.controls());
-        let Some(number) = self.one_of(controls) else { return Ok("no controller runs".to_owned()) };
+        let Some(number) = self.one_of(controls) else { return Ok(self.idle("no server serves")) };
         self.with(number, |process| process.resign())?;
         Ok(format!("server {number}"))
     }

@@ -1,4 +1,4 @@
-//! Clients: publishers, consumers, and clients that create, change and delete streams.
+//! Clients: publishers, and clients that create, change and delete streams.
 
 use liftbridge_metadata_raft::{
     Command, CreateStream, DeleteStream, MoveLeader, PartitionName, PauseStream, ReplicaCount, ResumeStream,
@@ -6,43 +6,62 @@ use liftbridge_metadata_raft::{
 };
 use liftbridge_types::{AckPolicy, Compression, Offset, SettingOverrides, StreamName, Subject};
 
-use super::{Step, World};
+use super::{NO_LEADER, Step, World};
 use crate::simulation::cluster::checkers::{AgreedOrder, Change};
+use crate::simulation::cluster::excuse::Excuse;
+use crate::simulation::cluster::parcel::{Encoding, Parcel};
 use crate::simulation::cluster::process::Process;
 use crate::simulation::cluster::replica::Replica;
 use crate::simulation::cluster::server::Server;
-use crate::simulation::cluster::words::{PartitionKey, Publish};
+use crate::simulation::cluster::words::{PartitionKey, Target};
 
 /// The number of different stream names. This is low, so that names are used again.
-const NAMES: u64 = 4;
+const NAMES: usize = 4;
 /// The most messages that arrive together, and the most bytes of a value.
 const TOGETHER_MAX: u64 = 5;
 const VALUE_BYTES_MAX: usize = 120;
-/// How often messages that arrive together are one batch that their client has encoded.
-const BATCH_PERCENT: u64 = 35;
+/// How often messages that arrive together are one batch that their client has encoded, and how often one of Kafka's.
+const BATCH_PERCENT: u64 = 25;
+const KAFKA_PERCENT: u64 = 15;
+/// How often a publisher asks any server, and not the leader.
+const ELSEWHERE_PERCENT: u64 = 40;
 /// How often a client that repeats messages has the turn, in a world that has such clients.
 const REPEATING_PERCENT: u64 = 70;
 
 impl World {
-    /// Sends messages to a server that takes itself for the leader of a partition.
+    /// Sends messages to a server that takes itself for the leader of a partition, or to any other one.
     pub(super) fn publish(&mut self) -> Step {
         let leads = |replica: &Replica| replica.leadership().is_some() && replica.is_for_clients();
-        let Some((number, key)) = self.some_replica(leads) else {
-            return Ok("no partition for clients has a leader".to_owned());
+        let Some((leader, key)) = self.some_replica(leads) else { return Ok(self.idle(NO_LEADER)) };
+        let entry = if self.dice.percent(ELSEWHERE_PERCENT) { self.some_serving().unwrap_or(leader) } else { leader };
+        if self.repeating().is_on()
+            && self.dice.percent(REPEATING_PERCENT)
+            && !self.has_gaps(key)
+            && !self.excuses(Excuse::Namesake, self.is_ambiguous(key))
+        {
+            return self.produce(entry, key);
+        }
+        let mut parcels: Vec<Parcel> =
+            (0..=self.dice.below(TOGETHER_MAX)).map(|_| self.new_message(leader, key)).collect();
+        let encoding = match self.dice.below(100) {
+            ..BATCH_PERCENT => Encoding::Batch(self.some_compression()),
+            roll if roll < BATCH_PERCENT + KAFKA_PERCENT => Encoding::Kafka,
+            _ => return self.send_parcels(entry, key, parcels, false),
         };
-        if self.repeating().is_on() && !self.producers.gapped.contains(&key) && self.dice.percent(REPEATING_PERCENT) {
-            return self.produce(number, key);
-        }
-        let publishes: Vec<Publish> =
-            (0..=self.dice.below(TOGETHER_MAX)).map(|_| self.new_message(number, key)).collect();
-        let told = format!("{} to {key} on server {number}", publishes.len());
-        if self.dice.percent(BATCH_PERCENT) {
-            let compression = if self.dice.percent(30) { "lz4".parse().expect("a codec") } else { Compression::NONE };
-            self.with(number, |process| process.publish_batch(key, publishes, compression))?;
-            return Ok(format!("a batch of {told}"));
-        }
-        self.with(number, |process| publishes.into_iter().for_each(|publish| process.publish(key, publish)))?;
-        Ok(told)
+        let messages = parcels.iter().flat_map(|parcel| parcel.messages.clone()).collect();
+        let mut batch = Parcel { messages, encoding, ..parcels.swap_remove(0) };
+        batch.expected_offset.take_if(|_| encoding == Encoding::Kafka);
+        self.send_parcels(leader, key, vec![batch], false)
+    }
+
+    /// Sends a message under `ALL` to a server. Those that must succeed go in pairs, whose order has to hold.
+    pub(super) fn publish_to(&mut self, number: u64, key: PartitionKey, must_succeed: bool) -> Result<(), String> {
+        let parcels = (0..=u8::from(must_succeed)).map(|_| Parcel::new(vec![(self.new_value(), None)])).collect();
+        self.send_parcels(number, key, parcels, must_succeed).map(drop)
+    }
+
+    pub(super) fn some_compression(&mut self) -> Compression {
+        if self.dice.percent(30) { "lz4".parse().expect("a codec") } else { Compression::NONE }
     }
 
     /// The value of the next message.
@@ -54,47 +73,16 @@ impl World {
         value
     }
 
-    pub(super) fn new_message(&mut self, number: u64, key: PartitionKey) -> Publish {
+    fn new_message(&mut self, number: u64, key: PartitionKey) -> Parcel {
         let value = self.new_value();
         let ack_policy = match self.dice.below(10) {
             0..7 => AckPolicy::All,
             7..9 => AckPolicy::Leader,
             _ => AckPolicy::None,
         };
-        let process = self.servers[&number].process.as_ref();
-        let log_end = process.and_then(|process| process.replicas().get(&key)).map(Replica::log_end);
+        let log_end = self.replica(number, key).map(Replica::log_end);
         let expected_offset = log_end.filter(|_| self.dice.percent(5) && self.repeating().expects_offsets);
-        Publish { value, ack_policy, expected_offset }
-    }
-
-    /// A consumer reads committed records from a server.
-    pub(super) fn read(&mut self) -> Step {
-        let Some((number, key)) = self.some_replica(|replica| replica.is_readable() && replica.is_for_clients()) else {
-            return Ok("no replica can be read".to_owned());
-        };
-        let process = self.servers[&number].process.as_ref();
-        let Some(replica) = process.and_then(|process| process.replicas().get(&key)) else { return Ok(String::new()) };
-        let Some(view) = replica.view() else { return Ok(String::new()) };
-        let (start, end, epoch) = (view.log_start(), replica.high_watermark(), replica.leader_epoch);
-        let from = start.plus(self.dice.below(1 + end.get().saturating_sub(start.get())));
-        self.rules.watermarks.check_read(number, key, end)?;
-        let Some(found) = self.stored(number, key, from..end)? else { return Ok("the power fails".to_owned()) };
-        for damaged in &found.damaged {
-            self.with(number, |process| process.note_damage(key, damaged.clone()))?;
-        }
-        if self.excused.contains(&key) {
-            return Ok("what was given up".to_owned());
-        }
-        let (mut next, is_compacted) = (from, self.compacted.contains(&key.stream));
-        for seen in &found.seen {
-            let is_excused = is_compacted || found.damaged.iter().any(|damaged| damaged.contains(&next));
-            if next < seen.offset && !is_excused {
-                return Err(format!("{key} on server {number} has no offset {next}"));
-            }
-            self.rules.readers.on_read(key, epoch, seen.offset, &seen.value)?;
-            next = seen.offset.next();
-        }
-        Ok(format!("{from} to {end} of {key} from server {number}"))
+        Parcel { ack_policy, expected_offset, ..Parcel::new(vec![(value, None)]) }
     }
 
     pub(super) fn create(&mut self) -> Step {
@@ -140,25 +128,25 @@ impl World {
 
     /// Resumes a paused partition.
     pub(super) fn resume_stream(&mut self) -> Step {
-        let Some(state) = self.furthest_state() else { return Ok(String::new()) };
+        let Some(state) = self.furthest_state() else { return Ok(self.idle("nothing to act on")) };
         let paused = state.streams().iter().find_map(|stream| {
             let mut numbered = stream.numbered_partitions().filter(|(_, partition)| partition.paused);
             numbered.next().map(|(id, _)| (stream.name.clone(), id))
         });
-        let Some((name, id)) = paused else { return Ok("nothing is paused".to_owned()) };
+        let Some((name, id)) = paused else { return Ok(self.idle("nothing to act on")) };
         let at = self.servers[&1].wall(self.now);
         self.ask(Command::ResumeStream(ResumeStream { name, partitions: vec![id], at }), None)
     }
 
     pub(super) fn set_readonly(&mut self) -> Step {
-        let Some(state) = self.furthest_state() else { return Ok(String::new()) };
+        let Some(state) = self.furthest_state() else { return Ok(self.idle("nothing to act on")) };
         let is_readonly = |stream: &&std::sync::Arc<liftbridge_metadata_raft::Stream>| {
             stream.partitions.iter().any(|partition| partition.readonly)
         };
         let readonly = state.streams().iter().find(is_readonly).map(|stream| stream.name.clone());
         let (name, readonly) = match readonly {
             Some(name) => (name, false),
-            None if self.healing => return Ok("all can be written".to_owned()),
+            None if self.healing => return Ok(self.idle("nothing to act on")),
             None => (StreamName::new(&self.some_name()).expect("a legal name"), true),
         };
         let at = self.servers[&1].wall(self.now);
@@ -167,36 +155,34 @@ impl World {
 
     pub(super) fn move_leader(&mut self) -> Step {
         let Some((number, key)) = self.some_replica(|replica| replica.leadership().is_some()) else {
-            return Ok("no partition has a leader".to_owned());
+            return Ok(self.idle(NO_LEADER));
         };
-        let Some(state) = self.furthest_state() else { return Ok(String::new()) };
+        let Some(state) = self.furthest_state() else { return Ok(self.idle("nothing to act on")) };
         let Some(stream) = state.streams().iter().find(|stream| stream.id == key.stream) else {
-            return Ok("it is gone".to_owned());
+            return Ok(self.idle("nothing to act on"));
         };
-        let Some(partition) = stream.partition(key.partition) else { return Ok(String::new()) };
+        let Some(partition) = stream.partition(key.partition) else { return Ok(self.idle("nothing to act on")) };
         let electable: Vec<_> = partition.isr.iter().chain(partition.eligible.iter()).collect();
         if electable.is_empty() {
-            return Ok(format!("no replica has all of {key}"));
+            return Ok(self.idle(NO_LEADER));
         }
         let to = electable[self.dice.index(electable.len())].clone();
         let (name, epoch) = (stream.name.clone(), partition.epoch);
         let partition = PartitionName { stream: name, stream_id: key.stream, partition: key.partition };
         let told = format!("{key} from server {number} to {to}: ");
-        Ok(told + &self.ask(Command::MoveLeader(MoveLeader { partition, epoch, to, leaves: false }), None)?)
+        Ok(told + &*self.ask(Command::MoveLeader(MoveLeader { partition, epoch, to, leaves: false }), None)?)
     }
 
     /// Asks a leader to remove the beginning of its partition, up to its high watermark at most.
     pub(super) fn trim(&mut self) -> Step {
         let leads = |replica: &Replica| replica.leadership().is_some() && replica.is_for_clients();
         let Some((number, key)) = self.some_replica(leads) else {
-            return Ok("no partition for clients has a leader".to_owned());
+            return Ok(self.idle(NO_LEADER));
         };
-        let process = self.servers[&number].process.as_ref();
-        let replica = process.and_then(|process| process.replicas().get(&key));
-        let high_watermark = replica.map(Replica::high_watermark).unwrap_or_default();
-        let Some(state) = self.furthest_state() else { return Ok(String::new()) };
+        let high_watermark = self.replica(number, key).map(Replica::high_watermark).unwrap_or_default();
+        let Some(state) = self.furthest_state() else { return Ok(self.idle("nothing to act on")) };
         let Some(stream) = state.streams().iter().find(|stream| stream.id == key.stream) else {
-            return Ok("it is gone".to_owned());
+            return Ok(self.idle("nothing to act on"));
         };
         let partition = PartitionName { stream: stream.name.clone(), stream_id: key.stream, partition: key.partition };
         let start = Offset::new(self.dice.below(high_watermark.get() + 1));
@@ -207,14 +193,13 @@ impl World {
 
     /// Asks any server for a change of the metadata.
     pub(super) fn ask(&mut self, command: Command, change: Option<Change>) -> Step {
-        let serves = |server: &Server| server.is_moving() && server.process.as_ref().is_some_and(Process::serves);
-        let Some(number) = self.one_of(serves) else { return Ok("no server takes requests".to_owned()) };
+        let Some(number) = self.some_serving() else { return Ok(self.idle("no server serves")) };
         self.requests += 1;
         let (request, told) = (self.requests, format!("{command:?} at server {number}"));
         if let Some(change) = change {
             self.rules.changes.on_asked(request, change);
         }
-        self.with(number, |process| process.request(request, command))?;
+        self.serve(number, |client| client.propose(request, command))?;
         Ok(told)
     }
 
@@ -249,7 +234,22 @@ impl World {
         if found.is_empty() { None } else { Some(found[self.dice.index(found.len())]) }
     }
 
+    /// The partition of such a replica.
+    pub(super) fn some_target(&mut self, which: impl Fn(&Replica) -> bool) -> Option<Target> {
+        let (number, key) = self.some_replica(which)?;
+        self.replica(number, key).map(Replica::target)
+    }
+
+    pub(super) fn some_serving(&mut self) -> Option<u64> {
+        self.one_of(Server::serves)
+    }
+
+    /// Clients that repeat messages could not tell a stream from a later one of its name. In their worlds, a name is
+    /// retired when its stream is deleted.
     pub(super) fn some_name(&mut self) -> String {
-        format!("s{}", self.dice.below(NAMES))
+        let names = (self.dice.index(NAMES)..).step_by(NAMES).map(|number| format!("s{number}"));
+        let is_deleted =
+            |name: &String| self.names.iter().any(|(id, it)| it.as_str() == name && self.deleted.contains(id));
+        names.take(1000).find(|name| !self.repeating().is_on() || !is_deleted(name)).expect("few are deleted")
     }
 }

@@ -10,6 +10,7 @@ use liftbridge_types::Offset;
 use super::World;
 use crate::dice::Dice;
 use crate::simulation::cluster::checkers::{Ages, LeaderClock, Stamp};
+use crate::simulation::cluster::excuse::Excuse;
 use crate::simulation::cluster::parcel::number_of;
 use crate::simulation::cluster::server::BEGINNING;
 use crate::simulation::cluster::words::PartitionKey;
@@ -152,11 +153,11 @@ impl World {
         // These cases are not checked. A server whose clock is ahead removes messages too early. A damaged log is
         // cut as soon as the leader has removed the same messages. In a compacted file, the remaining messages may
         // all be older than the removed ones.
-        let is_excused = self.servers[&number].clock_error != 0
-            || self.compacted.contains(&partition.stream)
-            || self.rotten == Some(number)
-            || !self.aging.contains(&partition.stream)
-            || self.excused.contains(&partition);
+        let is_excused = !self.aging.contains(&partition.stream)
+            || self.excuses(Excuse::WrongClock, self.servers[&number].clock_error != 0)
+            || self.excuses(Excuse::CompactedAges, self.compacted.contains(&partition.stream))
+            || self.is_rotten(number)
+            || self.is_given_up(partition);
         let Some(state) = self.furthest_state().filter(|_| !is_excused) else { return Ok(()) };
         let stream = state.streams().iter().find(|stream| stream.id == partition.stream);
         let Some(agreed) = stream.and_then(|stream| stream.partition(partition.partition)) else { return Ok(()) };
@@ -183,8 +184,8 @@ impl World {
         for stream in state.streams().iter().filter(|stream| self.aging.contains(&stream.id)) {
             for (id, _) in stream.numbered_partitions() {
                 let key = PartitionKey { stream: stream.id, partition: id };
-                for number in self.numbers(|server| self.rotten != Some(server.number)) {
-                    if let Some(contents) = self.contents(number, key)?.filter(|_| !self.excused.contains(&key)) {
+                for number in self.numbers(|server| !self.is_rotten(server.number)) {
+                    if let Some(contents) = self.contents(number, key)?.filter(|_| !self.is_given_up(key)) {
                         Ages::check_old(key, &contents, |value| self.when_last_sent(value), oldest)
                             .map_err(|broken| format!("server {number}: {broken}"))?;
                     }

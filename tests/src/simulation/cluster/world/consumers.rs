@@ -4,17 +4,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use liftbridge_broker::{FetchAssignments, FetchAssignmentsError, GroupAssignment};
-use liftbridge_metadata_raft::{
-    ClusterState, Command, CreateStream, JoinGroup, LeaveGroup, ReplicaCount, ReportCoordinator,
+use liftbridge_broker::{
+    FetchAssignments, FetchAssignmentsError, GroupAssignment, JoinGroup, LeaveGroup, ReportCoordinator,
 };
-use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, SettingOverrides, StreamName, Subject};
+use liftbridge_metadata_raft::ClusterState;
+use liftbridge_types::{ConsumerId, GroupEpoch, GroupId};
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::{Step, World};
-use crate::simulation::cluster::consumer::{Consumer, Membership, Reading};
-use crate::simulation::cluster::process::{CONSUMER_TIMEOUT, Process};
-use crate::simulation::cluster::server::Server;
-use crate::simulation::cluster::words::{CURSORS, server};
+use crate::simulation::cluster::consumer::{Consumer, GroupAnswer, GroupCall, Membership, Reading};
+use crate::simulation::cluster::process::Client;
+use crate::simulation::cluster::settings::GROUP_TIMEOUTS;
+use crate::simulation::cluster::words::{is_internal, server};
 
 /// The numbers of groups and of consumers in each. They are low, so that members compete.
 const GROUPS: u64 = 2;
@@ -24,11 +25,11 @@ const PACE_PERCENT: u64 = 25;
 /// The time between two requests to the coordinator, and before an unanswered one is repeated.
 const FETCH_INTERVAL: Duration = Duration::from_millis(250);
 const FETCH_RETRY: Duration = Duration::from_millis(40);
-/// How long to wait for the answer to a request to join.
+/// How long to wait for the answer to a request to join, and for that of the coordinator.
 const PATIENCE: Duration = Duration::from_secs(6);
-/// The time without an answer after which a coordinator is reported, and how long a report counts.
+const FETCH_PATIENCE: Duration = Duration::from_millis(700);
+/// The time without an answer after which a coordinator is reported.
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(2);
-const REPORTS_LAST: Duration = Duration::from_secs(5);
 /// How long a consumer is frozen or away at most, in timeouts.
 const STILL_MAX: u32 = 4;
 
@@ -59,7 +60,7 @@ impl World {
     /// Makes a consumer freeze, die or leave its group.
     pub(super) fn disturb_consumer(&mut self) -> Step {
         let at = self.dice.index(self.consumers.len());
-        let timeout = u64::try_from(CONSUMER_TIMEOUT.as_millis()).expect("it is short");
+        let timeout = u64::try_from(GROUP_TIMEOUTS.consumer.as_millis()).expect("it is short");
         let still = Duration::from_millis(self.dice.below(timeout * u64::from(STILL_MAX)));
         let what = self.dice.below(4);
         let consumer = &mut self.consumers[at];
@@ -70,27 +71,29 @@ impl World {
         if what < 2 {
             return Ok(format!("freezes {told}"));
         }
-        (consumer.membership, consumer.readings) = (Membership::Out, Default::default());
+        (consumer.membership, consumer.call, consumer.readings) = (Membership::Out, None, Default::default());
         if what == 2 {
             return Ok(format!("kills {told}"));
         }
-        self.ask(Command::LeaveGroup(LeaveGroup { group, consumer: id, silent_at: None, joined_at }), None)?;
+        let leave = LeaveGroup { group, consumer: id, joined_at };
+        self.serve_anywhere(
+            |client| async move { drop(client.broker.groups().leave_group(client.admit(leave)).await) },
+        )?;
         Ok(format!("sends away {told}"))
     }
 
     fn work_as(&mut self, consumer: &mut Consumer) -> Result<(), String> {
+        if let Some(mut call) = consumer.call.take() {
+            match call.answer.try_recv() {
+                Ok(answer) => self.on_group_answer(consumer, answer)?,
+                Err(TryRecvError::Empty) if self.now <= call.give_up_at => consumer.call = Some(call),
+                Err(_) => {}
+            }
+        }
         match consumer.membership {
+            _ if consumer.call.is_some() => {}
             Membership::Out if self.dice.percent(30) => self.join_group(consumer)?,
-            Membership::Joining { request, give_up_at } => match self.decided.remove(&request) {
-                Some(Ok(index)) => {
-                    consumer.membership = Membership::In(GroupEpoch::new(index.get()));
-                    (consumer.next_fetch, consumer.heard_at) = (self.now, self.now);
-                }
-                Some(Err(_)) => consumer.membership = Membership::Out,
-                None if self.now > give_up_at => consumer.membership = Membership::Out,
-                None => {}
-            },
-            Membership::In(since) if self.now >= consumer.next_fetch => self.hear_what_to_read(consumer, since)?,
+            Membership::In(since) if self.now >= consumer.next_fetch => self.ask_what_to_read(consumer, since)?,
             Membership::Out | Membership::In(_) => {}
         }
         // A member that was put out and does not know it goes on reading and committing.
@@ -98,45 +101,20 @@ impl World {
     }
 
     fn join_group(&mut self, consumer: &mut Consumer) -> Result<(), String> {
-        let Some(state) = self.state_of_any_server() else { return Ok(()) };
-        if state.streams().get(CURSORS).is_none() {
-            // Positions need a second replica if a server may lose data.
-            let is_safe = !self.is_lossy() || state.brokers().count() > 1;
-            return if is_safe { self.make_cursors() } else { Ok(()) };
-        }
-        let names = state.streams().iter().map(|stream| stream.name.clone());
-        let streams: BTreeSet<StreamName> = names.filter(|name| name.as_str() != CURSORS).collect();
-        let (group, id) = (consumer.group.clone(), consumer.id.clone());
-        let (before, timeout, replaces) = (self.requests, Some(CONSUMER_TIMEOUT), self.dice.percent(50));
-        self.ask(Command::JoinGroup(JoinGroup { group, consumer: id, streams, timeout, replaces }), None)?;
-        if self.requests > before {
-            consumer.membership = Membership::Joining { request: self.requests, give_up_at: self.now + PATIENCE };
-        }
+        let (Some(state), Some(number)) = (self.state_of_any_server(), self.some_serving()) else { return Ok(()) };
+        let streams = state.streams().iter().map(|stream| stream.name.to_string()).filter(|name| !is_internal(name));
+        let (group, replaces) = (consumer.group.clone(), self.dice.percent(50));
+        let join = JoinGroup { group, consumer: consumer.id.clone(), streams: streams.collect(), replaces };
+        consumer.call = Some(self.call_about_group(number, PATIENCE, |client| async move {
+            GroupAnswer::Joined(
+                client.broker.groups().join_group(client.admit(join)).await.ok().map(|group| group.epoch),
+            )
+        })?);
         Ok(())
     }
 
-    /// Creates the stream for positions, as a controller does.
-    fn make_cursors(&mut self) -> Result<(), String> {
-        let overrides = SettingOverrides {
-            retention_max_messages: Some(0),
-            optimistic_concurrency_control: Some(false),
-            compact_enabled: Some(true),
-            ..SettingOverrides::default()
-        };
-        let command = Command::CreateStream(CreateStream {
-            name: StreamName::new(CURSORS).expect("a legal name"),
-            subject: Subject::new("simulated.cursors").expect("a legal subject"),
-            group: None,
-            partitions: 2,
-            replicas: ReplicaCount::UpTo(3),
-            overrides,
-            at: self.servers[&1].wall(self.now),
-        });
-        self.ask(command, None).map(drop)
-    }
-
-    /// Asks the coordinator that any server names.
-    fn hear_what_to_read(&mut self, consumer: &mut Consumer, since: GroupEpoch) -> Result<(), String> {
+    /// Asks the coordinator that any server names, and reports one that has been silent for long.
+    fn ask_what_to_read(&mut self, consumer: &mut Consumer, since: GroupEpoch) -> Result<(), String> {
         consumer.next_fetch = self.now + FETCH_RETRY;
         let Some(state) = self.state_of_any_server() else { return Ok(()) };
         let known = state.groups().get(consumer.group.as_str()).cloned();
@@ -144,25 +122,49 @@ impl World {
             consumer.membership = Membership::Out;
             return Ok(());
         };
-        let (group, id) = (consumer.group.clone(), consumer.id.clone());
-        let fetch = FetchAssignments { group, consumer: id, epoch, joined_at: Some(since) };
-        let mut answer = None;
-        if self.servers.get(&server(&coordinator)).is_some_and(Server::is_moving) {
-            self.with(server(&coordinator), |process| answer = Some(process.fetch_assignments(&fetch)))?;
+        let (group, id, number) = (consumer.group.clone(), consumer.id.clone(), server(&coordinator));
+        if self.now > consumer.heard_at + COORDINATOR_PATIENCE && self.dice.percent(10) {
+            let report = ReportCoordinator { group, consumer: id, coordinator, epoch };
+            return self.serve_anywhere(|client| async move {
+                drop(client.broker.groups().report_coordinator(client.admit(report)).await);
+            });
         }
-        match answer {
-            Some(Ok(assignment)) => {
+        let fetch = FetchAssignments { group, consumer: id, epoch, joined_at: Some(since) };
+        consumer.call = Some(self.call_about_group(number, FETCH_PATIENCE, |client| async move {
+            GroupAnswer::Assigned(client.broker.groups().fetch_assignments(client.admit(fetch)).await)
+        })?);
+        Ok(())
+    }
+
+    fn call_about_group<F: Future<Output = GroupAnswer> + Send + 'static>(
+        &mut self,
+        number: u64,
+        patience: Duration,
+        call: impl FnOnce(Client) -> F,
+    ) -> Result<GroupCall, String> {
+        let (caller, answer) = oneshot::channel();
+        self.serve(number, |client| {
+            let answering = call(client);
+            async { drop(caller.send(answering.await)) }
+        })?;
+        Ok(GroupCall { answer, give_up_at: self.now + patience })
+    }
+
+    fn on_group_answer(&mut self, consumer: &mut Consumer, answer: GroupAnswer) -> Result<(), String> {
+        match (answer, consumer.membership) {
+            (GroupAnswer::Joined(Some(since)), _) => {
+                (consumer.membership, consumer.next_fetch, consumer.heard_at) =
+                    (Membership::In(since), self.now, self.now);
+            }
+            (GroupAnswer::Assigned(Ok(assignment)), Membership::In(since)) => {
                 (consumer.next_fetch, consumer.heard_at) = (self.now + FETCH_INTERVAL, self.now);
                 self.follow_assignment(consumer, since, &assignment)?;
             }
-            Some(Err(FetchAssignmentsError::NotInGroup | FetchAssignmentsError::GroupNotFound)) => {
+            (
+                GroupAnswer::Assigned(Err(FetchAssignmentsError::NotInGroup | FetchAssignmentsError::GroupNotFound)),
+                _,
+            ) => {
                 consumer.membership = Membership::Out;
-            }
-            _ if self.now > consumer.heard_at + COORDINATOR_PATIENCE && self.dice.percent(10) => {
-                let FetchAssignments { group, consumer, epoch, .. } = fetch;
-                let (at, lifetime) = (self.servers[&1].wall(self.now), REPORTS_LAST);
-                let report = ReportCoordinator { group, consumer, coordinator, epoch, at, lifetime };
-                self.ask(Command::ReportCoordinator(report), None)?;
             }
             _ => {}
         }
@@ -198,8 +200,7 @@ impl World {
 
     /// The metadata of any server that serves. It may be old.
     pub(super) fn state_of_any_server(&mut self) -> Option<ClusterState> {
-        let serves = |server: &Server| server.is_moving() && server.process.as_ref().is_some_and(Process::serves);
-        let number = self.one_of(serves)?;
+        let number = self.some_serving()?;
         self.servers[&number].process.as_ref()?.state()
     }
 }

@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use liftbridge_types::AckPolicy;
-
 use super::World;
 use crate::simulation::cluster::server::Server;
 use crate::simulation::cluster::words::PartitionKey;
@@ -32,11 +30,14 @@ impl World {
         self.servers[&number].is_short.set(true);
         let (began, end) = (self.now, self.now + FULL_FOR);
         while self.now < end {
-            let pause = Duration::from_micros(2000 + self.dice.below(12_000));
-            self.beat(pause)?;
+            self.short_beat()?;
             if self.dice.below(BEATS_PER_PUBLISH) == 0 {
                 let key = keys[self.dice.index(keys.len())];
-                self.publish_to(key)?;
+                if let Some((leader, _)) =
+                    self.some_replica(|replica| replica.sight.leads && replica.target().key == key)
+                {
+                    self.publish_to(leader, key, false)?;
+                }
             }
             let is_late = self.now > began + ACKED_AGAIN_MAX;
             let waits = |key: &&PartitionKey| self.acked_at.get(key).is_none_or(|at| *at < self.now - ACKED_AGAIN_MAX);
@@ -51,7 +52,7 @@ impl World {
     }
 
     /// The partitions that can do without one replica.
-    fn replicated_enough(&self) -> Vec<PartitionKey> {
+    pub(super) fn replicated_enough(&self) -> Vec<PartitionKey> {
         let Some(state) = self.furthest_state() else { return Vec::new() };
         let mut keys = Vec::new();
         for stream in state.streams().iter() {
@@ -59,7 +60,7 @@ impl World {
             let enough = numbered.filter(|(_, partition)| partition.replicas.len() >= REPLICAS_MIN);
             keys.extend(enough.map(|(id, _)| PartitionKey { stream: stream.id, partition: id }));
         }
-        keys.retain(|key| !self.excused.contains(key) && self.cursors != Some(key.stream));
+        keys.retain(|key| !self.internal.contains(&key.stream) && !self.is_given_up(*key));
         keys
     }
 
@@ -70,16 +71,5 @@ impl World {
             |server: &Server| server.process.as_ref().map(crate::simulation::cluster::process::Process::shown);
         let shown = self.servers.values().map(|server| (server.number, standing(server), replica(server)));
         format!("{:#?}", shown.collect::<Vec<_>>())
-    }
-
-    fn publish_to(&mut self, key: PartitionKey) -> Result<(), String> {
-        let leads = |server: &Server| {
-            let replica = server.process.as_ref().and_then(|process| process.replicas().get(&key));
-            server.is_moving() && replica.is_some_and(|replica| replica.leadership().is_some())
-        };
-        let Some(number) = self.one_of(leads) else { return Ok(()) };
-        let mut publish = self.new_message(number, key);
-        (publish.ack_policy, publish.expected_offset) = (AckPolicy::All, None);
-        self.with(number, |process| process.publish(key, publish))
     }
 }

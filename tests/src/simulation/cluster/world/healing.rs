@@ -12,11 +12,11 @@ use crate::simulation::cluster::process::Process;
 use crate::simulation::cluster::server::Server;
 use crate::simulation::cluster::words::{PartitionKey, broker, server};
 
-/// How long publishers go on, and how long the recovery may take after that.
-const PUBLISHING: Duration = Duration::from_secs(4);
+/// How long clients go on, and how long the recovery may take.
+const PUBLISHING: Duration = Duration::from_secs(2);
 const HEALING_MAX: Duration = Duration::from_secs(180);
-/// While publishers go on, a message is published in one of this many steps.
-const BEATS_PER_PUBLISH: u64 = 8;
+/// While clients go on, they send a request in one of this many steps.
+const BEATS_PER_REQUEST: u64 = 5;
 /// How long consumers are disturbed, and in one of how many steps.
 const DISTURBING: Duration = Duration::from_secs(10);
 const BEATS_PER_DISTURBANCE: u64 = 60;
@@ -41,6 +41,9 @@ impl World {
         if self.try_full_disk()? {
             self.become_well()?;
         }
+        if self.try_handover()? {
+            self.become_well()?;
+        }
         if self.try_set_back()? {
             self.become_well()?;
         }
@@ -54,11 +57,8 @@ impl World {
         let end = self.now + DISTURBING;
         self.healing = false;
         while self.now < end {
-            let pause = Duration::from_micros(2000 + self.dice.below(12_000));
-            self.beat(pause)?;
-            if self.dice.below(BEATS_PER_PUBLISH) == 0 {
-                self.publish()?;
-            }
+            self.short_beat()?;
+            self.keep_clients_busy()?;
             if self.dice.below(BEATS_PER_DISTURBANCE) == 0 {
                 self.disturb_consumer()?;
             }
@@ -67,17 +67,24 @@ impl World {
         Ok(())
     }
 
-    /// Lets publishers go on for a while, and then waits until the cluster has recovered.
+    /// Now and then lets a client publish, read, or use a bookmark.
+    pub(super) fn keep_clients_busy(&mut self) -> Result<(), String> {
+        match self.dice.below(BEATS_PER_REQUEST * 4) {
+            0 | 1 => self.publish().map(drop),
+            2 => self.read().map(drop),
+            3 => self.use_bookmark().map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// Lets clients go on for a while, and then waits until the cluster has recovered.
     fn become_well(&mut self) -> Result<(), String> {
         let (publishing_end, end) = (self.now + PUBLISHING, self.now + HEALING_MAX);
         loop {
-            let pause = Duration::from_micros(2000 + self.dice.below(12_000));
-            self.beat(pause)?;
+            self.short_beat()?;
             self.keep_running()?;
             if self.now < publishing_end {
-                if self.dice.below(BEATS_PER_PUBLISH) == 0 {
-                    self.publish()?;
-                }
+                self.keep_clients_busy()?;
                 continue;
             }
             let amiss = match self.dice.below(20) {
@@ -124,7 +131,7 @@ impl World {
             let forgotten = stream.numbered_partitions().filter(|(_, partition)| {
                 partition.leader.is_none() && partition.isr.is_empty() && partition.eligible.is_empty()
             });
-            self.excused.extend(forgotten.map(|(id, _)| PartitionKey { stream: stream.id, partition: id }));
+            self.given_up.extend(forgotten.map(|(id, _)| PartitionKey { stream: stream.id, partition: id }));
         }
     }
 
@@ -161,17 +168,17 @@ impl World {
     }
 
     fn what_is_amiss_with(&self, key: PartitionKey, agreed: &liftbridge_metadata_raft::Partition) -> Option<String> {
-        if self.excused.contains(&key) {
+        if self.is_given_up(key) {
             return None;
         }
         if agreed.paused || agreed.readonly {
             return Some(format!("{key} is paused or read-only: {agreed:?}"));
         }
         let Some(leader) = &agreed.leader else { return Some(format!("{key} has no leader: {agreed:?}")) };
-        let log = |number: u64| self.servers.get(&number)?.process.as_ref()?.replicas().get(&key);
+        let log = |number: u64| self.replica(number, key);
         let Some(led) = log(server(leader)) else { return Some(format!("{key} is not open on server {leader}")) };
         // A leader that lost a part of the only complete copy cannot give it to others.
-        if self.rotten == Some(server(leader)) && !led.is_offline() {
+        if !led.is_offline() && self.is_rotten(server(leader)) {
             return None;
         }
         let in_sync: BTreeSet<_> = agreed.isr.iter().collect();
@@ -198,14 +205,16 @@ impl World {
     fn check_end(&mut self) -> Result<(), String> {
         let Some(state) = self.furthest_state() else { return Err("no server knows what was agreed on".to_owned()) };
         self.rules.changes.check_end(&state)?;
-        self.rules.activity.check_end(&state)?;
+        if !self.has_given_up_positions() {
+            self.rules.activity.check_end(&state)?;
+        }
         self.check_states(&state)?;
         for stream in state.streams().iter() {
             for (id, partition) in stream.numbered_partitions() {
                 let key = PartitionKey { stream: stream.id, partition: id };
                 // A follower of a leader with a damaged log may lack the damaged records.
                 let leader = partition.leader.as_ref().map(server);
-                let follows_rot = self.rotten.is_some() && self.rotten == leader;
+                let follows_rot = leader.is_some_and(|leader| self.is_rotten(leader));
                 for id in partition.replicas.iter().filter(|id| !follows_rot || Some(server(id)) == leader) {
                     self.check_kept(server(id), key, None)?;
                     self.check_committed(server(id), key)?;
@@ -227,7 +236,7 @@ impl World {
 
     /// Checks that at the end all records of a log are committed, and are the same on all servers.
     fn check_committed(&mut self, number: u64, key: PartitionKey) -> Result<(), String> {
-        if self.excused.contains(&key) {
+        if self.is_given_up(key) {
             return Ok(());
         }
         let Some(contents) = self.contents(number, key)? else { return Ok(()) };

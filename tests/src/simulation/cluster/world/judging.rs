@@ -2,38 +2,32 @@
 
 use std::ops::Range;
 
-use liftbridge_metadata_raft::ClusterEvent;
-use liftbridge_types::{AckPolicy, LeaderEpoch, Offset};
+use liftbridge_metadata_raft::{Applied, ClusterEvent, Stream};
+use liftbridge_types::{LeaderEpoch, Offset};
 
 use super::World;
 use crate::simulation::cluster::checkers::{Contents, Offsets, check_vouched, members};
+use crate::simulation::cluster::excuse::Excuse;
 use crate::simulation::cluster::process::Process;
 use crate::simulation::cluster::replica::{Replica, is_irreconcilable};
-use crate::simulation::cluster::words::{CURSORS, Leadership, PartitionKey, Said};
+use crate::simulation::cluster::words::{ACTIVITY, Leadership, PartitionKey, Said, is_internal};
 use crate::simulation::read_back::{ReadBack, read};
 
 impl World {
     pub(super) fn judge(&mut self, number: u64, said: Said) -> Result<(), String> {
         self.trace.note(&format!("{number}: {said:?}"));
         match said {
-            Said::Packet { .. } | Said::Expelled | Said::Superseded | Said::Refused => Ok(()),
-            Said::Acked { partition, .. } if self.excused.contains(&partition) => Ok(()),
-            Said::Acked { partition, leadership, publish, offset } => {
-                let stored = self.stored(number, partition, offset..offset.next())?;
-                let stored = stored.as_ref().and_then(|found| found.seen.first());
-                self.rules.offsets.on_ack(partition, offset, &publish.value, stored.map(|seen| &seen.value[..]))?;
-                if publish.expected_offset.is_some_and(|expected| expected != offset) {
-                    return Err(format!("a message that was to be at {:?} is at {offset}", publish.expected_offset));
-                }
-                if publish.ack_policy == AckPolicy::All {
-                    self.acked_at.insert(partition, self.now);
-                    self.rules.acked.on_ack(partition, leadership.epoch, offset, &publish.value)?;
-                }
+            Said::Packet { .. } | Said::Ended { .. } => Ok(()),
+            Said::Answered { request, origin, receipt } => self.on_answered(request, origin, &receipt),
+            Said::Read(read) => self.on_read(&read),
+            Said::OutOfRange { partition, offset } => self.on_out_of_range(partition, offset),
+            Said::Coordinator(coordinator) => {
+                self.kafka_coordinator = Some(coordinator);
                 Ok(())
             }
-            Said::Answered { request, leadership, receipt } => self.on_answered(number, request, leadership, &receipt),
+            Said::Bookmark { bookmark, request, told } => self.on_bookmark(bookmark, request, told),
             // The end of a damaged batch is not known.
-            Said::Vouched { .. } if self.rotten == Some(number) => Ok(()),
+            Said::Vouched { end, durable_end, .. } if end > durable_end && self.is_rotten(number) => Ok(()),
             Said::Vouched { partition, vouching, end, durable_end } => {
                 check_vouched(number, partition, vouching, end, durable_end)
             }
@@ -41,7 +35,7 @@ impl World {
             Said::Leads { partition, leadership } => self.on_leads(number, partition, leadership),
             Said::Offline { partition, reason } => {
                 self.trace.tell(format!("{:?} {partition} is offline on server {number}: {reason}", self.now));
-                if is_irreconcilable(&reason) && !self.excused.contains(&partition) {
+                if is_irreconcilable(&reason) && !self.is_given_up(partition) {
                     return Err(format!("{partition} on server {number}: {reason}"));
                 }
                 self.rules.watermarks.on_closed(number, partition);
@@ -62,40 +56,57 @@ impl World {
                 if self.servers[&number].is_short.get() {
                     self.producers.endangered.insert((number, partition));
                 }
+                self.note_log_start(number, partition);
                 self.producers.on_let_go(number, partition, offsets.end);
                 self.suspect(number, partition);
                 self.on_let_go(number, partition, offsets, may_be_reset)
             }
-            Said::Applied(applied) => {
-                self.rules.agreed.on_applied(number, &applied)?;
-                self.rules.activity.on_applied(&applied);
-                self.note_streams(&applied.events);
-                if applied.events.iter().any(|event| matches!(event, ClusterEvent::GroupChanged(_)))
-                    && let Some(state) = self.servers[&number].process.as_ref().and_then(Process::state)
-                {
-                    self.rules.groups.on_known(number, &state)?;
-                    self.rules.memberships.on_known(self.servers[&number].applied(), &members(&state));
-                }
-                self.rules.changes.on_applied(&applied)
-            }
+            Said::Applied(applied) => self.on_applied(number, &applied),
             Said::Decided { request, outcome } => {
                 self.on_removal_decided(request, &outcome);
-                self.rules.changes.on_answered(request, &outcome)?;
-                self.decided.insert(request, outcome);
-                Ok(())
+                self.rules.changes.on_answered(request, &outcome)
             }
             Said::Told { request, told } => self.on_told(request, told),
         }
     }
 
+    fn on_applied(&mut self, number: u64, applied: &Applied) -> Result<(), String> {
+        self.rules.agreed.on_applied(number, applied)?;
+        self.rules.activity.on_applied(applied);
+        for event in &applied.events {
+            match event {
+                ClusterEvent::StreamCreated(stream) => self.note_stream(stream),
+                ClusterEvent::StreamDeleted(stream) => drop(self.deleted.insert(stream.id)),
+                _ => {}
+            }
+        }
+        if applied.events.iter().any(|event| matches!(event, ClusterEvent::GroupChanged(_)))
+            && let Some(state) = self.servers[&number].process.as_ref().and_then(Process::state)
+        {
+            self.rules.groups.on_known(number, &state)?;
+            self.rules.memberships.on_known(self.servers[&number].applied(), &members(&state));
+        }
+        self.rules.changes.on_applied(applied)
+    }
+
+    fn note_log_start(&mut self, number: u64, partition: PartitionKey) {
+        let start = self.replica(number, partition).and_then(|replica| replica.log_start).unwrap_or_default();
+        self.log_starts.entry(partition).and_modify(|known| *known = start.max(*known)).or_insert(start);
+    }
+
     fn on_committed(&mut self, number: u64, partition: PartitionKey, end: Offset) -> Result<(), String> {
         let before = self.rules.watermarks.on_shown(number, partition, end)?;
+        self.note_log_start(number, partition);
         let Some(found) = self.stored(number, partition, before..end)? else { return Ok(()) };
-        if self.excused.contains(&partition) {
+        if self.is_given_up(partition) {
             return Ok(());
         }
         for seen in found.seen {
             self.rules.replicas.on_committed(partition, number, seen.offset, &seen.value)?;
+            if self.names.get(&partition.stream).is_some_and(|name| name.as_str() == ACTIVITY) {
+                self.count("activity events");
+                self.rules.activity.on_published(&seen.value)?;
+            }
             self.note_age(partition, &seen);
             self.note_committed(partition, &seen);
         }
@@ -108,30 +119,25 @@ impl World {
         self.rules.leaders.on_leads(partition, leadership)?;
         self.suspect(number, partition);
         // With its older files it may begin to lead, and then has to find out that others have more.
-        if self.set_back == Some(number) {
+        if self.excuses(Excuse::OlderFiles, self.set_back == Some(number)) {
             return Ok(());
         }
         self.check_kept(number, partition, Some(epoch))
     }
 
-    /// Notes the streams for which other rules apply.
-    fn note_streams(&mut self, events: &[ClusterEvent]) {
-        for event in events {
-            match event {
-                // The stream for positions may have the same value more than once.
-                ClusterEvent::StreamCreated(stream) if stream.name.as_str() == CURSORS => {
-                    self.cursors = Some(stream.id);
-                }
-                ClusterEvent::StreamCreated(stream) => {
-                    if stream.overrides.compact_enabled == Some(true) {
-                        self.compacted.insert(stream.id);
-                    }
-                    if stream.overrides.retention_max_age.is_some() {
-                        self.aging.insert(stream.id);
-                    }
-                }
-                _ => {}
-            }
+    /// Notes a stream, and which other rules apply to it.
+    fn note_stream(&mut self, stream: &Stream) {
+        if self.names.iter().any(|(id, name)| *name == stream.name && *id < stream.id) {
+            self.namesakes.insert(stream.id);
+        }
+        self.names.insert(stream.id, stream.name.clone());
+        if is_internal(stream.name.as_str()) {
+            self.internal.insert(stream.id);
+        } else if stream.overrides.retention_max_age.is_some() {
+            self.aging.insert(stream.id);
+        }
+        if stream.overrides.compact_enabled == Some(true) {
+            self.compacted.insert(stream.id);
         }
     }
 
@@ -142,7 +148,8 @@ impl World {
         partition: PartitionKey,
         before: Option<LeaderEpoch>,
     ) -> Result<(), String> {
-        if self.excused.contains(&partition) || self.cursors == Some(partition.stream) {
+        // The servers' own streams may have the same value more than once.
+        if self.internal.contains(&partition.stream) || self.is_given_up(partition) {
             return Ok(());
         }
         let Some(contents) = self.contents(number, partition)? else { return Ok(()) };
@@ -155,7 +162,7 @@ impl World {
     /// The contents of a log; `None` if it cannot be read.
     pub(super) fn contents(&self, number: u64, partition: PartitionKey) -> Result<Option<Contents>, String> {
         let Some(found) = self.stored(number, partition, Offset::ZERO..Offset::MAX)? else { return Ok(None) };
-        let replica = self.servers[&number].process.as_ref().and_then(|process| process.replicas().get(&partition));
+        let replica = self.replica(number, partition);
         let Some(view) = replica.and_then(Replica::view) else { return Ok(None) };
         let offsets = view.log_start()..view.log_end();
         let records = found.seen.into_iter().map(|seen| (seen.offset, seen.value)).collect();
@@ -182,7 +189,7 @@ impl World {
         let found = found.map_err(|nonsense| format!("{partition} on server {number}: {nonsense}"))?;
         // Records that a failed sync has cut off were never committed.
         match found.damaged.iter().find(|damaged| damaged.start < replica.high_watermark()) {
-            Some(damaged) if self.rotten != Some(number) => {
+            Some(damaged) if !self.is_rotten(number) => {
                 Err(format!("{partition} on server {number} is damaged at {damaged:?}, and nothing flipped a bit"))
             }
             _ => Ok(Some(found)),

@@ -13,7 +13,7 @@ impl World {
     /// Moves the replicas of a partition, of a stream or of one server, or balances them over all servers.
     pub(super) fn move_replicas(&mut self) -> Step {
         let Some(state) = self.furthest_state().filter(|state| state.brokers().iter().len() > 0) else {
-            return Ok("no server has joined yet".to_owned());
+            return Ok(self.idle("no server serves"));
         };
         let command = match self.dice.below(6) {
             0 => Command::RebalanceReplicas,
@@ -32,7 +32,7 @@ impl World {
             }
             _ => match self.other_replicas(&state) {
                 Some(command) => command,
-                None => return Ok("there is no such stream".to_owned()),
+                None => return Ok(self.idle("nothing to act on")),
             },
         };
         self.ask(command, None)
@@ -77,13 +77,29 @@ impl World {
     /// Resets the minimum of a stream that asks for more in-sync replicas than it has replicas. Otherwise nothing
     /// would ever be committed there.
     pub(super) fn relax_minimum(&mut self) -> Step {
-        let Some(state) = self.furthest_state() else { return Ok(String::new()) };
+        let Some(state) = self.furthest_state() else { return Ok(self.idle("nothing to act on")) };
         let is_strict = |stream: &&Arc<Stream>| stream.overrides.min_isr.is_some_and(|min| min > stream.replica_count);
         let Some(name) = state.streams().iter().find(is_strict).map(|stream| stream.name.clone()) else {
-            return Ok("all can commit".to_owned());
+            return Ok(self.idle("nothing to act on"));
         };
         let (changes, unset) = (SettingOverrides::default(), vec![StreamSetting::MinIsr]);
         self.ask(Command::AlterStream(AlterStream { name, changes, unset }), None)
+    }
+
+    /// Gives the servers' own tables segments as small as all others. Otherwise no run would compact them.
+    pub(super) fn shrink_table_segments(&mut self) -> Result<(), String> {
+        let Some(state) = self.furthest_state() else { return Ok(()) };
+        let segment_max_bytes = Some(self.servers[&1].settings.segment_bytes_max);
+        for stream in state.streams().iter() {
+            if stream.overrides.segment_max_bytes > segment_max_bytes {
+                let changes = SettingOverrides { segment_max_bytes, ..SettingOverrides::default() };
+                self.ask(
+                    Command::AlterStream(AlterStream { name: stream.name.clone(), changes, unset: Vec::new() }),
+                    None,
+                )?;
+            }
+        }
+        Ok(())
     }
 
     fn some_stream(&mut self) -> StreamName {

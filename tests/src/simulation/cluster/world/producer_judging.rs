@@ -10,10 +10,11 @@ use crate::simulation::cluster::checkers::producers::{
     IdWindow, Records, check_atomic, check_committed_first, check_denial, check_id_count, check_ids, check_memory,
     check_once, check_order, check_table_is_complete, check_table_is_true,
 };
-use crate::simulation::cluster::parcel::Receipt;
+use crate::simulation::cluster::excuse::Excuse;
+use crate::simulation::cluster::parcel::{Encoding, Parcel, Receipt};
 use crate::simulation::cluster::replica::Replica;
 use crate::simulation::cluster::settings::Repeating;
-use crate::simulation::cluster::words::{Leadership, PartitionKey, Publish, Said};
+use crate::simulation::cluster::words::{Origin, PartitionKey};
 use crate::simulation::read_back::Seen;
 
 impl World {
@@ -22,53 +23,92 @@ impl World {
     }
 
     /// Checks the answer to a parcel.
-    pub(super) fn on_answered(
-        &mut self,
-        number: u64,
-        request: u64,
-        leadership: Leadership,
-        receipt: &Receipt,
-    ) -> Result<(), String> {
-        let Some(Request { partition, parcel, was_committed }) = self.producers.requests.remove(&request) else {
-            return Err(format!("request {request} is answered twice"));
+    pub(super) fn on_answered(&mut self, number: u64, origin: Option<Origin>, receipt: &Receipt) -> Result<(), String> {
+        let Some(request) = self.producers.requests.remove(&number) else {
+            return Err(format!("request {number} is answered twice"));
         };
-        tracing::debug!("{:?} the answer to message {} is {receipt:?}", self.now, parcel.number());
-        self.pass_on_receipt(partition, &parcel, receipt);
-        self.rules.sent.on_answer(&parcel, receipt);
-        if self.excused.contains(&partition) {
-            return Ok(());
-        }
-        let of_server = |broken: String| format!("{partition} on server {number}: {broken}");
-        let ack_policy = parcel.ack_policy;
-        match receipt {
-            Ok((offset, None)) => parcel.messages.into_iter().zip(0..).try_for_each(|((value, _), index)| {
-                let publish = Publish { value, ack_policy, expected_offset: None };
-                self.judge(number, Said::Acked { partition, leadership, publish, offset: offset.plus(index) })
-            }),
+        let Request { partition, parcel, server, .. } = &request;
+        tracing::debug!("{:?} the answer to message {} is {receipt:?} from {origin:?}", self.now, parcel.number());
+        self.pass_on_receipt(*partition, parcel, receipt);
+        self.rules.sent.on_answer(parcel, receipt);
+        let judged = match (receipt, origin) {
+            _ if self.is_given_up(origin.map_or(*partition, |origin| origin.partition)) => Ok(()),
+            (Ok((offset, None)), Some(origin)) => self.on_acked(&request, number, origin, *offset),
             // Under another policy, a new leader may lack the first copy.
-            Ok(_) if ack_policy != AckPolicy::All => Ok(()),
-            Ok((offset, Some(duplicate))) => {
-                let offsets = *offset..offset.plus(parcel.count().into());
-                let process = self.servers[&number].process.as_ref();
-                if let Some(committed_end) = process.and_then(|process| process.committed_end(partition)) {
-                    check_committed_first(&offsets, committed_end).map_err(of_server)?;
-                }
-                self.rules.duplicates.on_answer(partition, &parcel, *offset, *duplicate);
-                for seen in self.stored(number, partition, offsets)?.into_iter().flat_map(|found| found.seen) {
-                    self.rules.acked.on_duplicate(partition, leadership.epoch, seen.offset, &seen.value);
-                }
-                Ok(())
+            (Ok(_), _) if parcel.ack_policy != AckPolicy::All => Ok(()),
+            (Ok((offset, Some(duplicate))), Some(origin)) => {
+                self.rules.duplicates.on_answer(origin.partition, parcel, *offset, *duplicate);
+                self.on_recognised(&request, origin, *offset)
             }
-            Err(refusal) if was_committed && !self.repeating().forgets() => {
-                check_denial(parcel.number(), refusal).map_err(of_server)
+            (Err(refusal), _) if request.must_succeed => Err(format!("message {} fails: {refusal}", parcel.number())),
+            (Err(refusal), _) if request.was_committed && !self.is_ambiguous(*partition) && !self.forgets() => {
+                check_denial(parcel.number(), refusal)
             }
-            Err(_) => Ok(()),
+            _ => Ok(()),
+        };
+        judged.map_err(|broken| format!("{partition} through server {server}: {broken}"))
+    }
+
+    fn on_acked(&mut self, request: &Request, number: u64, origin: Origin, first: Offset) -> Result<(), String> {
+        let Parcel { messages, stamp, ack_policy, expected_offset, encoding } = &request.parcel;
+        let (partition, is_committed) = (origin.partition, *ack_policy == AckPolicy::All);
+        if expected_offset.is_some_and(|expected| expected != first) {
+            return Err(format!("a message that was to be at {expected_offset:?} is at {first}"));
         }
+        // While the answer to an uncommitted message is on its way, another leader may replace that message.
+        let is_there = is_committed || origin.server == request.server && *encoding == Encoding::Messages;
+        for ((value, _), index) in messages.iter().zip(0..) {
+            let offset = first.plus(index);
+            let stored = if is_there { self.committed_or_led(origin, offset, is_committed)? } else { None };
+            self.rules.offsets.on_ack(partition, offset, value, stored.as_deref())?;
+            if is_committed {
+                self.acked_at.insert(partition, self.now);
+                self.rules.acked.on_ack(partition, origin.epoch, offset, value)?;
+            }
+            if origin.server != request.server {
+                self.count("messages forwarded");
+            } else if *encoding == Encoding::Kafka {
+                self.count("messages from Kafka's clients");
+            }
+        }
+        if is_committed && stamp.is_none() && *encoding == Encoding::Messages {
+            self.rules.bursts.on_ack(partition, request.burst, number, first)?;
+        }
+        Ok(())
+    }
+
+    /// The value of a record on the server that has acknowledged it, if that can still be read.
+    fn committed_or_led(&self, origin: Origin, offset: Offset, is_committed: bool) -> Result<Option<Vec<u8>>, String> {
+        // A server that has lost its files since may have other records there.
+        let replica = self.replica(origin.server, origin.partition);
+        if is_committed && replica.is_none_or(|replica| replica.high_watermark() <= offset) {
+            return Ok(None);
+        }
+        let found = self.stored(origin.server, origin.partition, offset..offset.next())?;
+        Ok(found.and_then(|mut found| found.seen.pop()).map(|seen| seen.value))
+    }
+
+    fn on_recognised(&mut self, request: &Request, origin: Origin, first: Offset) -> Result<(), String> {
+        let (partition, offsets) = (origin.partition, first..first.plus(request.parcel.count().into()));
+        let shown = self.replica(origin.server, partition).and_then(Replica::committed_end);
+        let committed_end = shown.filter(|_| origin.server == request.server);
+        check_committed_first(&offsets, committed_end.unwrap_or_else(|| self.rules.watermarks.highest(partition)))?;
+        for offset in (0..request.parcel.count()).map(|index| first.plus(index.into())) {
+            if let Some(value) = self.committed_or_led(origin, offset, true)? {
+                self.rules.acked.on_duplicate(partition, origin.epoch, offset, &value);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a table may lack any producer or id.
+    fn forgets(&self) -> bool {
+        self.excuses(Excuse::ShortMemory, self.repeating().forgets())
     }
 
     /// Notes a record that a server shows as committed.
     pub(super) fn note_committed(&mut self, partition: PartitionKey, seen: &Seen) {
-        if self.repeating().is_on() && self.cursors != Some(partition.stream) {
+        if !self.internal.contains(&partition.stream) {
             self.rules.history.on_committed(partition, seen.offset, self.rules.sent.record(seen));
         }
     }
@@ -88,14 +128,14 @@ impl World {
 
     /// Checks the messages of a replica, also the uncommitted and the removed ones, and its table.
     pub(super) fn check_producers(&mut self, number: u64, partition: PartitionKey) -> Result<(), String> {
-        let is_skipped = self.excused.contains(&partition) || self.cursors == Some(partition.stream);
-        if is_skipped || !self.repeating().is_on() || !self.servers[&number].is_moving() {
+        let is_wanted = self.repeating().is_on() && !self.internal.contains(&partition.stream);
+        if !is_wanted || !self.servers[&number].is_moving() || self.is_given_up(partition) {
             return Ok(());
         }
         let mut report = None;
         self.with(number, |process| report = process.producers(partition))?;
         let found = self.stored(number, partition, Offset::ZERO..Offset::MAX)?;
-        let replica = self.servers[&number].process.as_ref().and_then(|process| process.replicas().get(&partition));
+        let replica = self.replica(number, partition);
         let (Some(report), Some(found), Some(view)) = (report, found, replica.and_then(Replica::view)) else {
             return Ok(());
         };
@@ -112,7 +152,7 @@ impl World {
         check_table_is_true(&report.producers, &records, end).map_err(of_server)?;
         self.rules.tables.on_report(partition, number, &report).map_err(of_server)?;
         // A damaged batch cannot be read into the table.
-        if !found.damaged.is_empty() || self.repeating().forgets() || self.producers.gapped.contains(&partition) {
+        if self.excuses(Excuse::Rot, !found.damaged.is_empty()) || self.forgets() || self.has_gaps(partition) {
             return Ok(());
         }
         check_table_is_complete(&report.producers, &records).map_err(of_server)?;
@@ -122,7 +162,7 @@ impl World {
 
     /// Checks all that was ever committed, also in streams that are deleted by now.
     pub(super) fn check_history(&self) -> Result<(), String> {
-        let mut partitions = self.rules.history.partitions().filter(|(key, _)| !self.excused.contains(key));
+        let mut partitions = self.rules.history.partitions().filter(|(key, _)| !self.is_given_up(*key));
         partitions.try_for_each(|(key, records)| {
             self.check_records(key, records, Offset::MAX).map_err(|broken| format!("{key}: {broken}"))?;
             self.rules.duplicates.check(key, records).map_err(|broken| format!("{key}: {broken}"))
@@ -134,7 +174,7 @@ impl World {
         check_atomic(records, end)?;
         self.rules.sent.check_refused(records)?;
         // A server that has forgotten the later process and lags in the metadata cannot know of it.
-        check_order(records, !self.repeating().forgets())?;
+        check_order(records, !self.forgets())?;
         check_ids(records, self.id_window(partition))
     }
 

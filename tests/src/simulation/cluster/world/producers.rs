@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use liftbridge_metadata_raft::{Command, OpenProducer};
-use liftbridge_types::{AckPolicy, Compression, Offset, ProducerEpoch, ProducerId, ProducerName, Sequence};
+use liftbridge_types::{AckPolicy, Offset, ProducerEpoch, ProducerId, ProducerName, Sequence};
 
 use super::{Step, World};
-use crate::simulation::cluster::parcel::{Parcel, Receipt};
+use crate::simulation::cluster::excuse::Excuse;
+use crate::simulation::cluster::parcel::{Encoding, Parcel, Receipt};
 use crate::simulation::cluster::producer::Producer;
-use crate::simulation::cluster::words::PartitionKey;
+use crate::simulation::cluster::replica::Replica;
+use crate::simulation::cluster::words::{PartitionKey, Target};
 
 /// How many processes there are without a name, and with the one name.
 const UNNAMED_COUNT: usize = 3;
@@ -46,7 +48,7 @@ pub(super) struct Producers {
     pub(super) rotted: BTreeSet<(u64, PartitionKey, Offset)>,
     /// Partitions in which an endangered replica has lost its memory, or a replica has removed a rotted batch. Their
     /// tables may have gaps, so nothing is repeated there any more.
-    pub(super) gapped: BTreeSet<PartitionKey>,
+    pub(super) gapped: BTreeMap<PartitionKey, Excuse>,
 }
 
 /// A parcel that a server has got.
@@ -54,27 +56,33 @@ pub(super) struct Producers {
 pub(super) struct Request {
     pub(super) partition: PartitionKey,
     pub(super) parcel: Parcel,
-    /// Whether that server showed it as committed at that time.
+    /// That server, and the first request of those that it got together.
+    pub(super) server: u64,
+    pub(super) burst: u64,
+    /// Whether that server led, and showed the parcel as committed at that time.
     pub(super) was_committed: bool,
+    /// Whether nothing is wrong with the cluster, so that a refusal breaks a rule.
+    pub(super) must_succeed: bool,
 }
 
 impl World {
-    /// Lets one of these clients send something to a server that takes itself for the leader.
+    /// Lets one of these clients send something to a server.
     pub(super) fn produce(&mut self, number: u64, key: PartitionKey) -> Step {
         self.start_producers()?;
-        let parcels = if self.dice.percent(25) {
+        let mut parcels: Vec<Parcel> = if self.dice.percent(25) {
             (0..=self.dice.below(TOGETHER_MAX)).map(|_| self.unstamped_parcel(key)).collect()
         } else {
             self.stamped_parcels(key)
         };
-        let told = self.send_parcels(number, key, parcels)?;
+        parcels.retain(|_| !self.dice.percent(LOST_REQUEST_PERCENT));
+        let told = self.send_parcels(number, key, parcels, false)?;
         if self.dice.percent(4) {
             self.check_memory(number)?;
         }
         if self.dice.percent(10) {
             self.producers.suspects.extend(self.servers.keys().map(|number| (*number, key)));
         }
-        Ok(format!("to {key} on server {number}: {told}"))
+        Ok(told)
     }
 
     /// Starts processes in place of those that have ended, and now and then in place of others.
@@ -134,7 +142,8 @@ impl World {
                 // Others can follow a first message that was passed over for its id. It would then be stored behind
                 // them once the producer is forgotten.
                 let is_at_risk = self.repeating().forgets() && self.producers.process(at).lane(key).is_new();
-                let parcel = self.new_parcel(key, has_ids && !is_at_risk);
+                let has_ids = has_ids && !self.excuses(Excuse::ForgottenProducer, is_at_risk);
+                let parcel = self.new_parcel(key, has_ids);
                 parcels.push(self.producers.process(at).add(key, parcel, left_out));
             }
         }
@@ -142,7 +151,9 @@ impl World {
         let may_be_stored_twice = |parcel: &Parcel| {
             parcel.stamp.is_some_and(|stamp| stamp.after.is_none()) && self.rules.sent.may_be_stored(parcel.number())
         };
-        parcels.retain(|parcel| !(self.repeating().forgets() && may_be_stored_twice(parcel)));
+        parcels.retain(|parcel| {
+            !self.excuses(Excuse::ForgottenProducer, self.repeating().forgets() && may_be_stored_twice(parcel))
+        });
         parcels
     }
 
@@ -165,16 +176,24 @@ impl World {
             }
             used.push(ids.clone());
         }
-        let compression = if self.dice.percent(30) { "lz4".parse().expect("a codec") } else { Compression::NONE };
-        let encoded = self.dice.percent(if ids.len() > 1 { 50 } else { 10 }).then_some(compression);
-        let messages = ids.into_iter().map(|id| (self.new_value(), id)).collect();
-        Parcel { messages, stamp: None, ack_policy: AckPolicy::All, encoded }
+        let is_encoded = self.dice.percent(if ids.len() > 1 { 50 } else { 10 });
+        let encoding = if is_encoded { Encoding::Batch(self.some_compression()) } else { Encoding::Messages };
+        Parcel { encoding, ..Parcel::new(ids.into_iter().map(|id| (self.new_value(), id)).collect()) }
     }
 
-    fn send_parcels(&mut self, number: u64, key: PartitionKey, mut parcels: Vec<Parcel>) -> Step {
-        parcels.retain(|_| !self.dice.percent(LOST_REQUEST_PERCENT));
-        let committed_end = self.servers[&number].process.as_ref().and_then(|process| process.committed_end(key));
-        let (mut requests, mut told) = (Vec::new(), Vec::new());
+    /// Sends parcels to a server together.
+    pub(super) fn send_parcels(
+        &mut self,
+        server: u64,
+        key: PartitionKey,
+        parcels: Vec<Parcel>,
+        must_succeed: bool,
+    ) -> Step {
+        if !self.servers[&server].serves() {
+            return Ok(self.idle("no server serves"));
+        }
+        let committed_end = self.replica(server, key).filter(|it| it.sight.leads).and_then(Replica::committed_end);
+        let (mut requests, mut told, burst) = (Vec::new(), Vec::new(), self.requests + 1);
         for parcel in parcels {
             self.requests += 1;
             self.rules.sent.on_sent(&parcel);
@@ -184,10 +203,17 @@ impl World {
             let stamp = parcel.stamp.map(|it| format!(" as {}:{}:{}", it.producer, it.epoch, it.sequence));
             told.push(format!("{first}+{}{}", parcel.count(), stamp.unwrap_or_default()));
             requests.push((self.requests, parcel.clone()));
-            self.producers.requests.insert(self.requests, Request { partition: key, parcel, was_committed });
+            let request = Request { partition: key, parcel, server, burst, was_committed, must_succeed };
+            self.producers.requests.insert(self.requests, request);
         }
-        self.with(number, |process| process.publish_parcels(key, &requests))?;
-        Ok(told.join(", "))
+        let target = Target { name: self.names[&key.stream].clone(), key };
+        self.serve(server, |client| client.publish(target, requests))?;
+        Ok(format!("to {key} on server {server}: {}", told.join(", ")))
+    }
+
+    /// Whether the tables of a partition may have gaps.
+    pub(super) fn has_gaps(&self, key: PartitionKey) -> bool {
+        self.producers.gapped.get(&key).is_some_and(|excuse| self.excuses(*excuse, true))
     }
 
     /// Gives an answer to its producer, unless it is lost.
@@ -208,13 +234,15 @@ impl World {
 impl Producers {
     /// A server's process has ended, or it has closed a log after a failure.
     pub(super) fn on_ended(&mut self, number: u64) {
-        self.gapped.extend(self.endangered.iter().filter(|(of, _)| *of == number).map(|(_, key)| *key));
+        self.gapped.extend(
+            self.endangered.iter().filter(|(of, _)| *of == number).map(|(_, key)| (*key, Excuse::StampsOnFullDisk)),
+        );
     }
 
     /// A replica has removed messages. It may never have read the stamps of those that had rotted.
     pub(super) fn on_let_go(&mut self, number: u64, key: PartitionKey, end: Offset) {
         if self.rotted.range((number, key, Offset::ZERO)..(number, key, end)).next().is_some() {
-            self.gapped.insert(key);
+            self.gapped.insert(key, Excuse::StampsOfRottedBatch);
         }
     }
 

@@ -4,24 +4,27 @@
 use std::time::Duration;
 
 use liftbridge_broker::{CursorError, CursorName, FetchCursor, SetCursor};
-use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, Offset, PartitionId, StreamId, StreamName, cursor_of_group};
+use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, StreamName, cursor_of_group};
+use tokio::sync::mpsc::{self, error::TryRecvError};
 
 use super::{Step, World};
-use crate::simulation::cluster::checkers::GroupPlace;
+use crate::simulation::cluster::checkers::{Commit, GroupPlace};
 use crate::simulation::cluster::consumer::{Asked, Consumer, Membership, Reading, Source};
+use crate::simulation::cluster::excuse::Excuse;
+use crate::simulation::cluster::process::Given;
 use crate::simulation::cluster::server::Server;
-use crate::simulation::cluster::words::{AboutPosition, CURSORS, PartitionKey, PositionTold, server};
+use crate::simulation::cluster::words::{CURSORS, PartitionKey, PositionTold, Read, ReadWay, Said, Target, server};
 
 /// How long to wait for an answer, and the most messages that a consumer gets at once.
 const PATIENCE: Duration = Duration::from_secs(6);
-const MESSAGES_MAX: u64 = 6;
+const MESSAGES_MAX: usize = 6;
 /// How often processed messages are committed at once. One consumer of each group commits rarely. So after it has
 /// fallen silent, others have already committed a part of what it commits later.
 const COMMIT_PERCENT: u64 = 35;
 const SELDOM_PERCENT: u64 = 2;
 const COMMITS_SELDOM: &str = "c2";
 /// The most messages at once during the recovery at the end.
-const MESSAGES_MAX_HEALING: u64 = 100;
+const MESSAGES_MAX_HEALING: usize = 100;
 /// The position of a group that begins with the first message ever.
 const BEFORE_THE_FIRST: i64 = -2;
 
@@ -40,15 +43,19 @@ enum What {
     Commit {
         stream: StreamId,
         next: Offset,
-        consumer: ConsumerId,
-        since: GroupEpoch,
-        epoch: GroupEpoch,
+        commit: Commit,
     },
     /// Moves a group that has no members.
     Move {
         stream: StreamId,
         next: Offset,
     },
+}
+
+/// A request about a position.
+enum AboutPosition {
+    Fetch(FetchCursor),
+    Set(SetCursor),
 }
 
 type Key = (StreamName, PartitionId);
@@ -87,11 +94,8 @@ impl World {
         {
             return self.commit(consumer, key, reading);
         }
-        let is_there = |source: &Source| {
-            let server = self.servers.get(&source.server);
-            server.is_some_and(|server| server.is_moving() && server.lives == source.life) && !source.place.is_lost()
-        };
-        if reading.source.as_ref().is_some_and(|source| !is_there(source)) {
+        // A client notices a frozen server after a while, and leaves it.
+        if reading.source.as_ref().is_some_and(|source| !self.servers[&source.server].is_moving()) {
             (reading.source, reading.begun_by) = (None, None);
         }
         match (reading.begun_by, &reading.source) {
@@ -126,7 +130,7 @@ impl World {
             connection_id: None,
             owner: None,
         };
-        let what = What::Commit { stream, next, consumer: consumer.id.clone(), since, epoch };
+        let what = What::Commit { stream, next, commit: Commit { consumer: consumer.id.clone(), since, epoch } };
         let question = Question { group: consumer.group.clone(), partition: key.1, what };
         reading.asked = self.ask_about(AboutPosition::Set(set), question, Some(next))?;
         Ok(())
@@ -134,10 +138,12 @@ impl World {
 
     /// Moves a group without members. A former member may be frozen.
     pub(super) fn move_group(&mut self) -> Step {
-        let Some(state) = self.furthest_state() else { return Ok(String::new()) };
+        let Some(state) = self.furthest_state() else { return Ok(self.idle("nothing to act on")) };
         let is_about_to_read = |group: &GroupId| {
             let mut members = self.consumers.iter().filter(|consumer| consumer.group == *group);
-            members.any(|consumer| consumer.still_until <= self.now && consumer.membership != Membership::Out)
+            members.any(|consumer| {
+                consumer.still_until <= self.now && (consumer.membership != Membership::Out || consumer.call.is_some())
+            })
         };
         let places = self.rules.positions.places().filter_map(|(place, next)| {
             let stream = state.streams().iter().find(|stream| stream.id == place.partition.stream)?;
@@ -146,7 +152,7 @@ impl World {
         let is_free = |group: &GroupId| state.groups().get(group.as_str()).is_none() && !is_about_to_read(group);
         let mut places: Vec<_> = places.filter(|(place, ..)| is_free(&place.group)).collect();
         if places.is_empty() {
-            return Ok("no group can be moved".to_owned());
+            return Ok(self.idle("nothing to act on"));
         }
         let (place, next, stream) = places.swap_remove(self.dice.index(places.len()));
         let next = Offset::new(self.dice.below(next.get() + 1));
@@ -168,7 +174,7 @@ impl World {
         Ok(format!("{place} to {next}"))
     }
 
-    /// Sends a request to the server that keeps a position, as far as any server knows.
+    /// Sends a request to the server that keeps a position, as far as any server knows, or to any server.
     fn ask_about(
         &mut self,
         about: AboutPosition,
@@ -177,79 +183,75 @@ impl World {
     ) -> Result<Option<Asked>, String> {
         let Some(state) = self.state_of_any_server() else { return Ok(None) };
         let Some(cursors) = state.streams().get(CURSORS) else { return Ok(None) };
-        let keeper = cursors.partitions.get(about.name().kept_in(cursors.partitions.len()));
-        let Some(keeper) = keeper.and_then(|partition| partition.leader.as_ref()).map(server) else { return Ok(None) };
-        if !self.servers.get(&keeper).is_some_and(Server::is_moving) {
+        let (AboutPosition::Fetch(FetchCursor { name, .. }) | AboutPosition::Set(SetCursor { name, .. })) = &about;
+        let keeper = cursors.partitions.get(name.kept_in(cursors.partitions.len()));
+        let keeper = keeper.and_then(|partition| partition.leader.as_ref()).map(server);
+        // A move that is passed on could arrive after the next one.
+        let is_direct = matches!(question.what, What::Move { .. }) || self.dice.percent(60);
+        let number = if is_direct { keeper } else { self.some_serving() };
+        let Some(number) = number.filter(|number| self.servers.get(number).is_some_and(Server::serves)) else {
             return Ok(None);
-        }
+        };
         self.requests += 1;
         let request = self.requests;
         self.questions.insert(request, question);
-        self.with(keeper, |process| process.ask_about_position(request, about))?;
+        self.serve(number, |client| async move {
+            let cursors = client.broker.cursors();
+            let told = match about {
+                AboutPosition::Fetch(fetch) => cursors.fetch_cursor(client.admit(fetch)).await.map(PositionTold::Found),
+                AboutPosition::Set(set) => cursors.set_cursor(client.admit(set)).await.map(|()| PositionTold::Set),
+            };
+            client.say(Said::Told { request, told: told.unwrap_or_else(PositionTold::Refused) });
+        })?;
         Ok(Some(Asked { request, give_up_at: self.now + PATIENCE, next }))
     }
 
     fn begin_reading(&mut self, consumer: &Consumer, key: &Key, reading: &mut Reading) -> Result<(), String> {
-        let Some(state) = self.state_of_any_server() else { return Ok(()) };
-        let partition = state.streams().get(key.0.as_str()).and_then(|stream| stream.partition(key.1));
-        let Some(leader) = partition.and_then(|partition| partition.leader.as_ref()).map(server) else { return Ok(()) };
-        let Some(life) = self.servers.get(&leader).filter(|server| server.is_moving()).map(|server| server.lives)
-        else {
-            return Ok(());
-        };
-        let (reader, mut begun) = (consumer.reader(reading.epoch), None);
-        self.with(leader, |process| begun = process.begin_reading(&reader, key.0.as_str(), key.1))?;
-        reading.source = begun.map(|(partition, place)| Source { server: leader, life, partition, place });
-        // It may take a while until the consumer can read, so it asks for the position again.
-        if reading.source.is_none() {
-            reading.begun_by = None;
-        }
-        Ok(())
+        let (Some(state), Some(stream)) = (self.state_of_any_server(), reading.stream) else { return Ok(()) };
+        let agreed = state.streams().get(key.0.as_str()).and_then(|stream| stream.partition(key.1));
+        let Some(server) = agreed.and_then(|agreed| agreed.leader.as_ref()).map(server) else { return Ok(()) };
+        let partition = PartitionKey { stream, partition: key.1 };
+        let (target, (member, subscription)) = (Target { name: key.0.clone(), key: partition }, mpsc::channel(1));
+        let (reader, from) = (consumer.reader(reading.epoch), reading.processed);
+        reading.source = Some(Source { server, partition, subscription, delivered: Default::default() });
+        self.serve(server, |client| client.read_for(reader, target, from, member))
     }
 
     fn get_messages(&mut self, consumer: &Consumer, asked: u64, reading: &mut Reading) -> Result<(), String> {
-        let Some(Source { server, partition, .. }) = reading.source else { return Ok(()) };
-        let replica = self.servers[&server].process.as_ref().and_then(|process| process.replicas().get(&partition));
-        let Some((replica, log_start)) = replica.and_then(|replica| Some((replica, replica.view()?.log_start())))
-        else {
-            return Ok(());
-        };
-        let (next, committed, log_end) = (reading.processed, replica.high_watermark(), replica.log_end());
+        let Some(source) = &mut reading.source else { return Ok(()) };
+        let (partition, next) = (source.partition, reading.processed);
         let place = GroupPlace { group: consumer.group.clone(), partition };
         if self.is_excused(&place) {
             return Ok(());
         }
-        if next > log_end {
-            return Err(format!("{place} is at {next} for {}, and the log ends at {log_end}", consumer.id));
+        if source.delivered.is_empty() {
+            match source.subscription.try_recv() {
+                Ok(Given::Records(records)) => {
+                    source.delivered.extend(records.iter().map(|(offset, _)| *offset));
+                    self.on_read(&Read { way: ReadWay::Group, partition, from: next, records })?;
+                }
+                Ok(Given::Moved(to)) => {
+                    return Err(format!("{place} is at {next} for {}, and is moved to {to}", consumer.id));
+                }
+                // It may take a while until the consumer can read again, so it asks for the position first.
+                Err(TryRecvError::Disconnected) => {
+                    (reading.source, reading.begun_by) = (None, None);
+                    return Ok(());
+                }
+                Err(TryRecvError::Empty) => return Ok(()),
+            }
         }
-        let count_max = if self.healing { MESSAGES_MAX_HEALING } else { MESSAGES_MAX };
-        let end = committed.min(next.max(log_start).plus(1 + self.dice.below(count_max)));
-        let Some(found) = self.stored(server, partition, next..end)? else { return Ok(()) };
-        for damaged in &found.damaged {
-            self.with(server, |process| process.note_damage(partition, damaged.clone()))?;
-        }
-        if !found.damaged.is_empty() {
-            // Another server is about to lead, whose copy is not damaged.
-            return Ok(());
-        }
-        let is_compacted = self.compacted.contains(&partition.stream);
-        let Some((first, last)) = found.seen.first().zip(found.seen.last()) else {
-            // All these messages were removed because later ones have their keys.
-            reading.in_hand = Some(end).filter(|end| is_compacted && *end > next);
-            return Ok(());
-        };
-        if first.offset > next.max(log_start) && !is_compacted {
-            return Err(format!("{place}: {} is given {} and not {next}", consumer.id, first.offset));
-        }
-        self.rules.own_commits.on_given(&place, &consumer.id, asked, first.offset)?;
-        reading.in_hand = Some(last.offset.next());
+        self.rules.own_commits.on_given(&place, &consumer.id, asked, source.delivered[0])?;
+        let count = 1 + self.dice.index(if self.healing { MESSAGES_MAX_HEALING } else { MESSAGES_MAX });
+        reading.in_hand = source.delivered.drain(..count.min(source.delivered.len())).next_back().map(Offset::next);
         Ok(())
     }
 
     /// A consumer that has not read and committed everything; `None` = all have.
     pub(super) fn who_lags_behind(&self) -> Option<String> {
         // Unreadable messages keep consumers from reaching the end.
-        if !self.excused.is_empty() || self.rotten.is_some() {
+        if self.excuses(Excuse::GivenUp, !self.given_up.is_empty()) || self.excuses(Excuse::Rot, self.rotten.is_some())
+        {
             return None;
         }
         self.consumers.iter().find_map(|consumer| {
@@ -258,8 +260,7 @@ impl World {
                 return Some(format!("{id} is no member of {group}: {membership:?}"));
             }
             let ends = |source: &Source| {
-                let process = self.servers.get(&source.server)?.process.as_ref()?;
-                let replica = process.replicas().get(&source.partition)?;
+                let replica = self.replica(source.server, source.partition)?;
                 Some((replica.view()?.log_start(), replica.log_end()))
             };
             // Messages that were removed before they were read do not count.
@@ -278,8 +279,9 @@ impl World {
     /// Whether the right position of a group in a partition is not known: messages or positions were given up, or
     /// the group is being moved.
     fn is_excused(&self, place: &GroupPlace) -> bool {
-        let gave_up_positions = self.excused.iter().any(|key| Some(key.stream) == self.cursors);
-        gave_up_positions || self.excused.contains(&place.partition) || self.moving.contains(place)
+        self.has_given_up_positions()
+            || self.is_given_up(place.partition)
+            || self.excuses(Excuse::GroupMoving, self.moving.contains(place))
     }
 
     /// Checks the answer to a request about a position.
@@ -288,7 +290,7 @@ impl World {
         let place = |stream| GroupPlace { group: group.clone(), partition: PartitionKey { stream, partition } };
         let asked = (request, self.requests);
         match (&what, &told) {
-            (What::Move { stream, next }, PositionTold::Set { .. }) => {
+            (What::Move { stream, next }, PositionTold::Set) => {
                 let place = place(*stream);
                 self.moving.remove(&place);
                 self.rules.positions.on_moved(&place, self.requests, *next);
@@ -305,12 +307,12 @@ impl World {
                     self.rules.processed.check(&place, next)?;
                 }
             }
-            (What::Commit { stream, next, consumer, since, epoch }, PositionTold::Set { stored_at }) => {
-                let place = place(*stream);
+            (What::Commit { stream, next, commit }, PositionTold::Set) => {
+                let (place, consumer) = (place(*stream), &commit.consumer);
                 if !self.is_excused(&place) {
-                    if let Some(stored_at) = stored_at {
-                        self.rules.memberships.on_committed(&place, (consumer, *since, *epoch), *stored_at)?;
-                        self.rules.processed.check(&place, *next)?;
+                    // A commit in a deleted stream succeeds, and changes nothing.
+                    if !self.deleted.contains(stream) {
+                        self.rules.memberships.on_committed(&place, commit, request, self.requests)?;
                     }
                     self.rules.positions.on_committed(&place, asked, *next);
                     self.rules.own_commits.on_committed(&place, consumer, self.requests, *next);
@@ -327,7 +329,7 @@ impl World {
 
 /// Whether a refused position is certainly not stored.
 fn is_certain(refusal: &CursorError) -> bool {
-    !matches!(refusal, CursorError::Late { .. } | CursorError::Publish(_))
+    !matches!(refusal, CursorError::Late { .. } | CursorError::NoAnswer { .. } | CursorError::Publish(_))
 }
 
 fn on_answer(reading: &mut Reading, asked: Asked, told: &PositionTold) {
@@ -343,7 +345,7 @@ fn on_answer(reading: &mut Reading, asked: Asked, told: &PositionTold) {
             reading.committed = reading.committed.max(next);
             reading.begun_by = found.stream.map(|_| asked.request);
         }
-        (PositionTold::Set { .. }, Some(next)) => reading.committed = next,
+        (PositionTold::Set, Some(next)) => reading.committed = next,
         _ => {}
     }
 }

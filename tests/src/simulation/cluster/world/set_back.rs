@@ -23,17 +23,17 @@ impl World {
     /// not allow the test.
     pub(super) fn try_set_back(&mut self) -> Result<bool, String> {
         // Another replica that lacks records may become the one that the others follow.
-        if self.rotten.is_some() || self.is_lossy() || !self.excused.is_empty() {
+        if self.rotten.is_some() || self.is_lossy() || !self.given_up.is_empty() {
             return Ok(false);
         }
+        self.count("servers with older files");
         let mut numbers = self.numbers(|_| true);
         let number = numbers[self.dice.index(numbers.len())];
         let copies = self.copies_of(number);
         let end = self.now + PUBLISHING;
         while self.now < end {
-            let pause = Duration::from_micros(2000 + self.dice.below(12_000));
-            self.beat(pause)?;
-            self.publish()?;
+            self.short_beat()?;
+            self.keep_clients_busy()?;
         }
         numbers.iter().for_each(|number| self.end(*number));
         self.trace.tell(format!("{:?} {} partitions of server {number} are set back", self.now, copies.len()));
@@ -51,6 +51,7 @@ impl World {
             while self.now < end {
                 self.beat(Duration::from_millis(10))?;
                 self.publish()?;
+                self.keep_clients_busy()?;
             }
         }
         Ok(true)

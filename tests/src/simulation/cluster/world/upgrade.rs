@@ -28,12 +28,12 @@ impl Upgrade {
 }
 
 impl World {
-    /// Whether the process that starts now offers only the old level. `None` in a world without an upgrade.
-    pub(super) fn holds_level(&mut self, number: u64) -> Option<bool> {
-        let upgrade = self.upgrade.as_mut()?;
+    /// Whether the process that starts now offers only the old level.
+    pub(super) fn holds_level(&mut self, number: u64) -> bool {
+        let Some(upgrade) = &mut self.upgrade else { return false };
         let holds = self.now.is_zero() || !self.healing && upgrade.dice.percent(OLD_PERCENT);
         upgrade.is_held &= number != FOUNDER || holds && self.servers[&number].disks == 1;
-        Some(holds)
+        holds
     }
 
     /// Checks that one old server holds the level, and that the journal waits for its level.

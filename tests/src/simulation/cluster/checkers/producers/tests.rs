@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use liftbridge_broker::{Duplicate, ProducerLimits, ProducerSummary, ProducersReport, PublishError};
 use liftbridge_replication::Run;
-use liftbridge_types::{AckPolicy, PartitionId, Stamp, StreamId};
+use liftbridge_types::{PartitionId, Stamp, StreamId};
 
 use super::*;
 use crate::simulation::cluster::parcel::Parcel;
@@ -21,7 +21,7 @@ fn parcel(numbers: &[u64], stamp: Option<(u32, u32)>, id: Option<u64>) -> Parcel
     let stamp =
         stamp.map(|(epoch, sequence)| Stamp::from_wire((PRODUCER.get(), epoch, sequence), None, false).unwrap());
     let messages = numbers.iter().map(|number| (number.to_be_bytes().to_vec(), id)).collect();
-    Parcel { messages, stamp, ack_policy: AckPolicy::All, encoded: None }
+    Parcel { stamp, ..Parcel::new(messages) }
 }
 
 /// Messages 1 to 3 are of epoch 0, and 2 and 3 are a batch. 4 is of epoch 1. 5 and 6 have one id.

@@ -83,5 +83,5 @@ pub use follower::{Follower, FollowerEffect, FollowerEvent, FollowerFault};
 pub use leader::{Explanation, FollowerStanding, Leader, LeaderOptions, LogState, Wait};
 pub use message::{Body, Message};
 pub use producers::{
-    Claim, IdHash, Lifetimes, MessageIds, ProducerSummary, ProducerTable, Producers, Run, StoredBatch, Verdict,
+    Claim, IdHash, Lack, Lifetimes, MessageIds, ProducerSummary, ProducerTable, Producers, Run, StoredBatch, Verdict,
 };

@@ -8,6 +8,7 @@
 //! reading the log, and the committed part of it can be stored or sent at any time.
 
 mod codec;
+mod doubts;
 mod message_ids;
 mod runs;
 mod table;
@@ -20,6 +21,8 @@ use std::time::Duration;
 
 use liftbridge_types::{Offset, ProducerEpoch, ProducerId, Sequence, Stamp, Timestamp};
 
+use doubts::Doubt;
+pub use doubts::Lack;
 pub use message_ids::{IdHash, MessageIds};
 pub use runs::Run;
 pub use table::{ProducerSummary, ProducerTable};
@@ -98,6 +101,8 @@ pub enum Verdict {
     Fenced,
     /// The messages have to follow another one, and the table has no message of the producer.
     UnknownProducer,
+    /// The messages may be among those whose stamps the table lacks. In a while they cannot be a repetition any more.
+    InDoubt(Lack),
 }
 
 impl Producers {
@@ -107,9 +112,14 @@ impl Producers {
         Self { table: ProducerTable::default(), ids: MessageIds::new(salt) }
     }
 
-    /// Whether there is neither a producer nor an id.
+    /// Whether there is no producer, no id, and no doubt.
     pub fn is_empty(&self) -> bool {
-        self.table.is_empty() && self.ids.is_empty()
+        self.table.is_empty() && self.ids.is_empty() && self.table.doubts.is_empty()
+    }
+
+    /// Notes that batches before `end` were removed before they were applied. None of them was newer than `time`.
+    pub fn note_unread(&mut self, end: Offset, time: Timestamp) {
+        end.previous().inspect(|offset| self.table.doubts.add(Lack::Unread, Doubt { offset: *offset, time }));
     }
 
     /// Adds the next batch of the log.
@@ -123,6 +133,7 @@ impl Producers {
     /// or their states would differ.
     pub fn expire(&mut self, newest: Timestamp, lifetimes: Lifetimes) {
         self.table.expire(newest, lifetimes.producers);
+        self.table.doubts.expire(newest, lifetimes.ids);
         self.ids.expire(newest, lifetimes.ids);
     }
 
@@ -135,7 +146,7 @@ impl Producers {
     /// Decides about messages that would be stored at `now`. Ids count for `window`.
     pub fn judge(&mut self, claim: &Claim<'_>, now: Timestamp, window: Duration) -> Verdict {
         let Some(stamp) = claim.stamp else { return self.judge_ids(claim, now, window) };
-        let by_stamp = self.table.judge(stamp, claim);
+        let by_stamp = self.table.judge(stamp, claim, now);
         let is_behind = |last: Sequence| !stamp.sequence.is_after(last);
         match by_stamp {
             Verdict::Store => {
@@ -160,6 +171,10 @@ impl Producers {
     pub fn judge_ids(&self, claim: &Claim<'_>, now: Timestamp, window: Duration) -> Verdict {
         let stored = |id: &IdHash| self.ids.offset_of(*id, now, window);
         if claim.ids.iter().all(|(_, id)| stored(id).is_none()) {
+            let unread = self.table.doubts.get(Lack::Unread).filter(|_| !claim.ids.is_empty());
+            if unread.is_some_and(|doubt| now.since(doubt.time) < window) {
+                return Verdict::InDoubt(Lack::Unread);
+            }
             let mut seen = BTreeSet::new();
             let differ = claim.ids.len() < 2 || claim.ids.iter().all(|(_, id)| seen.insert(id));
             return if differ { Verdict::Store } else { Verdict::Mixed };

@@ -6,6 +6,7 @@
 //! - The file exists before the first batch with a stamp or an id is written. So a log without it is never searched.
 //! - The file is brought up to date before batches are removed or compacted.
 //! - The file never goes beyond the log's end when the log is appended to.
+//! - If batches are removed that the state lacks, the state says so. Then the leader refuses what may repeat them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::{AppendError, Batch, BatchHeader, CommitLog, Damage, LogError, OpenBatch, ReadError};
 use liftbridge_replication::{Lifetimes, Producers, StoredBatch};
-use liftbridge_types::{Offset, ProducerId};
+use liftbridge_types::{Offset, ProducerId, Timestamp};
 
 use crate::context::PartitionContext;
 use crate::producers::{HeldProducers, hashed_ids, stored_batch};
@@ -45,6 +46,8 @@ pub(crate) struct LogProducers {
     loaded: Option<Arc<HeldProducers>>,
     /// Damaged offsets that are missing in the state.
     unread: Damage,
+    /// The time of the first batch behind them, if the log had one when it was read.
+    after_unread: Option<Timestamp>,
 }
 
 impl LogProducers {
@@ -60,6 +63,7 @@ impl LogProducers {
             unsaved_bytes: 0,
             loaded: None,
             unread: Damage::default(),
+            after_unread: None,
         })
     }
 
@@ -91,6 +95,14 @@ impl LogProducers {
     /// The state at the log's end. Blocks if it has to be read. Damage that this finds is added to `damaged`.
     pub(crate) fn load(&mut self, log: &CommitLog, damaged: &mut Damage) -> Result<&Arc<HeldProducers>, LogError> {
         if !self.unread.is_empty() {
+            let removed = self.unread.ranges().iter().rfind(|unread| unread.start < log.log_start());
+            // Without other replicas, the damaged messages were lost, and may be stored again.
+            if let (Some(removed), Some(held)) = (removed, &self.loaded)
+                && self.context.published_state.is_replicated()
+            {
+                let time = self.after_unread.unwrap_or_else(|| self.context.server.now());
+                held.with(|state| state.note_unread(removed.end.min(log.log_start()), time));
+            }
             self.unread.trim(log.log_start());
             // Some of the records were repaired or given up.
             self.loaded.take_if(|_| !self.unread.without(damaged).is_empty());
@@ -107,20 +119,28 @@ impl LogProducers {
         let (start, mut state) = self.read_file(log)?;
         state.truncate(log.log_end());
         let held = server.producers.hold(state, self.lifetimes.ids);
-        let mut reader = log.view().reader(start);
+        let (mut reader, mut first_time) = (log.view().reader(start), None);
         (self.unread, self.unsaved_bytes) = (Damage::default(), 0);
         loop {
             match reader.read(log.log_end(), READ_BYTES) {
                 Ok(batches) if batches.is_empty() => break,
-                Ok(batches) => batches.iter().for_each(|batch| self.replay(&held, batch, start)),
+                Ok(batches) => {
+                    let time = batches.first().map(|batch| stored_batch(batch.header(), &[]).time);
+                    (first_time, self.after_unread) = (first_time.or(time), self.after_unread.or(time));
+                    batches.iter().for_each(|batch| self.replay(&held, batch, start));
+                }
                 Err(ReadError::Damaged { offsets, .. }) => {
                     damaged.add(offsets.clone());
                     self.unread.add(offsets);
+                    self.after_unread = None;
                 }
                 Err(ReadError::Storage(error)) => return Err(error),
                 Err(ReadError::Deleted) => break,
             }
             server.producers.make_room(server.now());
+        }
+        if start < log.log_start() {
+            held.with(|state| state.note_unread(log.log_start(), first_time.unwrap_or_else(|| server.now())));
         }
         held.with(|state| state.ids.forget_before(self.ids_start));
         server.producers.make_room(server.now());

@@ -3,8 +3,8 @@
 use std::io::IoSlice;
 use std::sync::Arc;
 
-use liftbridge_commitlog::{MemoryVolume, Volume};
-use liftbridge_types::{AckPolicy, Stamp};
+use liftbridge_commitlog::{CommitLog, LogOptions, MemoryVolume, Volume};
+use liftbridge_types::{AckPolicy, Offset, Stamp};
 
 use crate::errors::PublishError;
 use crate::partition::Partition;
@@ -45,4 +45,24 @@ async fn a_log_without_stamps_and_ids_has_no_file_of_producers() {
     partition.pause().await;
     let files = volume.directory(&spec(0).directory).list().unwrap();
     assert!(files.iter().all(|file| file.name != "producers"), "{files:?}");
+}
+
+#[tokio::test]
+async fn a_repetition_is_refused_if_its_first_copy_was_removed_without_being_read() {
+    let volume = Arc::new(MemoryVolume::new());
+    let storage = volume.directory(&spec(0).directory);
+    let node = Node::new(Arc::clone(&volume) as Arc<dyn Volume>, |_| {});
+    let partition = node.open(0);
+    assert_eq!(publish(&partition, 0).await, Ok((0, false)));
+    partition.publish_and_wait("plain", AckPolicy::All).await.unwrap();
+    partition.pause().await;
+    // On a full disk, messages are removed although the file `producers` does not have their stamps yet.
+    let (mut log, _) = CommitLog::open(storage, LogOptions::default()).unwrap();
+    assert_eq!(log.producers_end().unwrap(), Some(Offset::ZERO));
+    log.trim(Offset::new(1), log.high_watermark()).unwrap();
+    log.park(log.high_watermark()).unwrap();
+    drop(log);
+    partition.resume().await;
+    assert!(matches!(publish(&partition, 0).await, Err(PublishError::Offline { .. })));
+    partition.publish_and_wait("plain", AckPolicy::All).await.unwrap();
 }

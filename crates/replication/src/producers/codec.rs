@@ -16,14 +16,17 @@
 //!   offset           u64   ascending
 //!   time             i64   never less than the one before
 //! ```
+//!
+//! A doubt is stored as a producer with a reserved id and one message.
 
 use std::collections::BTreeSet;
 
 use liftbridge_types::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::producers::Producers;
+use crate::producers::doubts::{Doubt, Lack};
 use crate::producers::message_ids::{IdHash, StoredId};
 use crate::producers::runs::{Origin, Run};
+use crate::producers::{ProducerSummary, Producers};
 
 /// Stored on disk: never reuse a number.
 const VERSION: u8 = 1;
@@ -34,7 +37,12 @@ impl Producers {
     /// ones are left out.
     pub fn encode_before(&self, end: Offset, bytes_max: usize) -> Vec<u8> {
         let (mut producers, mut producer_count) = (Vec::new(), 0);
-        for producer in self.table.summaries() {
+        let stand_ins = Lack::ALL.into_iter().filter_map(|lack| {
+            let Doubt { offset, time } = self.table.doubts.get(lack)?;
+            let run = Run { offset, first: Sequence::ZERO, count: 1, epoch: ProducerEpoch::default() };
+            Some(ProducerSummary { id: lack.stand_in(), last_time: time, runs: vec![run] })
+        });
+        for producer in stand_ins.chain(self.table.summaries()) {
             let runs: Vec<Run> = producer.runs.iter().filter_map(|run| run.before(end)).collect();
             if producers.len() >= bytes_max {
                 break;
@@ -70,6 +78,10 @@ impl Producers {
             for _ in 0..cursor.u32().filter(|count| *count > 0)? {
                 let run = cursor.run().filter(|run| previous_end <= run.offset && run.end() <= end)?;
                 previous_end = run.end();
+                if let Some(lack) = Lack::of_stand_in(id) {
+                    state.table.doubts.add(lack, Doubt { offset: run.offset, time: last_time });
+                    continue;
+                }
                 starts.push((run.offset, run.end()));
                 state.table.add(id, run, last_time, Origin::EncodedState);
             }

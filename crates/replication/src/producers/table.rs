@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use liftbridge_types::{Offset, ProducerEpoch, ProducerId, Sequence, Stamp, Timestamp};
 
+use crate::producers::doubts::{Doubt, Doubts, Lack, is_idle};
 use crate::producers::runs::{Origin, Run, Runs};
 use crate::producers::{Claim, StoredBatch, Verdict};
 
 /// The memory of a producer without its runs: its entries in two trees whose nodes are half full, and an allocation.
 const PRODUCER_BYTES: usize = 176;
-/// A producer that has published within this time may still repeat a message.
-const BUSY_TIME: Duration = Duration::from_mins(15);
 /// How many committed runs a producer keeps when memory is short.
 const RUNS_KEPT_WHEN_SHORT: usize = 8;
 /// Each producer counts with at least this many runs. So producers that were let in never need the room of others.
@@ -32,6 +31,7 @@ pub struct ProducerTable {
     /// The last message of a producer, if it was not stored because of its id. The next message may follow it. Only a
     /// leader has these. Without one, the producer sends its next message again.
     passed_over: BTreeMap<ProducerId, (ProducerEpoch, Sequence)>,
+    pub(super) doubts: Doubts,
 }
 
 #[derive(Debug)]
@@ -96,12 +96,10 @@ impl ProducerTable {
 
     /// Like [`Self::shrink_to`], but the producers that `is_spared` accepts are not forgotten.
     pub fn shrink_sparing(&mut self, bytes: usize, now: Timestamp, is_spared: impl Fn(ProducerId) -> bool) {
-        // A time far ahead is from a clock that was wrong.
-        let is_idle = |time: Timestamp| now.since(time).max(time.since(now)) >= BUSY_TIME;
         let mut start = Offset::ZERO;
         while self.bytes() > bytes
             && let Some((&end, &id)) = self.by_last_use.range(start..).next()
-            && self.producers.get(&id).is_none_or(|producer| is_idle(producer.last_time))
+            && self.producers.get(&id).is_none_or(|producer| is_idle(producer.last_time, now))
         {
             if is_spared(id) {
                 start = end.next();
@@ -120,7 +118,11 @@ impl ProducerTable {
 
     /// Forgets the producers that have been silent longest, until the table takes at most `bytes`.
     pub fn force_to(&mut self, bytes: usize) {
-        while self.bytes() > bytes && self.forget_oldest_if(|_| true) {}
+        while self.bytes() > bytes
+            && let Some(Producer { runs, last_time: time }) = self.forget_oldest_if(|_| true)
+        {
+            runs.iter().next().inspect(|run| self.doubts.add(Lack::Forgotten, Doubt { offset: run.offset, time }));
+        }
     }
 
     pub(super) fn apply(&mut self, batch: &StoredBatch<'_>) {
@@ -150,21 +152,21 @@ impl ProducerTable {
     }
 
     pub(super) fn expire(&mut self, newest: Timestamp, lifetime: Duration) {
-        while self.forget_oldest_if(|time| newest.since(time) >= lifetime) {}
+        while self.forget_oldest_if(|time| newest.since(time) >= lifetime).is_some() {}
     }
 
     /// Forgets the producer that has been silent longest, if the time of its last batch is due.
-    fn forget_oldest_if(&mut self, is_due: impl Fn(Timestamp) -> bool) -> bool {
-        let Some(oldest) = self.by_last_use.first_entry() else { return false };
+    fn forget_oldest_if(&mut self, is_due: impl Fn(Timestamp) -> bool) -> Option<Producer> {
+        let oldest = self.by_last_use.first_entry()?;
         if self.producers.get(oldest.get()).is_some_and(|producer| !is_due(producer.last_time)) {
-            return false;
+            return None;
         }
-        self.run_capacity -= self.producers.remove(&oldest.remove()).map_or(0, |producer| producer.runs.capacity());
-        true
+        self.producers.remove(&oldest.remove()).inspect(|producer| self.run_capacity -= producer.runs.capacity())
     }
 
     pub(super) fn truncate(&mut self, end: Offset) {
         self.passed_over.clear();
+        self.doubts.truncate(end);
         self.committed = self.committed.min(end);
         for id in self.by_last_use.split_off(&end.next()).into_values() {
             let Some(producer) = self.producers.get_mut(&id) else { continue };
@@ -187,7 +189,31 @@ impl ProducerTable {
     }
 
     /// Decides about the messages by their stamps alone.
-    pub(super) fn judge(&self, stamp: Stamp, &Claim { count, is_kafka, .. }: &Claim<'_>) -> Verdict {
+    pub(super) fn judge(&self, stamp: Stamp, claim: &Claim<'_>, now: Timestamp) -> Verdict {
+        if Lack::of_stand_in(stamp.producer).is_some() {
+            return Verdict::Fenced;
+        }
+        let verdict = self.judge_by_runs(stamp, claim);
+        if self.doubts.is_empty() || matches!(verdict, Verdict::RepeatsStamp(_) | Verdict::Fenced) {
+            return verdict;
+        }
+        let newest = self.producers.get(&stamp.producer).and_then(|producer| producer.runs.newest());
+        let is_new = newest.is_none() && verdict == Verdict::Store;
+        if is_new && self.doubts.present(Lack::Forgotten, now).is_some() {
+            return Verdict::InDoubt(Lack::Forgotten);
+        }
+        let Some(unread) = self.doubts.present(Lack::Unread, now) else { return verdict };
+        match newest.filter(|newest| newest.end() > unread.offset.next()) {
+            None => Verdict::InDoubt(Lack::Unread),
+            // The producer has published since, so only a gap in its sequences may be among the unread messages.
+            Some(newest) if stamp.epoch == newest.epoch && !stamp.sequence.is_after(newest.last()) => {
+                Verdict::Forgotten { last: newest.last() }
+            }
+            Some(_) => verdict,
+        }
+    }
+
+    fn judge_by_runs(&self, stamp: Stamp, &Claim { count, is_kafka, .. }: &Claim<'_>) -> Verdict {
         let passed_over = self.passed_over.get(&stamp.producer).filter(|(epoch, _)| *epoch == stamp.epoch);
         let follows_passed_over = passed_over.is_some_and(|(_, passed)| stamp.after == Some(*passed));
         let known = self.producers.get(&stamp.producer).and_then(|it| Some((&it.runs, it.runs.newest()?)));

@@ -225,6 +225,48 @@ fn when_memory_is_short_idle_producers_go_first_and_busy_ones_only_by_force() {
     assert_eq!((log.state.table.len(), log.state.table.bytes()), (0, 0));
 }
 
+/// The same state after it was stored and read again.
+fn reopen(log: &mut Log) {
+    log.state = Producers::decode(&log.state.encode_before(log.end, usize::MAX), log.end, 7).unwrap();
+}
+
+#[test]
+fn the_first_message_of_a_producer_that_was_forgotten_by_force_is_refused_and_not_stored_again() {
+    let mut log = Log::new();
+    log.stamped(stamp(1, 0, 0), 1);
+    log.stamped(stamp(2, 0, 0), 1);
+    log.state.table.force_to(ProducerTable::PRODUCER_BYTES_MIN);
+    reopen(&mut log);
+    assert_eq!(log.stamped(stamp(1, 0, 0), 1), Verdict::InDoubt(Lack::Forgotten));
+    assert_eq!(log.stamped(stamp(2, 0, 1), 1), Verdict::Store, "a known producer goes on");
+    assert_eq!(log.state.table.len(), 1);
+    log.now = log.now.plus(15 * MINUTE);
+    assert_eq!(log.stamped(stamp(3, 0, 0), 1), Verdict::Store);
+    assert!(log.state.table.doubts.is_empty());
+}
+
+#[test]
+fn what_may_have_been_in_an_unread_batch_is_refused_for_as_long_as_it_may_be_repeated() {
+    let mut log = Log::new();
+    log.stamped(stamp(1, 0, 0), 1);
+    log.stamped(stamp(2, 0, 0), 1);
+    // Sequence 1 of both producers is never applied.
+    log.end = log.end.plus(2);
+    let unread_end = log.end;
+    log.stamped(after(0, stamp(2, 0, 2)), 1);
+    log.state.note_unread(unread_end, log.now);
+    reopen(&mut log);
+    for repeated in [stamp(1, 0, 1), stamp(3, 0, 0)] {
+        assert_eq!(log.stamped(repeated, 1), Verdict::InDoubt(Lack::Unread));
+    }
+    assert_eq!(log.with_ids(&["a"]), Verdict::InDoubt(Lack::Unread));
+    assert_eq!(log.stamped(stamp(2, 0, 1), 1), Verdict::Forgotten { last: last(2) });
+    assert_eq!(log.stamped(stamp(1, 0, 0), 1), Verdict::RepeatsStamp(Offset::ZERO));
+    assert_eq!([log.stamped(stamp(2, 0, 3), 1), log.offer(None, 1, &[])], [Verdict::Store; 2]);
+    log.now = log.now.plus(15 * MINUTE);
+    assert_eq!([log.with_ids(&["a"]), log.stamped(stamp(1, 0, 1), 1)], [Verdict::Store; 2]);
+}
+
 #[test]
 fn when_memory_is_short_the_window_gets_shorter() {
     let mut log = Log::new();

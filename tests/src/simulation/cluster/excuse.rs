@@ -13,22 +13,20 @@ pub(super) enum Excuse {
     GroupMoving,
     /// The stream is deleted, or has the name of an earlier one. Clients name streams, so a request may reach either.
     Namesake,
-    /// The server's clock is wrong, so it may remove messages too early.
+    /// A clock is or was far off. Its server may remove messages too early, or take a repetition for too old to be one.
     WrongClock,
     /// The remaining messages of a compacted file may all be older than the removed ones.
     CompactedAges,
     /// The memory for producers is so small that a table may lack any of them.
     ShortMemory,
-    /// A partition that has forgotten a producer cannot recognise its first message. So clients do not repeat it.
-    ForgottenProducer,
-    /// A replica has removed a rotted batch before its repair, and so lacks its stamps.
-    StampsOfRottedBatch,
-    /// A replica has removed messages on a full disk without storing its table, and has then lost its memory.
-    StampsOnFullDisk,
+    /// Producers expire within seconds here. A client must not repeat a first message for longer than that.
+    ExpiredProducer,
+    /// A replica has removed batches whose stamps its table lacks. It still must not store a repetition of them.
+    UnreadStamps,
 }
 
 impl Excuse {
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::GivenUp,
         Self::Rot,
         Self::OlderFiles,
@@ -37,9 +35,8 @@ impl Excuse {
         Self::WrongClock,
         Self::CompactedAges,
         Self::ShortMemory,
-        Self::ForgottenProducer,
-        Self::StampsOfRottedBatch,
-        Self::StampsOnFullDisk,
+        Self::ExpiredProducer,
+        Self::UnreadStamps,
     ];
 
     /// Its name in the summary.
@@ -53,9 +50,8 @@ impl Excuse {
             Self::WrongClock => "excuse: wrong clock",
             Self::CompactedAges => "excuse: ages in a compacted file",
             Self::ShortMemory => "excuse: short memory for producers",
-            Self::ForgottenProducer => "excuse: first message of a forgotten producer",
-            Self::StampsOfRottedBatch => "excuse: stamps of a rotted batch",
-            Self::StampsOnFullDisk => "excuse: stamps removed on a full disk",
+            Self::ExpiredProducer => "excuse: first message of an expired producer",
+            Self::UnreadStamps => "excuse: table without the stamps of removed batches",
         }
     }
 }

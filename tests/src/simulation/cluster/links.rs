@@ -110,7 +110,9 @@ impl Links {
         match (packet, inbox) {
             (packet @ (Packet::Joined(number, _) | Packet::Answer(number, _)), _) => {
                 let caller = self.state.lock().calls.remove(&number);
-                drop(caller.map(|caller| caller.send(packet)));
+                if let Some(caller) = caller {
+                    drop(caller.send(packet));
+                }
             }
             (Packet::Outcome { number, outcome, origin }, _) => {
                 let mut state = self.state.lock();

@@ -56,7 +56,7 @@ enum RepeatingKind {
     Off,
     /// Partitions have room for all producers and ids, and no clock is so wrong that a producer expires.
     Remembered,
-    /// There is room for a few only, and producers expire soon.
+    /// There is room for a few only, and in some worlds producers expire soon.
     Forgotten,
 }
 
@@ -70,7 +70,7 @@ impl Repeating {
         let mut dice = Dice::new(seed.rotate_left(32));
         let (kind, limits) = if dice.percent(25) {
             let expire_after =
-                if dice.percent(70) { Duration::from_secs(2 + dice.below(8)) } else { limits.expire_after };
+                if dice.percent(40) { Duration::from_secs(2 + dice.below(8)) } else { limits.expire_after };
             let (producers_bytes_max, ids_bytes_max) = (1500 + dice.index(4000), 800 + dice.index(3000));
             (RepeatingKind::Forgotten, ProducerLimits { producers_bytes_max, ids_bytes_max, expire_after })
         } else {
@@ -83,6 +83,11 @@ impl Repeating {
     /// Whether clients repeat messages.
     pub(super) fn is_on(&self) -> bool {
         self.kind != RepeatingKind::Off
+    }
+
+    /// Whether producers expire while their clients still repeat messages.
+    pub(super) fn expires_soon(&self) -> bool {
+        self.limits.expire_after < ProducerLimits::default().expire_after
     }
 
     /// Whether partitions may forget a producer or an id at any time.

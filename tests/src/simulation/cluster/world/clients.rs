@@ -36,7 +36,7 @@ impl World {
         let entry = if self.dice.percent(ELSEWHERE_PERCENT) { self.some_serving().unwrap_or(leader) } else { leader };
         if self.repeating().is_on()
             && self.dice.percent(REPEATING_PERCENT)
-            && !self.has_gaps(key)
+            && !self.may_miss_repetitions(key)
             && !self.excuses(Excuse::Namesake, self.is_ambiguous(key))
         {
             return self.produce(entry, key);

@@ -63,6 +63,11 @@ impl Clocks {
         Duration::from_nanos(self.extremes.1.abs_diff(self.extremes.0))
     }
 
+    /// Whether a clock was ever wrong by hours or more.
+    pub(super) fn were_far_off(&self) -> bool {
+        self.widest_difference() > HOUR / 2
+    }
+
     /// By which factor right clocks are closer than in other worlds.
     pub(super) fn closeness(&self) -> i64 {
         if self.are_close { CLOSENESS } else { 1 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use liftbridge_broker::PublishError;
 use liftbridge_types::{AckPolicy, Offset};
 
 use super::World;
@@ -31,6 +32,9 @@ impl World {
         tracing::debug!("{:?} the answer to message {} is {receipt:?} from {origin:?}", self.now, parcel.number());
         self.pass_on_receipt(*partition, parcel, receipt);
         self.rules.sent.on_answer(parcel, receipt);
+        if *receipt == Err(PublishError::TooManyProducers) {
+            self.count("producers refused for lack of memory");
+        }
         let judged = match (receipt, origin) {
             _ if self.is_given_up(origin.map_or(*partition, |origin| origin.partition)) => Ok(()),
             (Ok((offset, None)), Some(origin)) => self.on_acked(&request, number, origin, *offset),
@@ -56,7 +60,7 @@ impl World {
             return Err(format!("a message that was to be at {expected_offset:?} is at {first}"));
         }
         // While the answer to an uncommitted message is on its way, another leader may replace that message.
-        let is_there = is_committed || origin.server == request.server && *encoding == Encoding::Messages;
+        let is_there = is_committed || origin.server == request.server && *encoding != Encoding::Kafka;
         for ((value, _), index) in messages.iter().zip(0..) {
             let offset = first.plus(index);
             let stored = if is_there { self.committed_or_led(origin, offset, is_committed)? } else { None };
@@ -152,7 +156,10 @@ impl World {
         check_table_is_true(&report.producers, &records, end).map_err(of_server)?;
         self.rules.tables.on_report(partition, number, &report).map_err(of_server)?;
         // A damaged batch cannot be read into the table.
-        if self.excuses(Excuse::Rot, !found.damaged.is_empty()) || self.forgets() || self.has_gaps(partition) {
+        if self.excuses(Excuse::Rot, !found.damaged.is_empty())
+            || self.forgets()
+            || self.excuses(Excuse::UnreadStamps, self.producers.gapped.contains(&partition))
+        {
             return Ok(());
         }
         check_table_is_complete(&report.producers, &records).map_err(of_server)?;

@@ -47,8 +47,8 @@ pub(super) struct Producers {
     /// The first offset of each batch that has rotted in a replica.
     pub(super) rotted: BTreeSet<(u64, PartitionKey, Offset)>,
     /// Partitions in which an endangered replica has lost its memory, or a replica has removed a rotted batch. Their
-    /// tables may have gaps, so nothing is repeated there any more.
-    pub(super) gapped: BTreeMap<PartitionKey, Excuse>,
+    /// tables may have gaps.
+    pub(super) gapped: BTreeSet<PartitionKey>,
 }
 
 /// A parcel that a server has got.
@@ -140,20 +140,17 @@ impl World {
             for _ in 0..=self.dice.below(TOGETHER_MAX) {
                 let (has_ids, left_out) = (self.dice.percent(15), u32::from(self.dice.percent(5)));
                 // Others can follow a first message that was passed over for its id. It would then be stored behind
-                // them once the producer is forgotten.
-                let is_at_risk = self.repeating().forgets() && self.producers.process(at).lane(key).is_new();
-                let has_ids = has_ids && !self.excuses(Excuse::ForgottenProducer, is_at_risk);
+                // them once the producer has expired.
+                let is_first = self.producers.process(at).lane(key).is_new();
+                let has_ids = has_ids && !(is_first && self.may_miss_first_message());
                 let parcel = self.new_parcel(key, has_ids);
                 parcels.push(self.producers.process(at).add(key, parcel, left_out));
             }
         }
-        // A partition that has forgotten a producer cannot recognise its first message.
         let may_be_stored_twice = |parcel: &Parcel| {
             parcel.stamp.is_some_and(|stamp| stamp.after.is_none()) && self.rules.sent.may_be_stored(parcel.number())
         };
-        parcels.retain(|parcel| {
-            !self.excuses(Excuse::ForgottenProducer, self.repeating().forgets() && may_be_stored_twice(parcel))
-        });
+        parcels.retain(|parcel| !(may_be_stored_twice(parcel) && self.may_miss_first_message()));
         parcels
     }
 
@@ -211,9 +208,15 @@ impl World {
         Ok(format!("to {key} on server {server}: {}", told.join(", ")))
     }
 
-    /// Whether the tables of a partition may have gaps.
-    pub(super) fn has_gaps(&self, key: PartitionKey) -> bool {
-        self.producers.gapped.get(&key).is_some_and(|excuse| self.excuses(*excuse, true))
+    /// Whether a leader may miss a repetition in this partition. It refuses one for a time, by its own clock.
+    pub(super) fn may_miss_repetitions(&self, key: PartitionKey) -> bool {
+        self.excuses(Excuse::WrongClock, self.producers.gapped.contains(&key) && self.clocks.were_far_off())
+    }
+
+    /// The same for the first message of a producer.
+    fn may_miss_first_message(&self) -> bool {
+        self.excuses(Excuse::ExpiredProducer, self.repeating().expires_soon())
+            || self.excuses(Excuse::WrongClock, self.repeating().forgets() && self.clocks.were_far_off())
     }
 
     /// Gives an answer to its producer, unless it is lost.
@@ -234,15 +237,13 @@ impl World {
 impl Producers {
     /// A server's process has ended, or it has closed a log after a failure.
     pub(super) fn on_ended(&mut self, number: u64) {
-        self.gapped.extend(
-            self.endangered.iter().filter(|(of, _)| *of == number).map(|(_, key)| (*key, Excuse::StampsOnFullDisk)),
-        );
+        self.gapped.extend(self.endangered.iter().filter(|(of, _)| *of == number).map(|(_, key)| *key));
     }
 
     /// A replica has removed messages. It may never have read the stamps of those that had rotted.
     pub(super) fn on_let_go(&mut self, number: u64, key: PartitionKey, end: Offset) {
         if self.rotted.range((number, key, Offset::ZERO)..(number, key, end)).next().is_some() {
-            self.gapped.insert(key, Excuse::StampsOfRottedBatch);
+            self.gapped.insert(key);
         }
     }
 

@@ -1,6 +1,9 @@
 //! Servers whose address differs from the committed one. They report their new address themselves. To commit an
 //! address takes a majority of servers that reach each other, and if most servers moved at once, they would never
 //! form one.
+//!
+//! Also servers that have joined while this one was away. If one of them is the controller, this server has to answer
+//! it before it can learn of it from the metadata.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +15,8 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub(crate) struct MovedServers {
     moves: Mutex<BTreeMap<BrokerId, Move>>,
+    /// The members that the controller has named, until the metadata here has them.
+    named: Mutex<BTreeMap<BrokerId, String>>,
 }
 
 #[derive(Debug)]
@@ -42,10 +47,17 @@ impl MovedServers {
         before.is_none_or(|before| before.to != address)
     }
 
+    /// The controller has named the members of the cluster.
+    pub(crate) fn note_named(&self, members: BTreeMap<BrokerId, String>) {
+        *self.named.lock() = members;
+    }
+
     /// The addresses of all members of the cluster except `me`.
     pub(crate) fn addresses(&self, state: &ClusterState, me: &BrokerId) -> BTreeMap<BrokerId, String> {
         let others = state.nodes().iter().map(|(_, node)| node).filter(|node| node.broker != *me);
-        others.filter_map(|node| Some((node.broker.clone(), self.address(node)?))).collect()
+        let mut named = self.named.lock();
+        named.retain(|id, _| id != me && state.nodes().of_broker(id).is_none());
+        others.filter_map(|node| Some((node.broker.clone(), self.address(node)?))).chain(named.clone()).collect()
     }
 
     fn address(&self, node: &Node) -> Option<String> {
@@ -63,6 +75,14 @@ impl MovedServers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_that_only_the_controller_knows_gets_a_link() {
+        let (servers, state) = (MovedServers::default(), ClusterState::founded("c".to_owned()));
+        let [me, new] = ["a", "d"].map(|id| (BrokerId::new(id).unwrap(), format!("{id}:1")));
+        servers.note_named(BTreeMap::from([me.clone(), new.clone()]));
+        assert_eq!(servers.addresses(&state, &me.0), BTreeMap::from([new]));
+    }
 
     fn member(address: &str) -> Node {
         Node {

@@ -69,6 +69,10 @@ pub(crate) async fn ask(member: &Arc<ClusterMember>, question: &Question, mut ad
             match answer {
                 Ok(Ok(Ok(JoinAnswer::Removed))) => return member.expel(REMOVED.to_owned()),
                 Ok(Ok(Ok(JoinAnswer::AskController { address }))) => drop(addresses.insert(address)),
+                Ok(Ok(Ok(JoinAnswer::Accepted { peers, .. }))) => {
+                    member.moved_servers.note_named(peers);
+                    member.tell_peers();
+                }
                 _ => {}
             }
         }

@@ -12,7 +12,7 @@ use liftbridge_commitlog::{FaultyVolume, KeyRing, MasterKey, MemoryVolume};
 use super::*;
 use crate::command::CreateStream;
 use crate::command::ReplicaCount::Exactly;
-use crate::encryption_at_rest::metadata_keys_in_use;
+use crate::encryption_at_rest::{EncryptionAtRest, metadata_keys_in_use};
 use crate::proposal::{ProposalOutcome, ProposeError};
 use crate::rejection::Rejection;
 use crate::test_commands::*;

@@ -1,7 +1,7 @@
 //! The feature level on the medium: when it rises, and when it stays.
 
 use super::*;
-use crate::cluster_state::{CLUSTER_LEVEL, JOURNAL_LEVEL};
+use crate::cluster_state::{CLUSTER_LEVEL, FEATURE_LEVEL, JOURNAL_LEVEL};
 use crate::codec::decode_snapshot;
 use crate::raft_storage::SNAPSHOT_DIRECTORY;
 use crate::snapshot_store::SnapshotStore;

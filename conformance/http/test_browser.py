@@ -50,7 +50,7 @@ def origin(tmp_path):
 
 @pytest.fixture
 def settings(origin):
-    return {"LIFTBRIDGE_HTTP_ORIGINS": origin}
+    return {"http.origins": origin}
 
 
 @pytest.fixture

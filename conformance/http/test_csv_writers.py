@@ -5,7 +5,7 @@ import io
 import pandas
 import pytest
 
-from server import node
+from scripts import node
 
 FRAME = pandas.DataFrame(
     {

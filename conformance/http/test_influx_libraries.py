@@ -8,7 +8,8 @@ import influxdb_client_3
 import pytest
 from influxdb_client.client.write_api import SYNCHRONOUS
 
-from server import DEADLINE, node
+from scripts import node
+from server import DEADLINE
 
 AWKWARD = 'a,b c=d"e\\f🌧'
 TIME = 1465839830100400200

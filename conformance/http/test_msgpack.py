@@ -2,7 +2,7 @@
 
 from msgpack import Timestamp, packb
 
-from server import node
+from scripts import node
 
 VALUES = [
     '{"id":1,"name":"Zoë"}',

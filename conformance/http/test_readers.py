@@ -9,7 +9,8 @@ import pytest
 from httpx_sse import connect_sse
 from websockets.sync.client import connect
 
-from server import DEADLINE, GROWTH_MAX, MIB, node
+from scripts import node
+from server import DEADLINE, GROWTH_MAX, MIB
 
 CREDIT = 100
 MESSAGE_BYTES = 4000

@@ -2,12 +2,11 @@
 
 import os
 import signal
-import subprocess
 
 import httpx
 
-from parts import Part, free_port, launch
-from server import Server, run, wait_until
+from parts import Part, free_port
+from server import Cluster, Server, launch, run
 
 # Short-lived tools start faster without the optimising compiler.
 QUICK = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
@@ -38,7 +37,7 @@ class Liftbridge(Server):
 
     def __init__(self, directory, settings):
         super().__init__(directory, {})
-        self.address, self.peer = self.reserve_address(), self.reserve_address()
+        self.address = self.reserve_address()
         self.configure({"kafka.listen": self.address, "kafka.groups.initial.rebalance.delay": "0s"} | settings)
 
     def publish_by_http(self, stream, **parameters):
@@ -54,27 +53,17 @@ class Liftbridge(Server):
         return self.shown("log", "stats", self.partition_directory(stream))
 
 
-class Cluster:
-    """Servers that are members of one cluster."""
+class Brokers(Cluster):
+    """A running cluster. `address` is for Kafka's clients."""
 
     def __init__(self, servers):
-        self.servers = servers
-        self.address = ",".join(server.address for server in servers)
-        for server, name in zip(servers, "abc"):
-            server.configure({"clustering.server.id": name, "clustering.listen": server.peer})
-            if server is not servers[0]:
-                server.configure({"clustering.join": servers[0].peer})
-            server.start()
-
-    def wait_until_whole(self):
-        """Waits until all replicas are in sync again."""
-        command = [self.servers[0].programs / "liftbridge-admin", "cluster", "health"]
-        command += ["--address", ",".join(server.grpc for server in self.servers)]
-        wait_until(lambda: subprocess.run(command, capture_output=True).returncode == 0, "a healthy cluster")
+        super().__init__(servers)
+        self.address = ",".join(server.address for server in self)
+        self.start()
 
     def kill_each(self, wait_for_progress):
         """Kills one server after the other, so every leader and coordinator dies. Clients go on while it is down."""
-        for server in self.servers:
+        for server in self:
             wait_for_progress()
             server.kill()
             wait_for_progress()

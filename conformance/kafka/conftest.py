@@ -6,11 +6,12 @@ import pytest
 
 pytest.register_assert_rewrite("server", "parts", "brokers", "clients")
 
-from brokers import ApacheKafka, Cluster, Liftbridge  # noqa: E402
+from brokers import ApacheKafka, Brokers, Liftbridge  # noqa: E402
+
+pytest_plugins = ["server_fixtures"]
 
 
 def pytest_addoption(parser):
-    parser.addoption("--full", action="store_true", help="also the tests that take minutes")
     parser.addoption("--speed", action="store_true", help="only the comparison with Apache Kafka's speed")
 
 
@@ -23,36 +24,10 @@ def pytest_collection_modifyitems(config, items):
     items[:] = filter(is_chosen, items)
 
 
-def pytest_terminal_summary(terminalreporter):
-    for report in terminalreporter.getreports("passed") + terminalreporter.getreports("failed"):
-        for name, value in report.user_properties:
-            terminalreporter.write_line(f"measured: {name}: {value}")
-
-
 @pytest.fixture
-def cleanup():
-    with ExitStack() as stack:
-        yield stack
-
-
-@pytest.fixture
-def new_server(tmp_path_factory, cleanup):
+def new_server(tmp_path_factory, watched):
     """Makes servers that are not started yet."""
-
-    def close(server):
-        server.close()
-        log = server.log.read_text(errors="replace")
-        # pytest shows this only for a test that failed.
-        print(log[-4000:])
-        assert "panicked" not in log
-        assert "-secret" not in log, "a password was written down"
-
-    def new(settings=None):
-        server = Liftbridge(tmp_path_factory.mktemp("server"), settings or {})
-        cleanup.callback(close, server)
-        return server
-
-    return new
+    return lambda settings=None: watched(Liftbridge(tmp_path_factory.mktemp("server"), settings or {}))
 
 
 @pytest.fixture
@@ -72,9 +47,7 @@ def server(start_server):
 
 @pytest.fixture
 def cluster(new_server):
-    cluster = Cluster([new_server() for _ in range(3)])
-    cluster.wait_until_whole()
-    return cluster
+    return Brokers([new_server() for _ in range(3)])
 
 
 @pytest.fixture(scope="session")

@@ -7,7 +7,7 @@ import pytest
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions
 
-from brokers import Cluster, background
+from brokers import Brokers, background
 from clients import Admin, SteadyProducer, code_of, commit, committed, config, numbered, produce, read, result, values
 from server import DEADLINE, wait_until
 
@@ -120,8 +120,7 @@ def test_finish_leaves_no_record_behind_an_open_transaction(kafka, server, bridg
 
 def test_offsets_of_groups_are_copied_while_a_broker_of_the_source_is_dead(new_server, server, bridge, topic, cleanup, tmp_path):
     # The bridge gives its notice after 1.5 s, and only if the cluster still lists the dead broker.
-    cluster = Cluster([new_server({"clustering.session.timeout": "5s"}) for _ in range(3)])
-    cluster.wait_until_whole()
+    cluster = Brokers([new_server({"clustering.session.timeout": "5s"}) for _ in range(3)])
     admin = Admin(cluster)
     admin.create(topic)
     produce(cluster, topic, numbered(range(9)))
@@ -131,10 +130,10 @@ def test_offsets_of_groups_are_copied_while_a_broker_of_the_source_is_dead(new_s
     known = admin.list_topics(timeout=DEADLINE)
     coordinator = admin.describe_consumer_groups([topic])[topic].result(DEADLINE).coordinator
     used = {str(it.port) for it in (coordinator, known.brokers[known.topics[topic].partitions[0].leader])}
-    dead = next(it for it in cluster.servers if it.address.split(":")[1] not in used)
+    dead = next(it for it in cluster if it.address.split(":")[1] not in used)
     dead.kill()
     wait_until(lambda: "trying again" in (tmp_path / "bridge.log").read_text(), "the bridge's notice")
-    commit(next(it for it in cluster.servers if it is not dead), topic, topic, 7)
+    commit(next(it for it in cluster if it is not dead), topic, topic, 7)
     wait_until(lambda: committed(server, topic, topic) == 7, "the second offset")
 
 

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 
 import httpx
-from brokers import Cluster
+from brokers import Brokers
 from clients import Admin, commit, committed, consumer, numbered, produce
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import NewTopic
@@ -89,9 +89,8 @@ def test_a_cluster_without_listeners_restores_moves_and_measures_groups(start_se
         old.admin("groups", "seek", group, "--kafka", "--stream=orders", "--partition=0", f"--to=offset:{offset}")
     old.admin("groups", "seek", "own", "--stream=orders", "--partition=0", "--to=offset:4")
     old.admin("backup", "create", "monday")
-    cluster = Cluster([new_server({"kafka.listen": "off", "cursors.stream.partitions": 6}) for _ in range(3)])
-    cluster.wait_until_whole()
-    first = cluster.servers[0]
+    cluster = Brokers([new_server({"kafka.listen": "off", "cursors.stream.partitions": 6}) for _ in range(3)])
+    first = cluster.a
     # So the coordinators run before the restore.
     first.create("other")
     first.admin("groups", "seek", "early", "--kafka", "--stream=other", "--to=new")
@@ -105,7 +104,7 @@ def test_a_cluster_without_listeners_restores_moves_and_measures_groups(start_se
         first.admin("groups", "seek", group, "--stream=orders", "--partition=0", "--to=offset:4")
     for group in [*GROUPS, "own"]:
         assert sum(row["lag"] for row in first.shown("groups", "lag", group)) == 56
-        wait_until(lambda group=group: metric(cluster.servers, "lag", group) == 56, "the lag")
+        wait_until(lambda group=group: metric(cluster, "lag", group) == 56, "the lag")
     assert {row["lag"] for row in console(first, "groups")["rows"] if row["id"] != "early"} == {"56"}
 
 

@@ -17,11 +17,11 @@ def groups_of_partition_0():
     return (name for name in (f"g{number}" for number in count()) if zlib.crc32(name.encode()) % 8 == 0)
 
 
-def coordinator_of(servers, group):
+def coordinator_of(cluster, group):
     def find():
-        with closing(Connection(servers[0].address)) as connection:
+        with closing(Connection(cluster.a.address)) as connection:
             port = connection.call("FindCoordinator", 1, key=group, key_type=0).port
-        return next((server for server in servers if server.address.endswith(f":{port}")), None)
+        return next((server for server in cluster if server.address.endswith(f":{port}")), None)
 
     wait_until(find, "a coordinator")
     return find()
@@ -43,8 +43,8 @@ def join(server, group, metadata_bytes, source="127.0.0.1", stores=False):
 @pytest.mark.parametrize("fails_over", [False, pytest.param(True, marks=pytest.mark.full)])
 def test_a_client_at_the_end_of_its_share_shows_at_every_server_and_others_go_on(cluster, fails_over):
     groups = groups_of_partition_0()
-    server = coordinator_of(cluster.servers, next(groups))
-    others = [other for other in cluster.servers if other is not server]
+    server = coordinator_of(cluster, next(groups))
+    others = [other for other in cluster if other is not server]
     wait_until(lambda: join(server, next(groups), 2_000_000) == GROUP_MAX_SIZE_REACHED, "the refusal of a large group")
 
     codes = [join(server, next(groups), 1_000_000, stores=fails_over) for _ in range(69)]

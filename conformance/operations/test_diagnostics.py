@@ -12,8 +12,7 @@ from datetime import datetime
 import pytest
 
 from load import create_replicated
-from server import DEADLINE, run, wait_until
-from servers import SECRET
+from server import DEADLINE, SECRET, run, wait_until
 
 SHUTDOWN = """
 shutdown:

@@ -22,8 +22,7 @@ import yaml
 
 from observing.clients import call, publish
 from observing.tools import PATIENT, ROOT, fetch, running, write_certificate
-from server import MIB, run, wait_until
-from servers import SECRET
+from server import MIB, SECRET, run, wait_until
 
 ALERTS, ALERTS_TEST = ROOT / "ops" / "alerts.yml", ROOT / "ops" / "alerts-test.yml"
 RULES = [rule for group in yaml.safe_load(ALERTS.read_text())["groups"] for rule in group["rules"]]

@@ -2,7 +2,6 @@
 
 import os
 import shutil
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -17,16 +16,11 @@ from certificates import write_certificates  # noqa: E402
 from guarded import GuardedServer  # noqa: E402
 from server import run  # noqa: E402
 
+pytest_plugins = ["server_fixtures"]
+
 
 def pytest_addoption(parser):
     parser.addoption("--ci", action="store_true", help="a missing program is a failure, a low rate is none")
-    parser.addoption("--full", action="store_true", help="also the tests that take half a minute")
-
-
-def pytest_terminal_summary(terminalreporter):
-    for report in terminalreporter.getreports("passed") + terminalreporter.getreports("failed"):
-        for name, value in report.user_properties:
-            terminalreporter.write_line(f"measured: {name}: {value}")
 
 
 @pytest.fixture(scope="session")
@@ -60,29 +54,19 @@ def go_program(find_program, tmp_path_factory):
 
 
 @pytest.fixture
-def cleanup():
-    with ExitStack() as stack:
-        yield stack
-
-
-@pytest.fixture
-def new_server(tmp_path_factory, certificates, cleanup):
+def new_server(tmp_path_factory, certificates, watched):
     """Makes servers that are not started yet. It takes the arguments of `GuardedServer`."""
 
-    def close(server):
-        server.close()
-        log = server.log.read_text(errors="replace")
-        # pytest shows this only for a test that failed.
-        print(log[-4000:])
-        assert "panicked" not in log
-        assert "-secret" not in log + str(server.audit()), "a password was written down"
+    servers = []
 
     def new(settings=None, **options):
-        server = GuardedServer(tmp_path_factory.mktemp("server"), certificates, settings or {}, **options)
-        cleanup.callback(close, server)
-        return server
+        servers.append(GuardedServer(tmp_path_factory.mktemp("server"), certificates, settings or {}, **options))
+        return watched(servers[-1])
 
-    return new
+    yield new
+    for server in servers:
+        server.close()
+        assert "-secret" not in str(server.audit()), "a password was written down"
 
 
 @pytest.fixture

@@ -10,7 +10,6 @@ import scramp
 from python_liftbridge import api_pb2 as api
 from python_liftbridge.api_pb2_grpc import APIStub
 
-from parts import launch
 from server import DEADLINE, Server, wait_until
 
 access, services = grpc.protos_and_services("liftbridge/v1/access.proto")
@@ -78,18 +77,9 @@ class GuardedServer(Server):
             settings |= {"tls.cert": certificates / "server.pem", "tls.key": certificates / "server.key"}
         if tls == "mutual":
             settings |= {"tls.client.auth.enabled": "true", "tls.client.auth.ca": certificates / "ca.pem"}
-        super().__init__(directory, {})
-        self.configure(settings)
+        super().__init__(directory, settings)
         self.port = self.ports[0].getsockname()[1]
         self.certificates, self.tls, self.channels = certificates, tls, []
-
-    def configure(self, settings):
-        self.settings |= {"LIFTBRIDGE_" + key.upper().replace(".", "_"): str(value) for key, value in settings.items()}
-
-    def start(self, *arguments):
-        command = [self.programs / "liftbridged", "--listen", self.grpc, "--http-listen", self.http]
-        command += ["--data-dir", self.directory / "data", *arguments]
-        self.process = launch(command, self.log, "liftbridged ready:", env=self.environment | self.settings)
 
     def close(self):
         for channel in self.channels:

@@ -1,29 +1,10 @@
 """Other programs that a test starts, and a relay between a client and a server."""
 
 import socket
-import subprocess
 import threading
 from contextlib import suppress
 
-from server import DEADLINE, reserve_port, wait_until
-
-
-def launch(command, log, ready, **options):
-    """Starts a program, and returns when it has written the text `ready` to its log."""
-    with log.open("ab") as output:
-        start = output.tell()
-        process = subprocess.Popen(command, stdout=output, stderr=output, **options)
-
-    def is_ready():
-        assert process.poll() is None, f"{command[0]} has ended: {log.read_text(errors='replace')[-4000:]}"
-        return ready.encode() in log.read_bytes()[start:]
-
-    try:
-        wait_until(is_ready, f"the start of {command[0]}")
-    except BaseException:
-        process.kill()
-        raise
-    return process
+from server import DEADLINE, launch, reserve_port
 
 
 def free_port(cleanup):

@@ -5,7 +5,7 @@
 //! same records, messages that a consumer has read stay, and a consumer group processes all messages. Messages
 //! with a stamp or a message id are stored once and in order, however often they are sent. These parts do not depend
 //! on each other: the faults (`fault`, `network`, `disk`), the publishers (`workload`), the readers (`readers`,
-//! `group`, `read_back`) and the rules (`checker`).
+//! `kafka_readers`, `group`, `read_back`), the archive (`tiering`) and the rules (`checker`).
 
 mod checker;
 mod disk;
@@ -14,6 +14,8 @@ mod go_client;
 mod group;
 mod hurt;
 mod judge;
+mod kafka;
+mod kafka_readers;
 mod ledger;
 mod message_id;
 mod network;
@@ -26,6 +28,7 @@ mod readers;
 mod report;
 mod run;
 mod schedule;
+mod tiering;
 mod view;
 mod weather;
 mod workload;
@@ -33,7 +36,7 @@ mod workload;
 use std::fmt;
 
 pub use fault::Fault;
-pub use plan::{Plan, Scenario};
+pub use plan::{Plan, Scenario, Storage};
 pub use report::Report;
 pub use run::run;
 

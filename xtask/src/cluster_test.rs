@@ -22,6 +22,9 @@ pub(crate) struct ClusterTestArguments {
     /// One fault by its name, `all`, or `weather`. An unknown name prints them.
     #[arg(long, default_value = "all")]
     pub(crate) scenario: String,
+    /// `local` or `tiered`; one run with each when left out.
+    #[arg(long)]
+    pub(crate) storage: Option<String>,
     /// A file with the readings of the weather, plain or `.gz`; the project's sample when left out.
     #[arg(long)]
     pub(crate) data: Option<PathBuf>,
@@ -40,6 +43,9 @@ pub(crate) fn run(arguments: &ClusterTestArguments) -> Result<(), Failure> {
     }
     test.args(["--seconds", &arguments.seconds.to_string(), "--nodes", &arguments.nodes.to_string()]);
     test.args(["--scenario", &arguments.scenario]);
+    if let Some(storage) = &arguments.storage {
+        test.args(["--storage", storage]);
+    }
     if let Some(data) = &arguments.data {
         // The test runs in the project's root directory, so a relative path would no longer be valid there.
         let data = data.canonicalize().map_err(|error| Failure(format!("{}: {error}", data.display())))?;

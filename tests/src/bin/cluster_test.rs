@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use liftbridge_tests::cluster_test::{Failure, Fault, Plan, Report, Scenario, run};
+use liftbridge_tests::cluster_test::{Failure, Fault, Plan, Report, Scenario, Storage, run};
 use liftbridge_tests::dice::fresh_seed;
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
@@ -15,23 +15,29 @@ const SECONDS: u64 = 120;
 #[tokio::main]
 async fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let Some(plan) = plan(&arguments) else {
+    let Some(plans) = plans(&arguments) else {
         let names: Vec<&str> = Fault::ALL.into_iter().map(Fault::name).collect();
         eprintln!("usage: cluster_test [--seed N] [--seconds S] [--nodes 3|5] [--scenario NAME|all] [--data FILE]");
+        eprintln!("                    [--storage local|tiered]");
         eprintln!("scenarios: {}, weather", names.join(", "));
         return ExitCode::from(2);
     };
-    println!("{}", plan.command());
-    match in_folder(&plan).await {
-        Ok(report) => {
-            println!("\n{report}\n{}", report.json());
-            if report.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-        }
-        Err(failure) => {
-            eprintln!("error: {failure}\nsee it again: {}", plan.command());
-            ExitCode::FAILURE
+    for plan in plans {
+        println!("{}", plan.command());
+        match in_folder(&plan).await {
+            Ok(report) => {
+                println!("\n{report}\n{}", report.json());
+                if !report.is_good() {
+                    return ExitCode::FAILURE;
+                }
+            }
+            Err(failure) => {
+                eprintln!("error: {failure}\nsee it again: {}", plan.command());
+                return ExitCode::FAILURE;
+            }
         }
     }
+    ExitCode::SUCCESS
 }
 
 /// Runs in a temporary folder. The folder is removed if the run is good. Otherwise it is kept, with the servers'
@@ -52,10 +58,10 @@ async fn in_folder(plan: &Plan) -> Result<Report, Failure> {
     outcome
 }
 
-/// The plan from the arguments; `None` if they are wrong.
-fn plan(arguments: &[String]) -> Option<Plan> {
+/// The runs that the arguments ask for, one for each storage; `None` if they are wrong.
+fn plans(arguments: &[String]) -> Option<Vec<Plan>> {
     let (mut seed, mut seconds, mut nodes, mut scenario) = (fresh_seed(), SECONDS, 3, Scenario::All);
-    let mut data = None;
+    let (mut data, mut storages) = (None, Storage::ALL.to_vec());
     for pair in arguments.chunks(2) {
         let [name, value] = pair else { return None };
         match name.as_str() {
@@ -63,11 +69,14 @@ fn plan(arguments: &[String]) -> Option<Plan> {
             "--seconds" => seconds = value.parse().ok()?,
             "--nodes" => nodes = value.parse().ok().filter(|nodes| [3, 5].contains(nodes))?,
             "--scenario" => scenario = Scenario::of(value)?,
+            "--storage" => storages = vec![Storage::ALL.into_iter().find(|storage| storage.name() == value)?],
             "--data" => data = Some(value.into()),
             _ => return None,
         }
     }
     // Only the weather scenario reads a data file.
     let is_sensible = data.is_none() || scenario == Scenario::Weather;
-    is_sensible.then(|| Plan { seed, load: Duration::from_secs(seconds), nodes, scenario, data })
+    let plan =
+        |storage| Plan { seed, load: Duration::from_secs(seconds), nodes, scenario, storage, data: data.clone() };
+    is_sensible.then(|| storages.into_iter().map(plan).collect())
 }

@@ -2,6 +2,7 @@
 //! there were.
 
 mod group;
+mod kafka;
 mod once;
 
 use std::collections::{BTreeMap, HashMap};
@@ -80,6 +81,8 @@ pub(super) struct Judgement {
     pub(super) taken_back: Findings,
     /// Partitions that were assigned to two members in the same epoch of the group.
     pub(super) contended: Findings,
+    /// Answers to Kafka's clients that make them skip records, store them twice, or give up.
+    pub(super) misled: Findings,
     /// The number of acknowledged messages.
     pub(super) acked: u64,
     /// The number of stored messages, in the longest copy of each partition.
@@ -92,6 +95,11 @@ pub(super) struct Judgement {
     pub(super) copies: u64,
     /// The number of messages that consumers got.
     pub(super) seen: u64,
+    /// The same for Kafka's consumers.
+    pub(super) seen_by_kafka: u64,
+    /// The number of records in all copies, and how many of them were no longer on the disk of their server.
+    pub(super) read_back: u64,
+    pub(super) from_archive: u64,
     /// The bytes below the high watermark that are the same on every disk, and the number of their batches.
     pub(super) alike_bytes: u64,
     pub(super) alike_batches: u64,
@@ -102,7 +110,7 @@ pub(super) struct Judgement {
 
 impl Judgement {
     /// The rules, each with the cases in which it was broken.
-    pub(super) fn rules(&self) -> [(&'static str, &Findings); 13] {
+    pub(super) fn rules(&self) -> [(&'static str, &Findings); 14] {
         [
             ("lost", &self.lost),
             ("changed", &self.changed),
@@ -117,6 +125,7 @@ impl Judgement {
             ("unprocessed", &self.unprocessed),
             ("taken back", &self.taken_back),
             ("contended", &self.contended),
+            ("misled", &self.misled),
         ]
     }
 
@@ -137,6 +146,7 @@ impl Judgement {
         self.stored += longest.records.len() as u64;
         self.seen += seen.len() as u64;
         for copy in copies.iter() {
+            self.read_back += copy.records.len() as u64;
             self.weigh_acked(*partition, acked, copy);
             self.weigh_copy(*partition, copy, longest);
         }

@@ -7,8 +7,9 @@ use liftbridge_client::{Ack, Lost, PublishError, Stored};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::kafka::Setback;
 use super::message_id::MessageId;
-use super::workload::{Once, reason};
+use super::workload::{KAFKA_PUBLISHER, Once, reason};
 
 /// A message that was acknowledged under `ALL`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +73,8 @@ pub(super) struct Told {
     pub(super) failed: BTreeMap<String, u64>,
     /// The outcomes of the publishers whose messages are stored exactly once.
     pub(super) once: BTreeMap<Once, Outcomes>,
+    /// The answers to Kafka's clients that no fault excuses.
+    pub(super) kafka_misled: Vec<String>,
 }
 
 impl Ledger {
@@ -133,6 +136,28 @@ impl Ledger {
         }
     }
 
+    /// Notes that a request of one of Kafka's clients has failed. `place` says what it was about.
+    pub(super) fn kafka_failed(&self, client: &str, setback: &Setback, place: impl FnOnce() -> String) {
+        self.failed(&format!("Kafka's {client}: {setback}"));
+        if setback.is_wrong() {
+            self.kafka_misled(format!("a {client} at {} got {setback} after {:.1?}", place(), self.now()));
+        }
+    }
+
+    /// Notes that a batch which was acknowledged at the offset `first` was sent `again`, and got that offset.
+    pub(super) fn kafka_repeated(&self, partition: usize, ids: &[MessageId], first: u64, again: u64) {
+        if first == again {
+            self.told.lock().once.entry(Once::Kafka).or_default().duplicates += ids.len() as u64;
+        } else {
+            self.kafka_misled(format!("{} was acked at {first}, then at {again} of partition {partition}", ids[0]));
+        }
+    }
+
+    /// Notes a wrong answer to one of Kafka's clients.
+    pub(super) fn kafka_misled(&self, example: String) {
+        self.told.lock().kafka_misled.push(example);
+    }
+
     /// All answers so far.
     pub(super) fn told(&self) -> Told {
         self.told.lock().clone()
@@ -140,6 +165,12 @@ impl Ledger {
 }
 
 impl Told {
+    /// The number of acknowledged messages of Kafka's producers.
+    pub(super) fn acked_to_kafka(&self) -> usize {
+        let publishers = [KAFKA_PUBLISHER, Once::Kafka.number()];
+        self.acked.iter().flatten().filter(|acked| publishers.contains(&acked.id.publisher)).count()
+    }
+
     /// The longest time between `start` and `end` in which no message of this partition was acknowledged.
     pub(super) fn silence(&self, partition: usize, start: Duration, end: Duration) -> Duration {
         longest_gap(self.acked[partition].iter().map(|acked| acked.acked), start, end)

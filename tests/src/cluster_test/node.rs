@@ -19,12 +19,20 @@ const STOP_MAX: Duration = Duration::from_secs(30);
 /// How many of the last log lines are shown if a server does not start.
 const LAST_LINES: usize = 12;
 
+/// Where a server listens.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Addresses {
+    pub(super) api: SocketAddr,
+    pub(super) kafka: SocketAddr,
+    /// For the other servers.
+    pub(super) peer: SocketAddr,
+}
+
 /// One server, running or stopped.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) id: String,
-    /// The address for clients.
-    pub(super) address: SocketAddr,
+    pub(super) addresses: Addresses,
     options: Options,
     data: PathBuf,
     /// The log of all its runs.
@@ -38,13 +46,13 @@ impl Node {
     /// A server that has not been started.
     pub(super) fn new(
         id: String,
-        address: SocketAddr,
+        addresses: Addresses,
         options: Options,
         folder: &Path,
         namespace: Option<String>,
     ) -> Self {
         let (data, log) = (folder.join("data"), folder.with_extension("log"));
-        Self { id, address, options, data, log, namespace, server: None, is_frozen: false }
+        Self { id, addresses, options, data, log, namespace, server: None, is_frozen: false }
     }
 
     /// The directory of its data.

@@ -11,12 +11,15 @@ use tokio::time::Instant;
 use super::Failure;
 use super::disk::SmallDisk;
 use super::network::Network;
-use super::node::Node;
+use super::node::{Addresses, Node};
+use super::plan::{Plan, Storage};
+use super::tiering;
 use super::view::{PartitionView, view};
 use crate::server::Options;
 
 /// The ports of servers in a network made for the test.
 const API_PORT: u16 = 9292;
+const KAFKA_PORT: u16 = 9092;
 const PEER_PORT: u16 = 9294;
 /// The range in which free ports are looked for on this machine. It is below the ports that the system gives to
 /// connections, so no connection takes the port of a server that is down.
@@ -45,19 +48,23 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    /// Starts a cluster of `count` servers that keep their data in `folder`. The first one founds it.
-    pub(super) async fn start(count: usize, folder: &Path, means: Means, stream: &str) -> Result<Self, Failure> {
-        let places = places(count, means.network.as_ref())?;
-        let seed = places[0].1;
+    /// Starts the servers of a plan, which keep their data in `folder`. The first one founds the cluster.
+    pub(super) async fn start(plan: &Plan, folder: &Path, means: Means, stream: &str) -> Result<Self, Failure> {
+        let places = places(plan.nodes, means.network.as_ref())?;
+        let seed = places[0].peer;
         let mut all = Vec::new();
-        for (number, (api, peer)) in places.into_iter().enumerate() {
+        for (number, addresses @ Addresses { api, kafka, peer }) in places.into_iter().enumerate() {
             let id = format!("node-{number}");
             let mut options = Options::default()
                 .with_config("logging.raft: true")
                 // Short timeouts, so that a run has several cases in which a dead member is put out of the group.
                 .with_config("groups.consumer.timeout: 3s")
                 .with_config("groups.coordinator.timeout: 3s")
-                .with_config(format!("clustering.secret: {SECRET}"));
+                .with_config(format!("clustering.secret: {SECRET}"))
+                .with_config(format!("kafka.listen: {kafka}"));
+            if plan.storage == Storage::Tiered {
+                options = tiering::with_archive(options, folder)?;
+            }
             let mut arguments = vec![("--id", id.clone()), ("--listen", api.to_string())];
             arguments.push(("--cluster-listen", peer.to_string()));
             if number > 0 {
@@ -69,11 +76,11 @@ impl Nodes {
             let namespace = means.network.as_ref().map(|network| network.namespace(number));
             let place = folder.join(&id);
             fs::create_dir_all(&place).map_err(|error| Failure::new(place.display(), error))?;
-            all.push(Node::new(id, api, options, &place, namespace));
+            all.push(Node::new(id, addresses, options, &place, namespace));
         }
         let mut nodes = Self { all, means, stream: stream.to_owned() };
         nodes.all[0].start().await?;
-        let others: Vec<usize> = (1..count).collect();
+        let others: Vec<usize> = (1..plan.nodes).collect();
         nodes.start_again(&others).await?;
         Ok(nodes)
     }
@@ -89,7 +96,12 @@ impl Nodes {
 
     /// The addresses for clients.
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
-        self.all.iter().map(|node| node.address).collect()
+        self.all.iter().map(|node| node.addresses.api).collect()
+    }
+
+    /// The addresses for Kafka's clients.
+    pub(super) fn kafka_addresses(&self) -> Vec<SocketAddr> {
+        self.all.iter().map(|node| node.addresses.kafka).collect()
     }
 
     /// The number of the server with this id.
@@ -100,7 +112,7 @@ impl Nodes {
     /// The partitions, from the first server that answers.
     pub(super) async fn view(&self) -> Option<Vec<PartitionView>> {
         for node in self.all.iter().filter(|node| node.is_up()) {
-            if let Some(view) = view(node.address, &self.stream).await {
+            if let Some(view) = view(node.addresses.api, &self.stream).await {
                 return Some(view);
             }
         }
@@ -120,7 +132,7 @@ impl Nodes {
         let mut asking = tokio::time::interval(ASK_EVERY);
         loop {
             asking.tick().await;
-            let views = join_all(self.all.iter().map(|node| view(node.address, &self.stream))).await;
+            let views = join_all(self.all.iter().map(|node| view(node.addresses.api, &self.stream))).await;
             let Some(why) = self.trouble(&views, is_quiet) else { return Ok(()) };
             if Instant::now() >= until {
                 return Err(Failure(format!("not whole again within {patience:?}: {why}")));
@@ -153,20 +165,23 @@ impl Nodes {
     }
 }
 
-/// The addresses of each server, for clients and for the other servers.
-fn places(count: usize, network: Option<&Network>) -> Result<Vec<(SocketAddr, SocketAddr)>, Failure> {
+/// The addresses of each server.
+fn places(count: usize, network: Option<&Network>) -> Result<Vec<Addresses>, Failure> {
     if let Some(network) = network {
-        let place = |number, port| SocketAddr::from((network.address(number), port));
-        return Ok((0..count).map(|number| (place(number, API_PORT), place(number, PEER_PORT))).collect());
+        let place = |number| {
+            let at = |port| SocketAddr::from((network.address(number), port));
+            Addresses { api: at(API_PORT), kafka: at(KAFKA_PORT), peer: at(PEER_PORT) }
+        };
+        return Ok((0..count).map(place).collect());
     }
     // Each process begins at another port, so that two runs at the same time do not find the same ones.
     let skipped = usize::try_from(std::process::id()).unwrap_or(0).wrapping_mul(40) % PORTS.len();
     let candidates = PORTS.cycle().skip(skipped).take(PORTS.len());
     let addresses = candidates.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
     let free: Vec<SocketAddr> =
-        addresses.filter(|address| TcpListener::bind(address).is_ok()).take(2 * count).collect();
-    if free.len() < 2 * count {
+        addresses.filter(|address| TcpListener::bind(address).is_ok()).take(3 * count).collect();
+    if free.len() < 3 * count {
         return Err(Failure(format!("no free ports among {PORTS:?}")));
     }
-    Ok(free.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect())
+    Ok(free.chunks_exact(3).map(|free| Addresses { api: free[0], kafka: free[1], peer: free[2] }).collect())
 }

@@ -49,6 +49,28 @@ impl Scenario {
     }
 }
 
+/// Where the messages of a run are kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Storage {
+    /// On the disks. So all bytes of all replicas can be compared.
+    Local,
+    /// In an archive. The disks keep only the last seconds.
+    Tiered,
+}
+
+impl Storage {
+    /// Both of them.
+    pub const ALL: [Self; 2] = [Self::Local, Self::Tiered];
+
+    /// The name on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Local => "local",
+            Self::Tiered => "tiered",
+        }
+    }
+}
+
 /// The plan of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
@@ -61,6 +83,8 @@ pub struct Plan {
     pub nodes: usize,
     /// The faults.
     pub scenario: Scenario,
+    /// Where the messages are kept.
+    pub storage: Storage,
     /// A file with the weather readings, plain or `.gz`; `None` = the project's sample.
     pub data: Option<PathBuf>,
 }
@@ -68,14 +92,14 @@ pub struct Plan {
 impl Plan {
     /// The command that repeats the same schedule.
     pub fn command(&self) -> String {
-        let Self { seed, load, nodes, scenario, data } = self;
+        let Self { seed, load, nodes, scenario, storage, data } = self;
         let (seconds, name) = (load.as_secs(), scenario.name());
         let data = data.as_ref().map(|data| format!(" --data {}", data.display())).unwrap_or_default();
+        let command =
+            format!("cargo xtask cluster-test --nodes {nodes} --storage {} --scenario {name}", storage.name());
         match scenario {
-            Scenario::Weather => format!("cargo xtask cluster-test --nodes {nodes} --scenario {name}{data}"),
-            Scenario::All | Scenario::Only(_) => {
-                format!("cargo xtask cluster-test --seed {seed} --seconds {seconds} --nodes {nodes} --scenario {name}")
-            }
+            Scenario::Weather => format!("{command}{data}"),
+            Scenario::All | Scenario::Only(_) => format!("{command} --seed {seed} --seconds {seconds}"),
         }
     }
 }

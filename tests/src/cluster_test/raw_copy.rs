@@ -1,6 +1,7 @@
-//! Reads a partition's data from the disk of a server that is not running.
+//! Reads a partition's data from the disk of a server.
 
 use std::fs;
+use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -20,11 +21,17 @@ pub(super) struct RawCopy {
 }
 
 impl RawCopy {
-    /// Reads the batches of a partition before the offset `end` from the data directory `data`.
-    pub(super) fn read(node: &str, data: &Path, stream: &str, partition: usize, end: u64) -> Result<Self, Failure> {
+    /// Reads the batches that begin at these offsets from the data directory of a server that is not running.
+    pub(super) fn read(
+        node: &str,
+        data: &Path,
+        stream: &str,
+        partition: usize,
+        offsets: &Range<u64>,
+    ) -> Result<Self, Failure> {
         let failed = |why: String| Failure::new(format!("partition {partition} on the disk of {node}"), why);
         let mut copy = Self { node: node.to_owned(), ..Self::default() };
-        if end == 0 {
+        if offsets.end == 0 {
             // A log without records has no folder.
             return Ok(copy);
         }
@@ -32,14 +39,15 @@ impl RawCopy {
         let folder = folder.ok_or_else(|| failed(format!("there is no folder of `{stream}`")))?;
         let storage = DiskVolume::new(data).directory(&format!("streams/{folder}/{partition}"));
         for file in log_files(&*storage).map_err(|error| failed(error.to_string()))? {
-            scan_file(&*storage, &file, |item| copy.take(item, end)).map_err(|error| failed(error.to_string()))?;
+            scan_file(&*storage, &file, |item| copy.take(item, offsets)).map_err(|error| failed(error.to_string()))?;
         }
         Ok(copy)
     }
 
-    /// Keeps an item if it is before `end`. Returns whether more may follow.
-    fn take(&mut self, item: ScanItem, end: u64) -> bool {
+    /// Keeps an item if it is at these offsets. Returns whether more may follow.
+    fn take(&mut self, item: ScanItem, &Range { start, end }: &Range<u64>) -> bool {
         match item {
+            ScanItem::Batch { batch, .. } if batch.header().base_offset.get() < start => true,
             ScanItem::Batch { batch, .. } if batch.header().base_offset.get() < end => {
                 self.batches.push(batch.bytes().clone());
                 true
@@ -51,6 +59,13 @@ impl RawCopy {
             ScanItem::Batch { .. } | ScanItem::Damaged { .. } => false,
         }
     }
+}
+
+/// The first offset of each log file of a partition, ascending. Empty if the server has no log of it.
+pub(super) fn file_starts(data: &Path, stream: &str, partition: usize) -> Vec<u64> {
+    let Ok(Some(folder)) = stream_folder(data, stream) else { return Vec::new() };
+    let storage = DiskVolume::new(data).directory(&format!("streams/{folder}/{partition}"));
+    log_files(&*storage).unwrap_or_default().iter().map(|file| file.base.get()).collect()
 }
 
 /// The name of a stream's folder: `<id>-<name>`.

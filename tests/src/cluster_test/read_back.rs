@@ -2,12 +2,13 @@
 //! comparisons.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_client::ReceivedMessage;
+use liftbridge_commitlog::kafka::KafkaRecord;
 use tonic::{Code, Status};
 
 use super::Failure;
@@ -22,6 +23,12 @@ const REACHED: &str = "Stop offset reached";
 /// The text with which a server refuses to read an empty partition.
 const EMPTY: &str = "Stream is empty";
 
+/// The header in which readers of the API get the time of Kafka's producer.
+const KAFKA_TIME: &str = "Kafka-Timestamp";
+/// The headers that only readers of the API get.
+const API_HEADERS: [&str; 3] = [KAFKA_TIME, "subject", "reply"];
+const NANOS_PER_MILLI: i64 = 1_000_000;
+
 /// A message that was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Record {
@@ -30,6 +37,8 @@ pub(super) struct Record {
     pub(super) id: Option<MessageId>,
     /// A hash of everything that a consumer sees of the message.
     pub(super) digest: u64,
+    /// A hash of everything that Kafka's consumers see of it.
+    pub(super) kafka_digest: u64,
 }
 
 impl Record {
@@ -41,11 +50,30 @@ impl Record {
         value: &[u8],
         headers: impl Iterator<Item = (&'a String, &'a Bytes)>,
     ) -> Self {
-        let mut hasher = DefaultHasher::new();
         let headers: BTreeMap<&String, &Bytes> = headers.collect();
-        (offset, time, key, value, headers).hash(&mut hasher);
-        Self { offset, id, digest: hasher.finish() }
+        let producers_time = headers.iter().find(|(name, _)| **name == KAFKA_TIME);
+        let producers_time = producers_time.and_then(|(_, text)| std::str::from_utf8(text).ok()?.parse().ok());
+        let shared = headers.iter().filter(|(name, _)| !API_HEADERS.contains(&name.as_str()));
+        let shared: BTreeMap<&[u8], &[u8]> = shared.map(|(name, value)| (name.as_bytes(), &value[..])).collect();
+        let kafka_digest = digest((offset, producers_time.unwrap_or(time / NANOS_PER_MILLI), key, value, shared));
+        Self { offset, id, digest: digest((offset, time, key, value, headers)), kafka_digest }
     }
+
+    /// A record of a Kafka batch that begins at `base_offset`.
+    pub(super) fn of_kafka(base_offset: i64, record: &KafkaRecord<'_>) -> Self {
+        let offset = (base_offset + i64::from(record.offset_delta)).cast_unsigned();
+        let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
+        let headers: BTreeMap<&[u8], &[u8]> =
+            record.headers().map(|(name, value)| (name, value.unwrap_or_default())).collect();
+        let digest = digest((offset, record.time, key, value, headers));
+        Self { offset, id: MessageId::of(key, value), digest, kafka_digest: digest }
+    }
+}
+
+fn digest(parts: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    parts.hash(&mut hasher);
+    hasher.finish()
 }
 
 impl From<&ReceivedMessage> for Record {

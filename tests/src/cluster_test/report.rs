@@ -8,7 +8,7 @@ use serde_json::json;
 use super::checker::Judgement;
 use super::hurt::Outage;
 use super::ledger::{Outcomes, Told};
-use super::plan::{Plan, Scenario};
+use super::plan::{Plan, Scenario, Storage};
 
 /// How long a partition may take no message at most. Beyond that the run has failed. No fault lasts long, and at
 /// worst two overlap and follow each other.
@@ -30,9 +30,21 @@ pub struct Report {
 }
 
 impl Report {
-    /// Whether the run kept every promise, and at least one message was acknowledged.
+    /// Whether the run kept every promise, and has reached everything that it is there to test.
     pub fn is_good(&self) -> bool {
-        self.judgement.is_clean() && self.not_whole.is_empty() && self.judgement.acked > 0 && !self.is_too_silent()
+        self.judgement.is_clean() && self.not_whole.is_empty() && self.unreached().is_none() && !self.is_too_silent()
+    }
+
+    /// The first part of the plan that no message has reached.
+    fn unreached(&self) -> Option<&'static str> {
+        let has_kafka_producers = self.plan.scenario != Scenario::Weather;
+        let parts = [
+            ("an ack", self.judgement.acked == 0),
+            ("an ack for Kafka's producers", has_kafka_producers && self.told.acked_to_kafka() == 0),
+            ("Kafka's consumers", self.judgement.seen_by_kafka == 0),
+            ("the archive", self.plan.storage == Storage::Tiered && self.judgement.from_archive == 0),
+        ];
+        parts.into_iter().find_map(|(part, is_unreached)| is_unreached.then_some(part))
     }
 
     /// Whether a partition took no message for too long. This does not apply to the weather scenario, whose
@@ -51,6 +63,8 @@ impl Report {
             "nodes": self.plan.nodes, "seconds": self.load.as_secs_f64(),
             "acked": acked, "stored": stored, "unacked": unacked, "repeated": repeated, "copies": copies, "seen": seen,
             "alike_bytes": alike_bytes, "processed": processed, "group_epochs": group_epochs,
+            "storage": self.plan.storage.name(), "from_archive": self.judgement.from_archive,
+            "acked_to_kafka": self.told.acked_to_kafka(), "seen_by_kafka": self.judgement.seen_by_kafka,
             "silence_ms": millis(self.told.silence_of_all(Duration::ZERO, self.load)),
             "partition_silence_ms": millis(self.partition_silence()),
             "outages": failovers, "failed": self.told.failed, "left_out": self.left_out, "not_whole": self.not_whole,
@@ -120,10 +134,13 @@ impl fmt::Display for Report {
         }
         let Judgement { acked, stored, unacked, repeated, copies, seen, alike_bytes, alike_batches, .. } =
             self.judgement;
-        let Judgement { processed, group_epochs, .. } = self.judgement;
+        let Judgement { processed, group_epochs, seen_by_kafka, read_back, from_archive, .. } = self.judgement;
         writeln!(f, "\nacked under ALL    {acked:>9}, of {stored} stored, in {:.0} s", self.load.as_secs_f64())?;
         writeln!(f, "without an ack     {unacked:>9}, of them {repeated} repeated by their publishers")?;
         writeln!(f, "copies read back   {copies:>9}, consumers were shown {seen} messages")?;
+        writeln!(f, "from the archive   {from_archive:>9} of the {read_back} messages in these copies")?;
+        let acked_to_kafka = self.told.acked_to_kafka();
+        writeln!(f, "acked to Kafka     {acked_to_kafka:>9}, its consumers were shown {seen_by_kafka} messages")?;
         writeln!(f, "processed          {processed:>9} by a consumer group, which changed {group_epochs} times")?;
         writeln!(f, "compared on disks  {alike_bytes:>9} bytes of each copy, in {alike_batches} batches")?;
         let silence = shown(self.told.silence_of_all(Duration::ZERO, self.load));
@@ -140,6 +157,9 @@ impl fmt::Display for Report {
         }
         if self.is_too_silent() {
             writeln!(f, "TOO LONG WITHOUT AN ACK: more than {} s", SILENCE_MAX.as_secs())?;
+        }
+        if let Some(part) = self.unreached() {
+            writeln!(f, "NO MESSAGE REACHED: {part}")?;
         }
         for what in &self.not_whole {
             writeln!(f, "NOT WHOLE AGAIN: {what}")?;

@@ -12,17 +12,17 @@ use super::disk::SmallDisk;
 use super::fault::Fault;
 use super::group::Group;
 use super::hurt::{Outage, WHOLE_MAX, carry_out};
-use super::judge::judge;
+use super::judge::{Case, Verdict, judge};
 use super::ledger::Ledger;
 use super::message_id::MessageId;
 use super::network::Network;
 use super::nodes::{Means, Nodes};
-use super::plan::{Plan, Scenario};
+use super::plan::{Plan, Scenario, Storage};
 use super::readers::Readers;
 use super::report::Report;
 use super::schedule::Schedule;
-use super::workload::Load;
-use super::{Failure, go_client, weather};
+use super::workload::{Load, Once};
+use super::{Failure, go_client, kafka_readers, tiering, weather};
 use crate::api::wire;
 
 const STREAM: &str = "cluster-test";
@@ -48,8 +48,8 @@ pub async fn run(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
 async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     let (faults, means, mut left_out) = allowed(plan, folder);
     let program = go_client::build(folder).await?;
-    let mut nodes = Nodes::start(plan.nodes, folder, means, STREAM).await?;
-    let client = create_stream(&nodes, STREAM, PARTITIONS).await?;
+    let mut nodes = Nodes::start(plan, folder, means, STREAM).await?;
+    let client = create_stream(&nodes, plan.storage, STREAM, PARTITIONS).await?;
     nodes.whole(WHOLE_MAX, false).await?;
 
     let ledger = Arc::new(Ledger::new(usize::try_from(PARTITIONS).expect("it is small")));
@@ -57,6 +57,7 @@ async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     let load = Load {
         ledger: Arc::clone(&ledger),
         servers: nodes.addresses(),
+        kafka_servers: nodes.kafka_addresses(),
         stream: STREAM.to_owned(),
         partitions: PARTITIONS,
         seed: plan.seed,
@@ -68,6 +69,7 @@ async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
         None => left_out.push("the Go client: Go is not installed here".to_owned()),
     }
     let readers = Readers::start(&client, &load);
+    let kafka_readers = kafka_readers::start(&load);
     let group = Group::start(&client, &load);
     let schedule = Schedule::new(plan.seed, faults, usize::try_from(PARTITIONS).expect("it is small"));
     let (outages, mut not_whole) = hurt(plan, schedule, &mut nodes, &ledger).await?;
@@ -79,13 +81,24 @@ async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
         not_whole.push(format!("at the end: {failure}"));
     }
     let seen = readers.finish().await;
+    let seen_by_kafka: Vec<_> = kafka_readers.join_all().await.into_iter().flatten().collect();
     let group = group.finish(&ledger.told()).await;
     let told = ledger.told();
-    if told.once.values().all(|outcomes| outcomes.duplicates == 0) {
+    // Kafka's producers repeat batches on purpose, so their duplicates prove nothing about the others.
+    if told.once.iter().all(|(once, outcomes)| outcomes.duplicates == 0 || *once == Once::Kafka) {
         left_out.push("that a repeated message is stored once: no message was answered as a duplicate".to_owned());
     }
     let identify = |message: &wire::Message| MessageId::of(&message.key, &message.value);
-    let (mut judgement, unreadable) = judge(&mut nodes, STREAM, &told, &seen, &[], &identify).await?;
+    let case = Case {
+        stream: STREAM,
+        storage: plan.storage,
+        told: &told,
+        seen: &seen,
+        seen_by_kafka: &seen_by_kafka,
+        promised: &[],
+        identify: &identify,
+    };
+    let Verdict { mut judgement, unreadable } = judge(&mut nodes, &case).await?;
     judgement.weigh_group(&told, &group);
     not_whole.extend(unreadable.into_iter().map(|failure| failure.to_string()));
     Ok(Report { plan: plan.clone(), load: load_time, judgement, outages, told, left_out, not_whole })
@@ -115,10 +128,16 @@ fn allowed(plan: &Plan, folder: &Path) -> (Vec<Fault>, Means, Vec<String>) {
 }
 
 /// Creates a stream with three replicas, and returns a client for it.
-pub(super) async fn create_stream(nodes: &Nodes, name: &str, partitions: u32) -> Result<Client, Failure> {
+pub(super) async fn create_stream(
+    nodes: &Nodes,
+    storage: Storage,
+    name: &str,
+    partitions: u32,
+) -> Result<Client, Failure> {
     let addresses: Vec<String> = nodes.addresses().iter().map(ToString::to_string).collect();
     let client = Client::builder(addresses).connect().await.map_err(|error| Failure::new("no client", error))?;
     let stream = NewStream::new(name).partitions(partitions).replication_factor(ReplicationFactor::Count(REPLICAS));
+    let stream = if storage == Storage::Tiered { stream.settings(tiering::stream_settings()) } else { stream };
     client.create_stream(stream).await.map_err(|error| Failure::new("no stream", error))?;
     Ok(client)
 }

@@ -19,7 +19,7 @@ use self::readings::Readings;
 use super::Failure;
 use super::fault::Fault;
 use super::hurt::{Outage, WHOLE_MAX, carry_out};
-use super::judge::judge;
+use super::judge::{Case, Verdict, judge};
 use super::ledger::Ledger;
 use super::nodes::{Means, Nodes};
 use super::plan::Plan;
@@ -45,9 +45,9 @@ pub(super) async fn run(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     let source = plan.data.clone().unwrap_or_else(Weather::sample);
     let by_airport = Weather::by_airport(&source).map_err(|error| Failure::new(source.display(), error))?;
     let readings = Arc::new(Readings::new(by_airport, PARTITIONS));
-    let mut nodes = Nodes::start(plan.nodes, folder, Means::default(), STREAM).await?;
+    let mut nodes = Nodes::start(plan, folder, Means::default(), STREAM).await?;
     let partitions = u32::try_from(PARTITIONS).expect("there are few partitions");
-    create_stream(&nodes, STREAM, partitions).await?.close().await;
+    create_stream(&nodes, plan.storage, STREAM, partitions).await?.close().await;
     nodes.whole(WHOLE_MAX, false).await?;
 
     let ledger = Arc::new(Ledger::new(PARTITIONS));
@@ -62,10 +62,16 @@ pub(super) async fn run(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
         not_whole.push(format!("at the end: {failure}"));
     }
     let told = ledger.told();
-    let nothing_seen = vec![Vec::new(); PARTITIONS];
-    let identify = |message: &_| readings.identify(message);
-    let (judgement, unreadable) =
-        judge(&mut nodes, STREAM, &told, &nothing_seen, readings.promised(), &identify).await?;
+    let case = Case {
+        stream: STREAM,
+        storage: plan.storage,
+        told: &told,
+        seen: &vec![Vec::new(); PARTITIONS],
+        seen_by_kafka: &[],
+        promised: readings.promised(),
+        identify: &|message: &_| readings.identify(message),
+    };
+    let Verdict { judgement, unreadable } = judge(&mut nodes, &case).await?;
     not_whole.extend(unreadable.into_iter().map(|failure| failure.to_string()));
     Ok(Report { plan: plan.clone(), load, judgement, outages, told, left_out: Vec::new(), not_whole })
 }

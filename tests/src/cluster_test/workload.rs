@@ -6,6 +6,7 @@
 mod atomic;
 mod by_id;
 mod in_batches;
+mod kafka;
 mod once;
 mod one_by_one;
 mod pipelined;
@@ -45,6 +46,8 @@ const FIRST_THROUGH_ANY: u16 = 200;
 const FIRST_IN_BATCHES: u16 = 400;
 /// The number of the Go client's publisher.
 pub(super) const GO_PUBLISHER: u16 = 300;
+/// The number of Kafka's producers that are not idempotent.
+pub(super) const KAFKA_PUBLISHER: u16 = 600;
 /// The number of the first publisher of the weather. It is higher than the numbers of all other publishers.
 pub(super) const FIRST_AIRPORT: u16 = 1000;
 
@@ -56,6 +59,7 @@ type SetUp = fn(ClientBuilder) -> ClientBuilder;
 pub(super) struct Load {
     pub(super) ledger: Arc<Ledger>,
     pub(super) servers: Vec<SocketAddr>,
+    pub(super) kafka_servers: Vec<SocketAddr>,
     pub(super) stream: String,
     pub(super) partitions: u32,
     pub(super) seed: u64,
@@ -69,6 +73,7 @@ impl Load {
         let mut publishers = JoinSet::new();
         for partition in 0..self.partitions {
             publishers.spawn(one_by_one::run(self.clone(), partition));
+            publishers.spawn(kafka::run(self.clone(), partition as usize));
         }
         for number in 0..PIPELINED {
             let set_up: SetUp = match number {
@@ -91,7 +96,7 @@ impl Load {
         publishers
     }
 
-    fn is_over(&self) -> bool {
+    pub(super) fn is_over(&self) -> bool {
         *self.over.borrow()
     }
 

@@ -9,7 +9,8 @@ fn id(sequence: u32) -> MessageId {
 }
 
 fn record(offset: u64, id: MessageId) -> Record {
-    Record { offset, id: Some(id), digest: u64::from(id.sequence) + 1000 * u64::from(id.attempt) }
+    let digest = u64::from(id.sequence) + 1000 * u64::from(id.attempt);
+    Record { offset, id: Some(id), digest, kafka_digest: digest }
 }
 
 pub(super) fn log(ids: &[MessageId]) -> Vec<Record> {
@@ -60,7 +61,7 @@ fn a_partition_without_a_copy_has_lost_everything() {
 fn an_acked_message_elsewhere_and_one_that_no_publisher_wrote_count_as_changed() {
     let moved = log(&[id(5), id(1)]);
     check([moved.clone(), moved], &[acked(0, id(1))], &[], &[("changed", 2)]);
-    let foreign = vec![Record { offset: 0, id: None, digest: 7 }];
+    let foreign = vec![Record { offset: 0, id: None, digest: 7, kafka_digest: 7 }];
     check([foreign.clone(), foreign], &[], &[], &[("changed", 2)]);
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use liftbridge_client::{ClientBuilder, Compression};
 use tokio::task::JoinSet;
 
-use super::{ACK_MAX, Load, atomic, by_id, in_batches, pipelined, single};
+use super::{ACK_MAX, Load, atomic, by_id, in_batches, kafka, pipelined, single};
 
 /// For how long a patient publisher repeats a message. A run fails if a partition takes no message for this long. It is
 /// shorter than the duplicate window of the stream.
@@ -33,11 +33,13 @@ pub(in crate::cluster_test) enum Once {
     ById,
     /// The same with an idempotent client, so that the partition judges stamps and ids together.
     ByIdAndStamp,
+    /// Kafka's idempotent producers, one for each partition.
+    Kafka,
 }
 
 impl Once {
     /// All of them, in the order of their numbers.
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::Pipelined,
         Self::Unbatched,
         Self::Hasty,
@@ -46,6 +48,7 @@ impl Once {
         Self::Atomic,
         Self::ById,
         Self::ByIdAndStamp,
+        Self::Kafka,
     ];
 
     /// The publisher with this number; `None` if it is of another kind.
@@ -69,10 +72,11 @@ impl Once {
             Self::Atomic => "atomic",
             Self::ById => "by id",
             Self::ByIdAndStamp => "by id and stamp",
+            Self::Kafka => "Kafka",
         }
     }
 
-    /// Adds its task to `publishers`.
+    /// Adds its tasks to `publishers`.
     pub(super) fn start(self, load: Load, publishers: &mut JoinSet<()>) {
         let number = self.number();
         match self {
@@ -91,6 +95,10 @@ impl Once {
             Self::Atomic => publishers.spawn(atomic::run(load, number, |it| patient(it).ack_timeout(ACK_MAX))),
             Self::ById => publishers.spawn(by_id::run(load, number, ClientBuilder::without_idempotence)),
             Self::ByIdAndStamp => publishers.spawn(by_id::run(load, number, std::convert::identity)),
+            Self::Kafka => {
+                let start = |partition| drop(publishers.spawn(kafka::run_idempotent(load.clone(), partition)));
+                return (0..load.partitions as usize).for_each(start);
+            }
         };
     }
 }

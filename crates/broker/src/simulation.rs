@@ -53,8 +53,8 @@ impl Probe {
         &self.0.member.metadata
     }
 
-    /// Lets the partitions do the work that is queued or due. Returns whether one of them had a turn.
-    pub fn work(&self) -> bool {
+    /// Lets the partitions do the work that is queued or due. Returns those that had a turn.
+    pub fn work(&self) -> Vec<Arc<Partition>> {
         self.0.replicas.host.work()
     }
 

@@ -228,16 +228,15 @@ impl PartitionHost {
     }
 
     /// Runs the duties that are due and the work that is queued, on the calling thread. Only for a host without
-    /// threads. Returns whether a partition had a turn.
-    pub fn work(&self) -> bool {
+    /// threads. Returns the partitions that had a turn.
+    pub fn work(&self) -> Vec<Arc<Partition>> {
         self.upkeep.run_due();
-        let has_turns = self.workers.queued() > 0;
-        self.workers.run_queued();
+        let worked = self.workers.run_queued();
         // The partitions take the results at the next call. With threads, too, much may happen in between.
         self.server.syncers.run_queued();
         self.compactors.run_queued();
         self.scrubbers.run_queued();
-        has_turns
+        worked
     }
 
     /// Stops the workers and the upkeep, and blocks until the threads have ended. With `finish`, the workers first

@@ -117,15 +117,17 @@ impl<J: Job> Workers<J> {
     }
 
     /// Runs all queued turns on the calling thread, in their order, and also the turns that these lead to. A panic
-    /// reaches the caller.
-    pub(crate) fn run_queued(&self) {
-        let mut scratch = J::Scratch::default();
+    /// reaches the caller. Returns the job of each turn.
+    pub(crate) fn run_queued(&self) -> Vec<Arc<J>> {
+        let (mut scratch, mut worked) = (J::Scratch::default(), Vec::new());
         let next = || self.shared.queue.lock().jobs.pop_front();
         while let Some(job) = next() {
             if Arc::clone(&job).run(&mut scratch) == AfterTurn::Again {
-                requeue(&self.shared, job);
+                requeue(&self.shared, Arc::clone(&job));
             }
+            worked.push(job);
         }
+        worked
     }
 
     /// Queues a turn of `job`. After [`Workers::stop`] it abandons the job instead.

@@ -116,23 +116,7 @@ const ODDS: &[(u64, Accident)] = &[
     (30, Accident::Wait),
 ];
 
-/// What helps a cluster that takes no messages.
-const REMEDIES: [Accident; 7] = [
-    Accident::Start,
-    Accident::Resume,
-    Accident::MendNetwork,
-    Accident::FreeDisk,
-    Accident::ChangeWeather,
-    Accident::Create,
-    Accident::Wait,
-];
-
 impl Accident {
-    /// Chooses what happens next in a cluster that takes no messages.
-    pub(super) fn roll_remedy(dice: &mut Dice) -> Self {
-        REMEDIES[dice.index(REMEDIES.len())]
-    }
-
     /// Chooses what happens next.
     pub(super) fn roll(dice: &mut Dice) -> Self {
         let sum = ODDS.iter().map(|(odds, _)| odds).sum();

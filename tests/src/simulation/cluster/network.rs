@@ -18,7 +18,7 @@ pub(super) struct Flight {
 }
 
 /// The quality of the network.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Weather {
     /// The percentages of packets that are lost and that arrive twice.
     lost: u64,
@@ -115,6 +115,11 @@ impl Network {
     /// Cuts the connection from one server to another.
     pub(super) fn cut(&mut self, from: u64, to: u64) {
         self.cut.insert((from, to));
+    }
+
+    /// Whether any connection is cut.
+    pub(super) fn is_cut(&self) -> bool {
+        !self.cut.is_empty()
     }
 
     /// Repairs all connections.

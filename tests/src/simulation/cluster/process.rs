@@ -266,7 +266,9 @@ impl Parts {
             _ = stopped => {}
         }
         broker.leaderships().transfer_leaderships().await;
-        tokio::time::sleep(DRAINING).await;
+        if let Ok(reason) = tokio::time::timeout(DRAINING, broker.expelled()).await {
+            return Err(reason);
+        }
         broker.shutdown(Shutdown::Graceful(STOP_PATIENCE)).await;
         Ok("it has stopped".to_owned())
     }

@@ -54,7 +54,7 @@ pub(super) const SERVERS_MAX: u64 = 5;
 const FOUNDER: u64 = 1;
 /// Why a step does nothing if it needs a leader. After this many such steps in a row, every second one is a remedy.
 const NO_LEADER: &str = "no partition has a leader";
-const LEADERLESS_STEPS_MAX: u64 = 6;
+const LEADERLESS_STEPS_MAX: u64 = 3;
 /// How often a server handles an event at once.
 const AT_ONCE_PERCENT: u64 = 50;
 /// How long the first servers may take to form a cluster.
@@ -234,7 +234,7 @@ impl World {
         self.disturb_clocks();
         self.compare_clocks();
         let needs_help = self.leaderless_steps >= LEADERLESS_STEPS_MAX && self.dice.percent(50);
-        let accident = if needs_help { Accident::roll_remedy(&mut self.dice) } else { Accident::roll(&mut self.dice) };
+        let accident = if needs_help { self.roll_remedy() } else { Accident::roll(&mut self.dice) };
         self.idleness.take();
         let told = self.happen(accident)?;
         // Consumers and the operator go on during a wait, and may find nothing to do.

@@ -1,13 +1,15 @@
 //! Lets the partitions of a process work, and reports how their state has changed.
 
+use std::collections::btree_map::Entry;
 use std::ops::Range;
+use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use liftbridge_broker::{Probe, ProducersQuery, ProducersReport, ReplicaProbe};
 use liftbridge_commitlog::LogView;
 use liftbridge_types::Offset;
 
-use super::Process;
+use super::{Parts, Process};
 use crate::simulation::cluster::replica::{Replica, Sight};
 use crate::simulation::cluster::words::{PartitionKey, Said, Vouching};
 
@@ -15,23 +17,24 @@ impl Process {
     /// No task runs between the turns and the look. So the world knows of each commit before a reader does.
     pub(super) fn work_on_partitions(&mut self, probe: &Probe) {
         let entered = self.tasks.enter();
-        let had_turns = probe.work();
+        let worked = probe.work();
         drop(entered);
         let present = probe.replicas();
         let key_of = |it: &ReplicaProbe| PartitionKey { stream: it.stream, partition: it.route().partition };
-        let is_known = |it: &ReplicaProbe| self.replicas.contains_key(&key_of(it));
-        if !had_turns && present.len() == self.replicas.len() && present.iter().all(is_known) {
-            return;
+        for found in &present {
+            let (key, parts) = (key_of(found), &self.parts);
+            match self.replicas.entry(key) {
+                Entry::Occupied(_) if !worked.iter().any(|it| Arc::ptr_eq(it, found)) => {}
+                Entry::Occupied(known) => parts.watch(key, known.into_mut()),
+                Entry::Vacant(new) => {
+                    parts.witness.watch(key, found);
+                    let incarnation = probe.incarnation().unwrap_or_default();
+                    parts.watch(key, new.insert(Replica::new(found.clone(), parts.number, incarnation)));
+                }
+            }
         }
-        let mut former = std::mem::take(&mut self.replicas);
-        for found in present {
-            let key = key_of(&found);
-            let mut replica = former.remove(&key).unwrap_or_else(|| {
-                self.parts.witness.watch(key, &found);
-                Replica::new(found, self.parts.number, probe.incarnation().unwrap_or_default())
-            });
-            self.watch(key, &mut replica);
-            self.replicas.insert(key, replica);
+        if self.replicas.len() > present.len() {
+            self.replicas.retain(|key, _| present.iter().any(|found| key_of(found) == *key));
         }
     }
 
@@ -49,9 +52,11 @@ impl Process {
         self.work_on_partitions(&probe);
         report.now_or_never()?.filter(|_| self.replicas.get(&key).is_some_and(|it| it.log_end() == log_end))
     }
+}
 
+impl Parts {
     fn watch(&self, partition: PartitionKey, replica: &mut Replica) {
-        let say = |said| self.parts.outbox.say(said);
+        let say = |said| self.outbox.say(said);
         let mut before = std::mem::replace(&mut replica.sight, Sight::of(&replica.probe, replica.server));
         if before.release_count != replica.sight.release_count {
             // If the partition returns to this server, its log begins anew.
@@ -87,7 +92,7 @@ impl Process {
         // After a log was opened again, report its high watermark even if it is the same.
         let is_back = before.offline.is_some() && replica.sight.offline.is_none();
         if end != before.high_watermark || is_back {
-            self.parts.witness.on_vouched(partition, Vouching::Showing, end);
+            self.witness.on_vouched(partition, Vouching::Showing, end);
             say(Said::Committed { partition, end });
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use liftbridge_metadata_raft::ClusterState;
 
 use super::World;
+use crate::simulation::cluster::accident::Accident;
 use crate::simulation::cluster::checkers::AgreedOrder;
 use crate::simulation::cluster::network::Weather;
 use crate::simulation::cluster::process::Process;
@@ -49,6 +50,25 @@ impl World {
         }
         self.check_upgraded()?;
         self.check_end()
+    }
+
+    /// Something that may help a cluster in which no partition for clients has a leader.
+    pub(super) fn roll_remedy(&mut self) -> Accident {
+        let has = |which: fn(&Server) -> bool| self.servers.values().any(which);
+        let has_streams = self.names.keys().any(|id| !self.internal.contains(id) && !self.deleted.contains(id));
+        let is_paused = |state: ClusterState| state.streams().iter().any(|it| it.partitions.iter().any(|it| it.paused));
+        let remedies = [
+            (Accident::Start, has(|server| server.process.as_ref().is_none_or(Process::is_lame))),
+            (Accident::Resume, has(|server| server.paused)),
+            (Accident::FreeDisk, has(|server| server.is_short.get())),
+            (Accident::MendNetwork, self.network.is_cut()),
+            (Accident::Create, !has_streams),
+            (Accident::ResumeStream, self.furthest_state().is_some_and(is_paused)),
+            (Accident::ChangeWeather, self.network.weather != Weather::FAIR),
+            (Accident::Wait, true),
+        ];
+        let fitting = Vec::from_iter(remedies.into_iter().filter_map(|(remedy, fits)| fits.then_some(remedy)));
+        fitting[self.dice.index(fitting.len())]
     }
 
     /// Disturbs only the consumers, so that others take over. During other accidents, a consumer hardly ever

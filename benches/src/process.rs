@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::{Child, ChildStderr, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use liftbridge_tests::server::{Options, command_of, ready_part};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{Failure, directory};
@@ -103,15 +104,12 @@ impl ServerProcess {
     }
 
     fn start(mut command: Command) -> Result<Self, Failure> {
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("LIFTBRIDGE_")) {
-            command.env_remove(name);
-        }
         let begun = Instant::now();
         let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
         // From here on, an error kills the process.
         let mut process = Self::of(child);
         let line = process.ready_line()?;
-        let address = |name| line.split_whitespace().find_map(|word| word.strip_prefix(name)).map(str::parse);
+        let address = |name| ready_part(&line, name).map(str::parse);
         process.address =
             address("grpc=").ok_or_else(|| format!("a server ended, or said `{}`", line.trim_end()))??;
         process.peer_address = address("peer=").transpose()?;
@@ -218,8 +216,6 @@ pub(crate) fn processor_time_of(process: u32) -> Result<Duration, Failure> {
 }
 
 fn liftbridged(data: &Path) -> Result<Command, Failure> {
-    let mut command = Command::new(directory::binaries()?.join("liftbridged"));
-    command.arg("--data-dir").arg(data);
-    command.args(["--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--level", "error"]);
-    Ok(command)
+    let options = Options::default().with_argument("--level=error");
+    Ok(command_of(&directory::binaries()?.join("liftbridged"), data, &options).into_std())
 }

@@ -251,6 +251,6 @@ pub fn command_of(program: &Path, data: &Path, options: &Options) -> Command {
 }
 
 /// The word after `name` in the line that a server prints when it is ready.
-fn ready_part<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+pub fn ready_part<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     line.split_whitespace().find_map(|part| part.strip_prefix(name))
 }

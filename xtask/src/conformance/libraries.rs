@@ -6,13 +6,12 @@ use std::process::Command;
 
 use crate::workspace::{Failure, run as run_command};
 
+/// Installs the packages whose list is in this directory.
+pub(crate) type Installer = fn(&Path) -> Result<(), Failure>;
+
 /// Installs the packages of `list` into `directory`, unless it already has them. The installer finds a copy of the
 /// list in the directory.
-pub(crate) fn install(
-    list: &Path,
-    directory: &Path,
-    installer: fn(&Path) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+pub(crate) fn install(list: &Path, directory: &Path, installer: Installer) -> Result<(), Failure> {
     let failed = |error| Failure(format!("cannot install {} into {}: {error}", list.display(), directory.display()));
     let wanted = fs::read(list).map_err(failed)?;
     // This file is written last, so an installation that was interrupted begins anew.

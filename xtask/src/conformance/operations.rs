@@ -1,14 +1,15 @@
 //! Runs the tests in `conformance/operations`, which use the programs as an operator does: with Prometheus, systemd's
-//! tools, a trace collector and a browser. This module builds the programs and installs the libraries.
+//! tools, a trace collector and a browser.
 
 use std::fs;
-use std::path::PathBuf;
 use std::process::Command;
 
 use clap::Args;
 
-use super::libraries::{install, install_for_node, install_for_python};
-use crate::workspace::{Failure, build_programs, cargo, root, run as run_command};
+use super::pytest;
+use crate::workspace::{Failure, cargo, root, run as run_command};
+
+const SUITE: &str = "operations";
 
 /// The options of `cargo xtask conformance operations` and `cargo xtask console`.
 #[derive(Args, Default)]
@@ -31,21 +32,20 @@ pub(crate) struct UpgradeArguments {
 
 /// Runs all tests.
 pub(crate) fn run(arguments: &OperationsArguments) -> Result<(), Failure> {
-    run_command(&mut pytest(arguments)?.0)
+    run_command(&mut command(arguments)?)
 }
 
 /// Runs the tests of the console, and keeps a picture of each page.
 pub(crate) fn console(arguments: &OperationsArguments) -> Result<(), Failure> {
-    let (mut pytest, folder) = pytest(arguments)?;
-    let pictures = folder.join("pictures");
-    run_command(pytest.arg("test_console.py").env("CONSOLE_PICTURES", &pictures))?;
+    let pictures = pytest::folder(SUITE)?.join("pictures");
+    run_command(command(arguments)?.arg("test_console.py").env("CONSOLE_PICTURES", &pictures))?;
     println!("the pictures are in {}", pictures.display());
     Ok(())
 }
 
 /// Builds an older release, and rolls a cluster from it to this one and back.
 pub(crate) fn upgrade(UpgradeArguments { from }: &UpgradeArguments) -> Result<(), Failure> {
-    let (mut pytest, folder) = pytest(&OperationsArguments::default())?;
+    let (mut pytest, folder) = (pytest::command(SUITE, false)?, pytest::folder(SUITE)?);
     let (source, archive) = (folder.join("old-source"), folder.join("old-source.tar"));
     let failed = |error| Failure(format!("cannot make {} anew: {error}", source.display()));
     if source.exists() {
@@ -61,16 +61,8 @@ pub(crate) fn upgrade(UpgradeArguments { from }: &UpgradeArguments) -> Result<()
     run_command(pytest.arg("test_upgrades.py").env("LIFTBRIDGE_OLD_PROGRAMS", target.join("debug")))
 }
 
-/// The command that runs the tests, and the folder for their files.
-fn pytest(arguments: &OperationsArguments) -> Result<(Command, PathBuf), Failure> {
-    let programs = build_programs(&["liftbridged", "liftbridge-admin", "liftbridge"], arguments.full)?;
-    let suite = root().join("conformance/operations");
-    let folder = programs.with_file_name("conformance-operations");
-    let (python, node) = (folder.join("python"), folder.join("node"));
-    install(&suite.join("requirements.txt"), &python, install_for_python)?;
-    install(&suite.join("package.json"), &node, install_for_node)?;
-    let mut pytest = Command::new(python.join("bin/python"));
-    pytest.args(["-m", "pytest"]).args(arguments.full.then_some("--full")).args(&arguments.pytest);
-    pytest.env("LIFTBRIDGE_PROGRAMS", programs).env("NODE_PATH", node.join("node_modules")).current_dir(suite);
-    Ok((pytest, folder))
+fn command(arguments: &OperationsArguments) -> Result<Command, Failure> {
+    let mut pytest = pytest::command(SUITE, arguments.full)?;
+    pytest.args(arguments.full.then_some("--full")).args(&arguments.pytest);
+    Ok(pytest)
 }

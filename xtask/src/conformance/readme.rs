@@ -1,11 +1,9 @@
 //! Runs the test in `conformance/readme`, which follows the README as a new user does.
 
-use std::process::Command;
-
 use clap::Args;
 
-use super::libraries::{install, install_for_python};
-use crate::workspace::{Failure, build_programs, root, run as run_command};
+use super::pytest;
+use crate::workspace::{Failure, run as run_command};
 
 /// The options of `cargo xtask conformance readme`.
 #[derive(Args, Default)]
@@ -20,10 +18,5 @@ pub(crate) struct ReadmeArguments {
 
 /// Runs the test. Fails if Python, Go, curl or kcat is not installed, or if a port of the demo is in use.
 pub(crate) fn run(arguments: &ReadmeArguments) -> Result<(), Failure> {
-    let programs = build_programs(&["liftbridged", "liftbridge-admin", "liftbridge"], false)?;
-    let (suite, python) = (root().join("conformance/readme"), programs.with_file_name("conformance-readme"));
-    install(&suite.join("requirements.txt"), &python, install_for_python)?;
-    let mut pytest = Command::new(python.join("bin/python"));
-    pytest.args(["-m", "pytest"]).args(arguments.full.then_some("--full")).args(&arguments.pytest);
-    run_command(pytest.env("LIFTBRIDGE_PROGRAMS", programs).current_dir(suite))
+    run_command(pytest::command("readme", false)?.args(arguments.full.then_some("--full")).args(&arguments.pytest))
 }

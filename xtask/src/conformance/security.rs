@@ -1,12 +1,10 @@
 //! Runs the tests in `conformance/security`, in which unchanged clients and real user stores meet logins, rules and
-//! quotas. This module builds the server and installs the libraries. The tests start everything else.
-
-use std::process::Command;
+//! quotas.
 
 use clap::Args;
 
-use super::libraries::{install, install_for_python};
-use crate::workspace::{Failure, build_programs, root, run as run_command};
+use super::pytest;
+use crate::workspace::{Failure, run as run_command};
 
 /// The options of `cargo xtask conformance-security`.
 #[derive(Args, Default)]
@@ -24,13 +22,9 @@ pub(crate) struct SecurityArguments {
 
 /// Runs the tests. Fails if Python is not installed.
 pub(crate) fn run(arguments: &SecurityArguments) -> Result<(), Failure> {
-    let programs = build_programs(&["liftbridged"], false)?;
-    let suite = root().join("conformance/security");
-    let python = programs.with_file_name("conformance-security");
-    install(&suite.join("requirements.txt"), &python, install_for_python)?;
-    let mut pytest = Command::new(python.join("bin/python"));
-    pytest.args(["-m", "pytest"]).args(arguments.ci.then_some("--ci")).args(arguments.full.then_some("--full"));
-    run_command(pytest.args(&arguments.pytest).current_dir(suite).env("LIFTBRIDGE_PROGRAMS", programs))
+    let mut pytest = pytest::command("security", false)?;
+    pytest.args(arguments.ci.then_some("--ci")).args(arguments.full.then_some("--full"));
+    run_command(pytest.args(&arguments.pytest))
 }
 
 /// Runs the tests as `--ci` does.

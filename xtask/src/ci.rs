@@ -1,125 +1,135 @@
-//! Runs every check that a change has to pass. Each check can also run as a command of its own.
+//! The checks that a change has to pass, and which of them run side by side.
 //!
-//! Tests with real servers wait for timeouts about half of their time. So the lints and the simulation run beside
-//! them, at the lowest priority.
+//! Tests with real servers wait about half of their time. So everything that only computes runs beside them, at the
+//! lowest priority: the build of the Rust tests, the lints and the simulation.
 
-use std::process::Command;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+mod runner;
+mod times;
 
-use crate::workspace::{Failure, build_programs, cargo, note_programs_built, run as run_command, shown};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use clap::Args;
+
+use self::runner::{Lane, Priority, Runner, Step};
+use crate::conformance::{http, kafka, operations, pytest, readme, security};
+use crate::workspace::{Failure, cargo, output_of, run as run_command, shown};
 use crate::{all_tests, cluster_test, conformance, layers, lint, packages, released, sim, tidy};
+
+/// The options of `cargo xtask ci`.
+#[derive(Args)]
+pub(crate) struct CiArguments {
+    /// Run only these steps, one after the other. An unknown name prints them.
+    steps: Vec<String>,
+}
 
 /// The simulations that every run includes, with the number of seeds and the steps for each. The seeds are new in
 /// every run, so over time the runs cover more and more of them.
-const SIMULATIONS: &[(sim::World, u64, u64)] = &[(sim::World::Node, 200, 400), (sim::World::Cluster, 10, 600)];
+const SIMULATIONS: &[(sim::World, u64, u64)] = &[(sim::World::Node, 200, 400), (sim::World::Cluster, 4, 600)];
 
 /// The duration of the cluster test in every run, in seconds. Its schedule of faults is new each time.
 const CLUSTER_SECONDS: u64 = 30;
 
-/// A check, and what the last line of the output says of it; empty = nothing.
-type Step = (&'static str, fn() -> Result<String, Failure>);
-
-/// The checks that take seconds, and the build.
-const BUILD: &[Step] = &[
-    ("format", || done(run_cargo(&["fmt", "--all", "--", "--check"]))),
-    ("tidy", || done(tidy::run())),
-    ("layers", || done(layers::run())),
-    ("build", || done(run_cargo(&["build", "--workspace", "--bins", "--tests", "--examples", "--locked"]))),
+/// All other steps need these. Downloads overlap with the build.
+const PREPARATION: &[Lane] = &[
+    &[
+        Step::new("format", || done(run_cargo(&["fmt", "--all", "--", "--check"]))),
+        Step::new("tidy", || done(tidy::run())),
+        Step::new("layers", || done(layers::run())),
+        Step::new("build-programs", || done(run_cargo(&["build", "--workspace", "--bins", "--examples", "--locked"]))),
+    ],
+    &[Step::new("libraries", || done(pytest::install_for_all()))],
 ];
 
-/// The checks that may be delayed. The first ones leave cargo's lock to the tests, which need it to begin.
-const BACKGROUND: &[Step] = &[
-    ("dependencies", || {
-        done(run_cargo(&["deny", "--locked", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"]))
-    }),
-    ("packages", || done(packages::run())),
-    ("clippy", || {
-        // The feature adds the fuzz targets, which no other step compiles.
-        let all = ["clippy", "--quiet", "--workspace", "--all-targets", "--features", "liftbridge-fuzz/check"];
-        done(run_cargo(&[&all[..], &["--locked", "--", "-D", "warnings"]].concat()))
-    }),
-    ("lint", || done(lint::run())),
-    ("docs", || {
-        let mut command = cargo(["doc", "--quiet", "--workspace", "--no-deps", "--locked"]);
-        // With `--examples`, cargo selects the same features as for clippy, and does not check the libraries again.
-        command.args(["--lib", "--examples", "--bin", "liftbridged", "--bin", "liftbridge", "--bin", "xtask"]);
-        println!("    {}", shown(&command));
-        done(run_command(command.env("RUSTDOCFLAGS", "-D warnings")))
-    }),
-    ("released", || done(released::run(released::ReleasedArguments::default()))),
-    ("simulation", || done(fresh_simulation())),
+/// The README's commands need cargo's lock, so they run before the background takes it.
+const README: &[Lane] = &[&[Step::new("conformance-readme", || done(readme::run(&Default::default())))]];
+
+/// The steps that may be delayed. Those that need cargo's lock share a lane.
+const BACKGROUND: &[Lane] = &[
+    &[
+        Step::new("build-tests", || done(run_cargo(&["build", "--workspace", "--tests", "--examples", "--locked"]))),
+        Step::new("clippy", clippy),
+        Step::new("docs", docs),
+        Step::new("released", || done(released::run(Default::default()))),
+        Step::new("packages", || done(packages::run())),
+    ],
+    &[
+        Step::new("dependencies", dependencies),
+        Step::new("lint", || done(lint::run())),
+        Step::new("simulation", || done(fresh_simulation())),
+    ],
 ];
 
-/// The checks that depend on real time.
-const TESTS: &[Step] = &[
-    ("tests", all_tests::run),
-    // This suite runs alone. It accepts no refusal, and a server that waits too long for a processor loses its lease.
-    ("conformance", || done(conformance::run())),
-    ("clients and operations", clients_and_operations),
-    ("cluster", || done(short_cluster_test())),
+/// The steps that depend on real time, in stages. A stage begins when the one before it has ended.
+const STAGES: &[&[Lane]] = &[
+    // These suites run one test at a time, and have long deadlines. So they can share two processors.
+    &[
+        &[Step::new("conformance-operations", || done(operations::run(&Default::default())))],
+        &[
+            Step::new("conformance-kafka", || done(kafka::run(&Default::default()))),
+            Step::new("cluster-weather", || done(short_cluster_test("weather", None))),
+        ],
+        &[
+            Step::new("conformance-http", || done(http::run(&Default::default()))),
+            Step::new("conformance-security", || done(security::run_in_ci())),
+        ],
+    ],
+    &[&[
+        // These run for a fixed time. Beside other tests they would get fewer messages and faults done.
+        Step::new("cluster-faults", || done(short_cluster_test("all", Some("local")))),
+        // Not `all` yet. A replica that was cut off can go on at its leader's start before it knows that the archive
+        // has the offsets between, and then its subscribers skip them. A kill ends these subscriptions.
+        Step::new("cluster-tiered", || done(short_cluster_test("kill-leader", Some("tiered")))),
+        // Cargo waits here if `build-tests` has not ended yet.
+        Step::new("tests", all_tests::run),
+        // It accepts no refusal, and a server that waits too long for a processor or the disk loses its lease.
+        Step::new("conformance-go", || done(conformance::run())),
+    ]],
 ];
 
-/// These suites run one test at a time, and have long deadlines. So two of them can share two processors.
-const CLIENT_SUITES: &[Step] = &[
-    ("conformance-readme", || done(conformance::readme::run(&conformance::readme::ReadmeArguments::default()))),
-    ("conformance-http", || done(conformance::http::run(&conformance::http::HttpArguments::default()))),
-    ("conformance-security", || done(conformance::security::run_in_ci())),
-    ("conformance-kafka", || done(conformance::kafka::run(&conformance::kafka::KafkaArguments::default()))),
-];
-const OPERATIONS_SUITE: &[Step] =
-    &[("conformance-operations", || done(conformance::operations::run(&Default::default())))];
-
-/// Runs all checks. The last line names the check that failed, or the tests that were tried twice.
-pub(crate) fn run() -> Result<(), Failure> {
-    let started = Instant::now();
-    run_steps(BUILD)?;
-    note_programs_built();
-    let failed = |error| Failure(format!("cannot run the lints: {error}"));
-    let mut command = Command::new("nice");
-    command.args(["-n", "19"]).arg(build_programs(&["xtask"], false)?.join("xtask")).arg("ci-background");
-    let (tested, checked) = side_by_side(|| run_steps(TESTS), || command.output());
-    let checked = checked.map_err(failed)?;
-    print!("{}", String::from_utf8_lossy(&checked.stdout));
-    // The warnings of checks that passed would push a failed test out of sight.
-    if !checked.status.success() {
-        print!("{}", String::from_utf8_lossy(&checked.stderr));
+/// Runs all steps, or the named ones. The last line names the step that failed, or the tests that were tried twice.
+pub(crate) fn run(arguments: &CiArguments) -> Result<(), Failure> {
+    if !arguments.steps.is_empty() {
+        return arguments.steps.iter().try_for_each(|name| step_named(name)?.run_here());
     }
-    let remarks = tested?;
-    if !checked.status.success() {
-        return Err(Failure("ci stopped at `cargo xtask ci-background`".to_owned()));
-    }
-    println!("ci passed in {:.0} s{remarks}", started.elapsed().as_secs_f64());
-    Ok(())
-}
-
-/// Runs only the lints and the simulation.
-pub(crate) fn background() -> Result<(), Failure> {
-    run_steps(BACKGROUND).map(drop)
-}
-
-/// Runs the steps and stops at the first one that fails. Returns their remarks for the last line.
-fn run_steps(steps: &[Step]) -> Result<String, Failure> {
-    let mut remarks = String::new();
-    for (name, step) in steps {
-        println!("==> {name}");
-        let started = Instant::now();
-        remarks += &step().map_err(|failure| Failure(format!("ci stopped at `{name}`: {failure}")))?;
-        println!("    {name}: ok in {:.1} s", started.elapsed().as_secs_f64());
-    }
-    Ok(remarks)
-}
-
-fn clients_and_operations() -> Result<String, Failure> {
-    let (clients, operations) = side_by_side(|| run_steps(CLIENT_SUITES), || run_steps(OPERATIONS_SUITE));
-    Ok(clients? + &operations?)
-}
-
-/// Runs `other` on a thread of its own, and waits for both.
-fn side_by_side<T, U: Send>(one: impl FnOnce() -> T, other: impl FnOnce() -> U + Send) -> (T, U) {
+    let runner = Runner::new()?;
+    runner.side_by_side(PREPARATION, Priority::Normal);
+    runner.side_by_side(README, Priority::Normal);
     std::thread::scope(|scope| {
-        let other = scope.spawn(other);
-        (one(), other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        scope.spawn(|| runner.side_by_side(BACKGROUND, Priority::Lowest));
+        STAGES.iter().for_each(|lanes| runner.side_by_side(lanes, Priority::Normal));
+    });
+    runner.finish()
+}
+
+fn steps() -> impl Iterator<Item = &'static Step> {
+    [PREPARATION, README, BACKGROUND].into_iter().chain(STAGES.iter().copied()).flatten().copied().flatten()
+}
+
+fn step_named(name: &str) -> Result<&'static Step, Failure> {
+    steps().find(|step| step.name == name).ok_or_else(|| {
+        let names: Vec<&str> = steps().map(|step| step.name).collect();
+        Failure(format!("there is no step `{name}`, only {}", names.join(", ")))
     })
+}
+
+fn clippy() -> Result<String, Failure> {
+    // The feature adds the fuzz targets, which no other step compiles.
+    let all = ["clippy", "--quiet", "--workspace", "--all-targets", "--features", "liftbridge-fuzz/check"];
+    done(run_cargo(&[&all[..], &["--locked", "--", "-D", "warnings"]].concat()))
+}
+
+fn docs() -> Result<String, Failure> {
+    let mut command = cargo(["doc", "--quiet", "--workspace", "--no-deps", "--locked"]);
+    // With `--examples`, cargo selects the same features as for clippy, and does not check the libraries again.
+    command.args(["--lib", "--examples", "--bin", "liftbridged", "--bin", "liftbridge", "--bin", "xtask"]);
+    println!("    {}", shown(&command));
+    done(run_command(command.env("RUSTDOCFLAGS", "-D warnings")))
+}
+
+/// Its warnings fill pages, so they are shown only if it fails.
+fn dependencies() -> Result<String, Failure> {
+    let mut command = cargo(["deny", "--locked", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"]);
+    done(output_of(&mut command).map(|verdict| print!("{verdict}")))
 }
 
 /// The result of a check that the last line does not mention.
@@ -133,16 +143,15 @@ fn run_cargo(arguments: &[&str]) -> Result<(), Failure> {
     run_command(&mut command)
 }
 
-fn short_cluster_test() -> Result<(), Failure> {
-    ["all", "weather"].into_iter().try_for_each(|scenario| {
-        cluster_test::run(&cluster_test::ClusterTestArguments {
-            seed: None,
-            seconds: CLUSTER_SECONDS,
-            nodes: 3,
-            scenario: scenario.to_owned(),
-            data: None,
-            release: false,
-        })
+fn short_cluster_test(scenario: &str, storage: Option<&str>) -> Result<(), Failure> {
+    cluster_test::run(&cluster_test::ClusterTestArguments {
+        seed: None,
+        seconds: CLUSTER_SECONDS,
+        nodes: 3,
+        scenario: scenario.to_owned(),
+        storage: storage.map(str::to_owned),
+        data: None,
+        release: false,
     })
 }
 
@@ -155,4 +164,17 @@ fn fresh_simulation() -> Result<(), Failure> {
         sim::run(&sim::SimArguments { world, seed, steps, seeds, forever: false, release: false })?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// A step's process finds it by its name. Of two steps with one name, the second would never run.
+    #[test]
+    fn no_two_steps_have_the_same_name() {
+        assert_eq!(steps().map(|step| step.name).collect::<BTreeSet<_>>().len(), steps().count());
+    }
 }

@@ -35,9 +35,7 @@ enum Command {
     /// Builds the programs and puts them where the shell finds them.
     Install(install::InstallArguments),
     /// Everything a change has to pass: format, lints, layers, tests, docs, a burst of simulation, dependencies.
-    Ci,
-    /// The part of `ci` that runs beside the tests: dependencies, packages, lints, docs, released, simulation.
-    CiBackground,
+    Ci(ci::CiArguments),
     /// Holds the crates' dependencies against the table of allowed ones.
     Layers,
     /// Makes the packages of the crates that are published, without building them.
@@ -75,8 +73,7 @@ enum Command {
 fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Install(arguments) => install::run(arguments),
-        Command::Ci => ci::run(),
-        Command::CiBackground => ci::background(),
+        Command::Ci(arguments) => ci::run(&arguments),
         Command::Layers => layers::run(),
         Command::Packages => packages::run(),
         Command::Released(arguments) => released::run(arguments),

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The reason why a command failed. It has one line, or several if there is a list of findings.
 #[derive(Debug)]
@@ -35,13 +34,9 @@ pub(crate) fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command
     command
 }
 
-/// Whether all programs of the dev profile are up to date.
-static PROGRAMS_BUILT: AtomicBool = AtomicBool::new(false);
-
-/// Notes that all programs are built. [`build_programs`] then does not start cargo, which would wait for the lints.
-pub(crate) fn note_programs_built() {
-    PROGRAMS_BUILT.store(true, Ordering::Relaxed);
-}
+/// This variable says that all programs of the dev profile are up to date. [`build_programs`] then does not start
+/// cargo, which would wait for the builds and lints that CI runs in the background.
+pub(crate) const PROGRAMS_BUILT: &str = "XTASK_PROGRAMS_BUILT";
 
 /// Builds the programs with these names, and returns the directory that holds them.
 pub(crate) fn build_programs(names: &[&str], release: bool) -> Result<PathBuf, Failure> {
@@ -49,7 +44,7 @@ pub(crate) fn build_programs(names: &[&str], release: bool) -> Result<PathBuf, F
     build.args(names.iter().flat_map(|name| ["--bin", name]));
     // With `--examples`, cargo selects the same features as for `cargo test`, so the two share their libraries.
     build.arg(if release { "--release" } else { "--examples" });
-    if release || !PROGRAMS_BUILT.load(Ordering::Relaxed) {
+    if release || std::env::var_os(PROGRAMS_BUILT).is_none() {
         run(&mut build)?;
     }
     Ok(target_directory()?.join(if release { "release" } else { "debug" }))

@@ -92,6 +92,8 @@ fn log_as_asked() -> Result<(), String> {
     let targets = filter.parse::<Targets>().map_err(|_| {
         format!("RUST_LOG must be a level, or a list such as `info,liftbridge_broker=debug`, not `{filter}`")
     })?;
+    // Raft makes hash sets for its debug lines. That draws on the random bytes, and the run would be another one.
+    let targets = targets.with_target("raft", tracing::Level::WARN);
     let log = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     tracing_subscriber::registry().with(log.without_time().with_target(false).with_ansi(false)).with(targets).init();
     Ok(())

@@ -28,8 +28,11 @@ pub(super) struct Weather {
 }
 
 impl Weather {
-    /// The best network.
+    /// A network that loses nothing.
     pub(super) const FAIR: Self = Self { lost: 0, doubled: 0, delay_max: 2 };
+
+    /// A network that keeps the order of packets, too, as a connection does.
+    pub(super) const IN_ORDER: Self = Self { delay_max: 0, ..Self::FAIR };
 
     /// A random quality.
     pub(super) fn roll(dice: &mut Dice) -> Self {

@@ -60,8 +60,12 @@ impl Outbox {
         Self { power, said: Arc::default() }
     }
 
+    pub(super) fn has_power(&self) -> bool {
+        !self.power.is_off()
+    }
+
     pub(super) fn say(&self, said: Said) {
-        if !self.power.is_off() {
+        if self.has_power() {
             self.said.lock().push(said);
         }
     }

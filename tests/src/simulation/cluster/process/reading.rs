@@ -61,7 +61,8 @@ impl Client {
                 return member.send(Given::Moved(offset)).await.ok();
             }
             loop {
-                member.send(Given::Records(plain(&subscription.next().await.ok()?))).await.ok()?;
+                let records = subscription.next().await.ok().filter(|_| self.outbox.has_power())?;
+                member.send(Given::Records(plain(&records))).await.ok()?;
             }
         };
         tokio::select! {

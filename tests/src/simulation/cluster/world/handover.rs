@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::World;
+use crate::simulation::cluster::network::Weather;
 use crate::simulation::cluster::server::Server;
 
 /// How long clients publish after the stop, and after the start. In the second time the leaderships are given back.
@@ -22,6 +23,8 @@ impl World {
         }
         let Some(number) = self.one_of(Server::serves) else { return Ok(false) };
         self.trace.tell(format!("{:?} server {number} hands over", self.now));
+        // A batch that is overtaken is sent again only after as much time as a handover waits for its commit.
+        self.network.weather = Weather::IN_ORDER;
         let publish = |world: &mut Self| {
             world.short_beat()?;
             world.keep_clients_busy()?;
@@ -59,6 +62,7 @@ impl World {
             }
             self.short_beat()?;
         }
+        self.network.weather = Weather::FAIR;
         self.count("handovers");
         Ok(true)
     }

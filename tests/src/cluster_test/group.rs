@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::Failure;
 use super::ledger::Told;
 use super::workload::{Load, RETRY_EVERY, every};
 use crate::dice::Dice;
@@ -73,16 +74,17 @@ impl Group {
 
     /// Gives the members some time to process the remaining acknowledged messages, and ends them. Returns what the
     /// group did.
-    pub(super) async fn finish(mut self, told: &Told) -> GroupWork {
+    pub(super) async fn finish(mut self, told: &Told) -> Result<GroupWork, Failure> {
         let until = Instant::now() + REST_MAX;
         let mut looks = every(ASK_EVERY);
         while self.work.lock().unprocessed(told).next().is_some() && Instant::now() < until {
             looks.tick().await;
         }
         self.end.send_replace(true);
-        while self.members.join_next().await.is_some() {}
+        let ended = tokio::time::timeout(REST_MAX, async { while self.members.join_next().await.is_some() {} }).await;
+        ended.map_err(|_| Failure(format!("a member of the group hangs: it has not ended within {REST_MAX:?}")))?;
         self.watchers.shutdown().await;
-        std::mem::take(&mut *self.work.lock())
+        Ok(std::mem::take(&mut *self.work.lock()))
     }
 }
 

@@ -82,7 +82,7 @@ async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     }
     let seen = readers.finish().await;
     let seen_by_kafka: Vec<_> = kafka_readers.join_all().await.into_iter().flatten().collect();
-    let group = group.finish(&ledger.told()).await;
+    let group = group.finish(&ledger.told()).await?;
     let told = ledger.told();
     // Kafka's producers repeat batches on purpose, so their duplicates prove nothing about the others.
     if told.once.iter().all(|(once, outcomes)| outcomes.duplicates == 0 || *once == Once::Kafka) {

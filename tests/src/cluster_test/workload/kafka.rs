@@ -3,6 +3,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures_util::future::join_all;
 use liftbridge_commitlog::kafka::{KafkaBatch, KafkaHead, KafkaProducer, KafkaWriter};
 use liftbridge_types::Codec;
 use tokio::time::Instant;
@@ -58,12 +59,17 @@ pub(super) async fn run(load: Load, partition: usize) {
     }
 }
 
+/// Runs an idempotent producer for each partition.
+pub(super) async fn run_idempotent(load: Load) {
+    join_all((0..load.partitions as usize).map(|partition| produce_idempotently(load.clone(), partition))).await;
+}
+
 /// Publishes as an idempotent producer until the load is over.
 ///
 /// Kafka's answer does not say whether a batch was a repetition. So after a failure the producer also repeats a batch
 /// whose offset it knows, as if that ack had been lost. The leader may be another one by then, and must name the same
 /// offset.
-pub(super) async fn run_idempotent(load: Load, partition: usize) {
+async fn produce_idempotently(load: Load, partition: usize) {
     let mut publisher = Publisher::new(load, Once::Kafka.number(), partition);
     let Some(id) = publisher.until_answered(KafkaPartition::new_producer_id).await else { return };
     let mut pause = every(PAUSE);

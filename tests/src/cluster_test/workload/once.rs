@@ -76,7 +76,7 @@ impl Once {
         }
     }
 
-    /// Adds its tasks to `publishers`.
+    /// Adds its task to `publishers`.
     pub(super) fn start(self, load: Load, publishers: &mut JoinSet<()>) {
         let number = self.number();
         match self {
@@ -95,10 +95,7 @@ impl Once {
             Self::Atomic => publishers.spawn(atomic::run(load, number, |it| patient(it).ack_timeout(ACK_MAX))),
             Self::ById => publishers.spawn(by_id::run(load, number, ClientBuilder::without_idempotence)),
             Self::ByIdAndStamp => publishers.spawn(by_id::run(load, number, std::convert::identity)),
-            Self::Kafka => {
-                let start = |partition| drop(publishers.spawn(kafka::run_idempotent(load.clone(), partition)));
-                return (0..load.partitions as usize).for_each(start);
-            }
+            Self::Kafka => publishers.spawn(kafka::run_idempotent(load)),
         };
     }
 }
